@@ -26,6 +26,8 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 
 #: The environment variable by which a shell requests completions.
 COMPLETION_VARIABLE = "_SWARMD_COMPLETE"
+#: The key of a context's `meta` with the arguments of the command as they were typed.
+TYPED = "swarmd.typed"
 
 _TRUE = ("1", "t", "T", "true", "TRUE", "True")
 _FALSE = ("0", "f", "F", "false", "FALSE", "False")
@@ -57,6 +59,8 @@ class Session:
         #: where the daemon serves, as `--host` has it
         self.host = host
         self._given = client
+        #: those of Compose's flags that were given before the verb, by their parameters' names
+        self.project_flags: Mapping[str, Any] = {}
 
     @cached_property
     def client(self) -> "Client":
@@ -88,6 +92,7 @@ class Command(click.Command):
         Raises:
             UsageError: an unknown flag, a bad value, a wrong number of arguments.
         """
+        ctx.meta[TYPED] = list(args)
         ctx.allow_extra_args = True  # counted below, in Docker's words
         try:
             rest = super().parse_args(ctx, args)
@@ -110,6 +115,10 @@ class Command(click.Command):
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command: session, arguments, then the flags by name."""
         assert self.callback is not None
+        if "project_directory" in ctx.params:  # it takes the project's flags after the verb too
+            for name in ctx.obj.project_flags.keys() & ctx.params.keys():
+                early, late = ctx.obj.project_flags[name], ctx.params[name]
+                ctx.params[name] = early + late if isinstance(early, tuple) else late or early
         return ctx.invoke(self.callback, ctx.obj, ctx.args, **ctx.params)
 
     def _check_count(self, ctx: click.Context, rest: Sequence[str]) -> None:

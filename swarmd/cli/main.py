@@ -13,6 +13,7 @@ import click
 from click.core import ParameterSource
 
 from swarmd.cli.command import COMPLETION_VARIABLE, LazyGroup, Session, UsageError
+from swarmd.cli.flags import project
 from swarmd.client.remembered import default_host
 from swarmd.defaults import API_HOST
 from swarmd.errors import SwarmError
@@ -35,9 +36,11 @@ _GROUPS = {
     "token": ("swarmd.cli.main:token", "Manage tokens of the remote API"),
     "up": ("swarmd.cli.commands.project:up", "Deploy a Compose project, with its files and data"),
     "down": ("swarmd.cli.commands.project:down", "Remove a Compose project"),
+    "ps": ("swarmd.cli.commands.daily.ps:ps", "List the tasks of a Compose project"),
+    "logs": ("swarmd.cli.commands.daily.logs:logs", "Show the output of a Compose project"),
     "registry": ("swarmd.cli.main:registry", "Manage the swarm's logins at registries"),
     "console": ("swarmd.cli.commands.console:console", "Show the swarm in a web browser"),
-    "exec": ("swarmd.cli.commands.docker_cli:exec_", "Run a command in a task on any node"),
+    "exec": ("swarmd.cli.commands.daily.execute:exec_", "Run a command in a task on any node"),
     "cp": ("swarmd.cli.commands.docker_cli:cp", "Copy files from or to a task"),
     "stats": ("swarmd.cli.commands.docker_cli:stats", "Show live resource usage of tasks"),
     "top": ("swarmd.cli.commands.docker_cli:top", "Show the processes of a task"),
@@ -390,9 +393,10 @@ front = LazyGroup(
 
 
 @click.pass_context
-def _start(ctx: click.Context, host: str) -> None:
+def _start(ctx: click.Context, host: str, **flags: object) -> None:
     is_given = ctx.get_parameter_source("host") is not ParameterSource.DEFAULT
     ctx.obj = Session(host if is_given else default_host())
+    ctx.obj.project_flags = project.read_flags(ctx, flags)
 
 
 def _show_version(ctx: click.Context, _: click.Parameter, is_wanted: bool) -> None:
@@ -415,6 +419,7 @@ root = LazyGroup(
             show_default=True,
             help="Daemon socket to connect to, ssh://USER@HOST or https://HOST (also SWARMD_HOST)",
         ),
+        *project.OPTIONS,
         click.Option(
             ["-v", "--version"],
             is_flag=True,

@@ -4,6 +4,7 @@
     ssh           forwards a daemon's socket from another host
     remembered    the swarm that commands go to, and the logins of its hosts
     https         verifies a manager's remote API by a token
+    duplex        a raw stream in both directions, also over TLS
     planned       a client that only plans its writes
     digests       pins an image to its digest
     payload_refs  finds the secrets and configs that services name

@@ -11,7 +11,7 @@ import os
 import socket
 from collections.abc import Iterator, Mapping
 from io import BufferedReader
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from swarmd.defaults import AS_HEADER, LEVEL_HEADER
 from swarmd.errors import (
@@ -23,6 +23,9 @@ from swarmd.errors import (
 )
 from swarmd.model.labels import TRAFFIC_LABELS
 from swarmd.model.settings import API_LABELS, PUBLISH_ON
+
+if TYPE_CHECKING:
+    from swarmd.client.duplex import Duplex
 
 #: What the API says of one object.
 Json = dict[str, Any]
@@ -226,6 +229,32 @@ class Client:
             raise ApiError(response.status, _message(response))
         return response
 
+    @contextlib.contextmanager
+    def upgrade(
+        self, path: str, query: Mapping[str, str] | None = None, body: object = None
+    ) -> Iterator[tuple["Duplex", Iterator[bytes]]]:
+        """Post a request that turns into a raw stream; yield the connection, and what it receives.
+
+        Raises as `call` does, and OSError.
+        """
+        from swarmd.client import duplex, https  # noqa: PLC0415 - slow to import
+
+        data, headers = _encoded(body), {"Upgrade": "tcp", **self.own_headers}
+        if self.host.startswith("https://"):
+            headers["Authorization"] = f"Bearer {https.token()}"
+            stream: Duplex = duplex.TlsDuplex(https.server_at(self.host))
+        else:
+            stream = duplex.Duplex(_connected(self.host, None))
+        with stream.connection, BufferedReader(stream) as reader:
+            stream.send(_head("POST", path, query, headers, len(data)) + data)
+            response = Response(reader, stream.connection)
+            if response.status >= 400:
+                raise ApiError(response.status, _message(response))
+            try:
+                yield stream, iter(lambda: reader.read1(duplex.CHUNK_BYTES), b"")
+            finally:
+                stream.abort()
+
     def _check_level(self, complaint: str) -> None:
         from swarmd.model.features import PORT_ADDRESSES_LEVEL  # noqa: PLC0415 - slow to import
 
@@ -327,7 +356,8 @@ def _head(
 ) -> bytes:
     if query:
         target += "?" + "&".join(f"{name}={quoted(value)}" for name, value in query.items())
-    lines = [f"{method} {target} HTTP/1.1", "Host: swarmd", "Connection: close"]
+    connection = "Upgrade" if "Upgrade" in (headers or {}) else "close"
+    lines = [f"{method} {target} HTTP/1.1", "Host: swarmd", f"Connection: {connection}"]
     lines += [f"{name}: {value}" for name, value in (headers or {}).items()]
     if size or method == "POST":
         lines += [f"Content-Type: {kind}", f"Content-Length: {size}"]

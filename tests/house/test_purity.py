@@ -44,12 +44,13 @@ IO = {
         "background backup completion console_run docker_cli doctor front importing node_logs pipe project rebuild "
         "stats status token user user_context volume_operations"
     ),
+    "cli.commands.daily": "execute target terminal",
     "cli.commands.hosts": "checkout installed remote rolling",
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files manage wait",
     "cli.commands.swarm": "ca flags manage",
     "cli.plan": "backup_client run",
-    "client": "files http https operations planned remembered ssh",
+    "client": "duplex files http https operations planned remembered ssh",
     "console": "access assets client feed main planner server stacks terminal volumes",
     "daemon": "daemon main metrics_server node_runner preflight systemd task_api",
     "daemon.lifecycle": "init join leave recover restore transfer_leadership",

@@ -41,7 +41,7 @@ class Passed(click.Command):
                 f"`swarmd {self.name}` needs the docker command: install it (`apt install docker-cli`, "
                 "or docker.io before Debian 13)"
             )
-        flags = ["-it"] if self.name == "exec" and _wants_terminal(ctx.args) else []
+        flags = ["-it"] if self.name == "exec" and wants_terminal(ctx.args) else []
         command = [str(self.name), *flags, *ctx.args]
         if session.host.startswith("https://"):
             with tempfile.TemporaryDirectory() as folder:
@@ -76,7 +76,7 @@ def _waited_for(docker: "subprocess.Popen[bytes]") -> int:
     return status if status >= 0 else 128 - status
 
 
-def _wants_terminal(args: list[str]) -> bool:
+def wants_terminal(args: list[str]) -> bool:
     """Whether a person asks for just a shell, which without `-it` would exit at once."""
     is_shell = len(args) == 2 and args[1].rpartition("/")[2] in _SHELLS
     return is_shell and os.isatty(0) and os.isatty(1)

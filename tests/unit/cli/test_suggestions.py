@@ -17,7 +17,7 @@ from tests.unit.cli.conftest import Cli
         ("service restart web", 1, "'swarmd service update --force'"),
         ("deploy -c x.yml shop", 1, "'swarmd stack deploy'"),
         ("init", 1, "'swarmd swarm init'"),
-        ("ps", 1, "'swarmd service ps' or 'swarmd stack ps' or 'swarmd node ps'"),
+        ("rm", 1, "'swarmd service rm' or 'swarmd stack rm' or 'swarmd node rm'"),
         ("service stop web", 1, "'swarmd service scale'"),
         ("--host unix:///x attach web", 1, "'docker -H unix:///x attach'"),
         ("--hots unix:///x service ls", 125, "'--host'"),

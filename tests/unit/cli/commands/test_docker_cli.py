@@ -27,6 +27,7 @@ def test_exec_becomes_the_docker_command_on_swarmd_s_socket(tmp_path: Path) -> N
         command, env={**os.environ, "PATH": path}, capture_output=True, text=True, check=False
     )
     assert (ran.returncode, ran.stdout) == (7, "<--host><unix:///s.sock><exec><-it><web.2><ls><-l>")
+    command[command.index("exec")] = "top"  # exec does without it
     ran = subprocess.run(
         command, env={**os.environ, "PATH": "/nowhere"}, capture_output=True, text=True, check=False
     )

@@ -1,0 +1,120 @@
+"""`swarmd exec`: Compose's command for a service of the project, and Docker's for a container."""
+
+import contextlib
+import os
+import shutil
+import time
+from collections.abc import Mapping
+from typing import Any
+
+import click
+
+from swarmd.cli.command import TYPED, Session, command, repeated, switch
+from swarmd.cli.commands import docker_cli
+from swarmd.cli.commands.daily import terminal
+from swarmd.cli.commands.daily.target import Target
+from swarmd.cli.flags import parse
+from swarmd.client.files import text
+from swarmd.client.http import Client, Json, path
+from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
+
+#: The engine may store the exit code a moment after the output has ended.
+_EXIT_POLLS, _POLL_INTERVAL_S = 100, 0.05
+
+
+@command("exec", "SERVICE|CONTAINER COMMAND [ARG...]", count=(2, None), is_interspersed=False)
+@switch("-d", "--detach", text="Run the command in the background")
+@click.option("--detach-keys", default="", help="The keys that detach from the command")
+@repeated("-e", "--env", text="Set environment variables")
+@repeated("--env-file", text="Read environment variables from a file")
+@click.option("--index", type=int, default=0, help="The replica of the service")
+@switch("-i", "--interactive", default=None, text="Pass the input on (default true for a service)")
+@switch("-T", "--no-tty", "--no-TTY", "no_tty", text="Allocate no terminal")
+@switch("--privileged", text="Give extended privileges to the command")
+@switch("-t", "--tty", default=None, text="Allocate a terminal (for a service, if you have one)")
+@click.option("-u", "--user", default="", help="Run the command as this user")
+@click.option("-w", "--workdir", default="", help="Run the command in this directory")
+def exec_(session: Session, args: list[str], /, **flags: Any) -> Any:
+    """Run a command in a service of the project, or in a task or container on any node.
+
+    `swarmd exec db psql` works as in Compose, and `swarmd exec -it shop_db.1 psql` as in Docker.
+    """
+    task = _find_task(session, args[0], flags["index"])
+    if task is None and flags["index"]:
+        raise InvalidArgumentError(f"{args[0]} is no service of a project here: leave out --index")
+    if task is None and shutil.which("docker") and not flags["no_tty"]:
+        ctx = click.get_current_context()  # docker has settings of its own, such as detachKeys
+        return docker_cli.exec_.invoke(docker_cli.exec_.make_context("exec", ctx.meta[TYPED], ctx))
+    if task is None and not docker_cli.wants_terminal(args):
+        flags |= {name: bool(flags[name]) for name in ("interactive", "tty")}
+    body = _build_body(args[1:], flags)
+    if task:  # a node could claim another container's id, but not its name
+        name = session.client.get(path("services", task["ServiceID"]))["Spec"]["Name"]
+        args[0] = f"{name}.{task.get('Slot') or task['NodeID']}.{task['ID']}"
+    return _execute(session.client, args[0], body)
+
+
+def _find_task(session: Session, name: str, index: int) -> Json | None:
+    """The task of the project's service; None if the name is left to the daemon."""
+    if session.project_flags:
+        return Target(session).find_running_task(name, index)
+    try:
+        target = Target(session)
+        if target.find(name) is None:
+            return None
+    except (SwarmError, OSError):  # a container needs neither a project nor a manager
+        return None
+    # `db` is also the beginning of one id in 256, which nobody means.
+    container = session.client.find(path("containers", name, "json"))
+    is_container = container and container["Name"] == f"/{name}" and not index
+    return None if is_container else target.find_running_task(name, index)
+
+
+def _build_body(argv: list[str], flags: Mapping[str, Any]) -> Json:
+    is_attached = not flags["detach"]
+    has_input = is_attached and flags["interactive"] is not False
+    has_tty = terminal.choose_tty(
+        is_asked=flags["tty"], is_refused=flags["no_tty"], has_input=has_input
+    )
+    filed = [
+        line for file in flags["env_file"] for line in parse.env_file(text(file), file, os.environ)
+    ]
+    return {
+        "Cmd": argv,
+        "Env": [*filed, *(parse.env(entry, os.environ) for entry in flags["env"])],
+        "User": flags["user"],
+        "WorkingDir": flags["workdir"],
+        "Privileged": flags["privileged"],
+        "DetachKeys": flags["detach_keys"],
+        "Tty": has_tty,
+        "ConsoleSize": terminal.read_size() if has_tty else None,
+        "AttachStdin": has_input,
+        "AttachStdout": is_attached,
+        "AttachStderr": is_attached,
+    }
+
+
+def _execute(client: Client, container: str, body: Json) -> int:
+    created = client.post(path("containers", container, "exec"), body)
+    assert isinstance(created, dict)
+    base, has_tty, has_input = path("exec", created["Id"]), body["Tty"], body["AttachStdin"]
+    if not body["AttachStdout"]:
+        client.post(f"{base}/start", {"Detach": True, "Tty": has_tty})
+        return 0
+    start = {"Tty": has_tty, "ConsoleSize": body["ConsoleSize"]}
+    with contextlib.ExitStack() as stack:
+        duplex, output = stack.enter_context(client.upgrade(f"{base}/start", body=start))
+        if has_tty:
+            stack.enter_context(
+                terminal.lend_terminal(client, f"{base}/resize", has_input=has_input)
+            )
+        terminal.relay(duplex, output, has_tty=has_tty, has_input=has_input)
+    for _ in range(_EXIT_POLLS):
+        state = client.get(f"{base}/json")
+        if not state["Running"] and state["ExitCode"] is not None:
+            return int(state["ExitCode"])
+        time.sleep(_POLL_INTERVAL_S)
+    raise UnavailableError(
+        f"the connection has ended, but the command still runs in {container}: check its result "
+        "before you repeat it"
+    )

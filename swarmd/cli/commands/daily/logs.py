@@ -1,0 +1,113 @@
+"""`swarmd logs`: the output of a project's services, with Compose's prefixes."""
+
+import sys
+import zlib
+from collections.abc import Mapping
+from typing import Any
+
+import click
+
+from swarmd.cli.command import Session, command, switch
+from swarmd.cli.commands.daily.target import Target, has_ended, warn
+from swarmd.cli.commands.service.logs import as_text, frames, parsed_details
+from swarmd.cli.flags import parse
+from swarmd.cli.format.tasks import Names
+from swarmd.client.http import Json, path
+from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
+from swarmd.lib.printable import one_line
+from swarmd.model.labels import SERVICE_ID_LABEL, TASK_ID_LABEL
+
+_SYSTEM_ERROR, _WARNING = 3, 4
+_COLORS = ("cyan", "yellow", "green", "magenta", "blue")
+
+
+@command("logs", "[SERVICE...]", count=(0, None))
+@switch("-f", "--follow", text="Follow log output")
+@click.option("--index", type=int, default=0, help="Show only this replica")
+@switch("--no-color", text="Produce monochrome output")
+@switch("--no-log-prefix", text="Do not print where a line comes from")
+@click.option("--since", default="", help=f"Show logs since a time, {parse.MOMENTS}")
+@click.option(
+    "-n", "--tail", default="all", help="Number of lines to show from the end of each log"
+)
+@switch("-t", "--timestamps", text="Show timestamps")
+@click.option("--until", default="", help="Show logs until a time")
+def logs(session: Session, names: list[str], /, **flags: Any) -> None:
+    """Show the output of a Compose project's services.
+
+    As with a container, it includes restarts, but not the versions before the last update.
+    `swarmd stack logs` has those too.
+    """
+    if flags["index"] and len(names) != 1:
+        raise InvalidArgumentError("--index requires one service to be selected")
+    target = Target(session)
+    services = target.select(names)
+    if not services:
+        what = ", ".join(names) or f"the project {target.project.name}"
+        raise PreconditionError(f"{what} is not deployed: run `swarmd up`")
+    query = {"stdout": "1", "stderr": "1", "details": "1", "tail": flags["tail"]}
+    query |= {name: "1" for name in ("follow", "timestamps") if flags[name]}
+    query |= {name: parse.moment(name, flags[name]) for name in ("since", "until") if flags[name]}
+    if flags["index"]:
+        query["task"] = f"{services[0]['Spec']['Name']}.{flags['index']}"
+    else:
+        query |= (
+            {"service": services[0]["ID"]} if len(names) == 1 else {"stack": target.project.name}
+        )
+    printer = _Printer(target, services, flags)
+    for stream, line in frames(target.client.call("GET", "/swarmd/logs", query).chunks()):
+        if stream == _SYSTEM_ERROR:
+            raise UnavailableError(one_line(line.decode(errors="replace").strip()))
+        if stream == _WARNING:
+            warn(line.decode(errors="replace").strip())
+        else:
+            printer.write(line)
+
+
+class _Printer:
+    """Prints the lines of some services.  As in Compose, both streams go to standard output."""
+
+    def __init__(self, target: Target, services: list[Json], flags: Mapping[str, Any]) -> None:
+        self._client, self._flags, self._nodes = target.client, flags, Names(target.client)
+        self._names = {service["ID"]: target.shorten(service) for service in services}
+        self._width = max(map(len, self._names.values())) + len("-1 ")
+        self._is_terminal = sys.stdout.isatty()
+        self._tasks = {task["ID"]: task for task in target.list_tasks(services)}
+        current = [service["Spec"]["TaskTemplate"]["ContainerSpec"] for service in services]
+        self._outdated = {
+            task["ID"]
+            for task in self._tasks.values()
+            if has_ended(task) and task["Spec"]["ContainerSpec"] not in current
+        }
+        self._prefixes: dict[str, bytes] = {}
+        #: the task whose last line has not ended: the engine cuts a long one into pieces
+        self._unfinished = ""
+
+    def write(self, line: bytes) -> None:
+        *stamp, encoded, text = line.split(b" ", 2 if self._flags["timestamps"] else 1)
+        details = parsed_details(encoded.decode())
+        name, task_id = self._names.get(details[SERVICE_ID_LABEL]), details[TASK_ID_LABEL]
+        if name is None or task_id in self._outdated:
+            return
+        if task_id not in self._prefixes:
+            self._prefixes[task_id] = self._build_prefix(name, task_id).encode()
+        data = as_text(text) if self._is_terminal else text
+        if self._unfinished != task_id:
+            data = (
+                b"\n" * bool(self._unfinished) + self._prefixes[task_id] + b" ".join((*stamp, data))
+            )
+        self._unfinished = "" if text.endswith(b"\n") else task_id
+        sys.stdout.buffer.write(data)
+        sys.stdout.flush()
+
+    def _build_prefix(self, name: str, task_id: str) -> str:
+        if self._flags["no_log_prefix"]:
+            return ""
+        task = (
+            self._tasks.get(task_id) or self._client.find(path("tasks", task_id)) or {"Slot": "?"}
+        )
+        replica = one_line(f"{name}-{task.get('Slot') or self._nodes.node(task['NodeID'])}")
+        prefix = f"{replica:<{self._width}} | "
+        if self._flags["no_color"] or not self._is_terminal:
+            return prefix
+        return click.style(prefix, fg=_COLORS[zlib.crc32(replica.encode()) % len(_COLORS)])

@@ -1,0 +1,133 @@
+"""`swarmd ps`: a line for each replica of the project, without the tasks that came before it."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import click
+
+from swarmd.cli.command import FORMAT_HELP, Session, command, repeated, switch
+from swarmd.cli.commands.daily.target import (
+    ONE_OFF_OF_LABEL,
+    Target,
+    get_container_id,
+    has_ended,
+    is_running,
+)
+from swarmd.cli.format import tables
+from swarmd.cli.format.listing import listed
+from swarmd.cli.format.tasks import Names
+from swarmd.client.http import Json
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.printable import one_line
+
+_STATES = ("paused", "restarting", "removing", "running", "dead", "created", "exited")
+_COLUMNS = ("Name", "Image", "Service", "Node", "RunningFor", "Status", "Ports")
+_HEADINGS = {name: name.upper() for name in (*_COLUMNS, "Command", "Project", "State")} | {
+    "ID": "CONTAINER ID",
+    "RunningFor": "CREATED",
+    "ExitCode": "EXIT CODE",
+}
+
+
+@command("ps", "[SERVICE...]", count=(0, None))
+@switch("-a", "--all", text="Show stopped tasks too, and those of `swarmd run`")
+@click.option("--filter", default="", help='Filter by a property ("status=running")')
+@click.option("--format", default="", help=FORMAT_HELP)
+@switch("--no-trunc", text="Do not truncate output")
+@switch("--orphans", default=True, text="Include services that the files lack (default true)")
+@switch("-q", "--quiet", text="Only display the IDs of containers")
+@switch("--services", text="Only display the names of services")
+@repeated("--status", type=click.Choice(_STATES), metavar="TEXT", text="Show only this state")
+def ps(session: Session, names: list[str], /, **flags: Any) -> None:
+    """List the tasks of a Compose project."""
+    key, _, value = flags["filter"].partition("=")
+    if flags["filter"] and (key != "status" or value not in _STATES):
+        raise InvalidArgumentError(f"--filter takes status= and one of {', '.join(_STATES)}")
+    states = {*flags["status"], value} - {""}
+    states = states or {state for state in _STATES if flags["all"] or state != "exited"}
+    target = Target(session)
+    if not (names or flags["orphans"]) and (loaded := target.load()):
+        names = list(loaded.model["services"])
+    services = target.select(names)
+    for service in target.services.values() if flags["all"] else ():
+        origin = service["Spec"]["Labels"].get(ONE_OFF_OF_LABEL)
+        if origin and (origin in names or not names):
+            services.append(service)
+    found = _build_rows(target, services, is_whole=flags["no_trunc"] or flags["quiet"])
+    rows = [row for row in found if row["State"] in states]
+    rows.sort(key=lambda row: tables.natural_key(row["Name"]))
+    if flags["quiet"] or flags["services"]:
+        cells = dict.fromkeys(row["ID" if flags["quiet"] else "Service"] for row in rows)
+        text = "".join(f"{cell}\n" for cell in cells if cell)
+    else:
+        default = "\t".join(f"{{{{.{column}}}}}" for column in _COLUMNS)
+        text = listed(rows, _HEADINGS, format_=flags["format"], default=default, is_quiet=False)
+    click.echo(text, nl=False)
+
+
+def _build_rows(target: Target, services: Sequence[Json], *, is_whole: bool) -> Iterator[Json]:
+    by_id, names = {service["ID"]: service for service in services}, Names(target.client)
+    slots: dict[tuple[str, object], list[Json]] = {}
+    for task in sorted(
+        target.list_tasks(services), key=lambda t: tables.parse_time(t["CreatedAt"])
+    ):
+        slots.setdefault((task["ServiceID"], task.get("Slot") or task.get("NodeID")), []).append(
+            task
+        )
+    for (service_id, slot), tasks in slots.items():
+        service = by_id[service_id]
+        serving = [task for task in tasks[:-1] if task["DesiredState"] == "running"]
+        for task in (*filter(is_running, serving), tasks[-1]):
+            container, container_id = task["Spec"]["ContainerSpec"], get_container_id(task)
+            state, status = _describe_state(task, tasks[:-1])
+            row = {
+                "ID": container_id if is_whole else tables.short_id(container_id),
+                "Name": f"{service['Spec']['Name']}.{slot}",
+                "Image": container["Image"] if is_whole else tables.image_name(container["Image"]),
+                "Command": " ".join([*container.get("Command", ()), *container.get("Args", ())]),
+                "Project": target.project.name,
+                "Service": service["Spec"]["Labels"].get(ONE_OFF_OF_LABEL)
+                or target.shorten(service),
+                "Node": names.node(task.get("NodeID", "")),
+                "RunningFor": tables.age(task["CreatedAt"], tables.utc_now()),
+                "State": state,
+                "Status": status,
+                "Ports": _describe_ports(service, task) if state == "running" else "",
+            }
+            yield {key: one_line(cell) for key, cell in row.items()} | {
+                "ExitCode": _exit_code(task)
+            }
+
+
+def _exit_code(task: Json) -> int:
+    return int(task["Status"].get("ContainerStatus", {}).get("ExitCode", 0))
+
+
+def _describe_state(task: Json, earlier: Sequence[Json]) -> tuple[str, str]:
+    """The state in the engine's words, and a text for people."""
+    status = task["Status"]
+    elapsed = tables.human_duration(tables.utc_now() - tables.parse_time(status["Timestamp"]))
+    error = f": {status['Err']}" if status.get("Err") else ""
+    if has_ended(task):
+        has_run = get_container_id(task)
+        return (
+            "exited",
+            f"Exited ({_exit_code(task)}) {elapsed} ago" if has_run else f"Ended{error}",
+        )
+    if task["DesiredState"] in ("shutdown", "remove"):
+        return "removing", "Stopping, or its node is down"
+    if is_running(task):
+        return "running", f"Up {elapsed}{' (starting)' * (status['State'] == 'starting')}{error}"
+    if earlier and earlier[-1]["Status"]["State"] in ("failed", "complete"):
+        return "restarting", f"Restarting ({_exit_code(earlier[-1])}){error}"
+    return "created", tables.capitalized(status["State"]) + error
+
+
+def _describe_ports(service: Json, task: Json) -> str:
+    published = service.get("Endpoint", {}).get("Ports", ())
+    ports = [port for port in published if port.get("PublishMode") != "host"]
+    ports += task["Status"].get("PortStatus", {}).get("Ports", ())
+    return ", ".join(
+        f"{port.get('PublishedPort', '')}->{port['TargetPort']}/{port['Protocol']}"
+        for port in ports
+    )

@@ -1,0 +1,114 @@
+"""Finds the project that a command is about, and its services and tasks in the swarm."""
+
+import os
+from collections.abc import Sequence
+from functools import cached_property
+
+import click
+
+from swarmd import compose
+from swarmd.cli.command import Session
+from swarmd.client.http import Json, filters
+from swarmd.compose.relations import name_in
+from swarmd.deploy.project import Asked, find
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.lib.printable import in_lines
+from swarmd.model.names import NAMESPACE_LABEL
+
+#: On the service of `swarmd run`: the service of the files.  Every role sees Docker's labels.
+ONE_OFF_OF_LABEL = "com.docker.stack.one-off-of"
+_ENDED_STATES = ("complete", "shutdown", "failed", "rejected", "orphaned", "remove")
+
+
+def warn(text: str) -> None:
+    """Print to standard error, which leaves the output to the container."""
+    click.echo(in_lines(text), err=True)
+
+
+def has_ended(task: Json) -> bool:
+    """Whether the task's state is final."""
+    return task["Status"]["State"] in _ENDED_STATES
+
+
+def get_container_id(task: Json) -> str:
+    """Empty until the task's process has started."""
+    return str(task["Status"].get("ContainerStatus", {}).get("ContainerID", ""))
+
+
+def is_running(task: Json) -> bool:
+    """Whether the task has a process, healthy or not."""
+    return bool(get_container_id(task)) and not has_ended(task)
+
+
+class Target:
+    """The project of the current directory, or of the flags before the verb."""
+
+    def __init__(self, session: Session, *, needs_files: bool = False) -> None:
+        flags = session.project_flags
+        asked = Asked(
+            files=flags.get("file", ()),
+            name=flags.get("project_name", ""),
+            env_files=flags.get("env_file", ()),
+            directory=flags.get("project_directory", ""),
+        )
+        self.client = session.client
+        self.project = find(asked, os.environ, warn, needs_files=needs_files)
+        self.profiles: Sequence[str] = flags.get("profile", ())
+        # With only a name, the files here may be another project's.
+        self._has_files = bool(self.project.texts and (asked.files or not asked.name))
+
+    @cached_property
+    def services(self) -> dict[str, Json]:
+        """The deployed services by full name, with the one-off ones."""
+        own = filters({"label": [f"{NAMESPACE_LABEL}={self.project.name}"]})
+        return {service["Spec"]["Name"]: service for service in self.client.list("/services", own)}
+
+    def load(self, names: Sequence[str] = ()) -> compose.Loaded | None:
+        """The project's files, if it has any here."""
+        return self.project.load(self.profiles, names)[0] if self._has_files else None
+
+    def shorten(self, service: Json) -> str:
+        """The service's name without the project's."""
+        return str(service["Spec"]["Name"]).removeprefix(f"{self.project.name}_")
+
+    def find(self, name: str) -> Json | None:
+        """The deployed service of this short name."""
+        return self.services.get(name_in(self.project.name, name))
+
+    def select(self, names: Sequence[str]) -> list[Json]:
+        """Those of the named services that are deployed; without names, all but the one-off ones.
+
+        Raises InvalidArgumentError for a name that neither the swarm nor the files have.
+        """
+        regular = [
+            service
+            for _, service in sorted(self.services.items())
+            if ONE_OFF_OF_LABEL not in service["Spec"]["Labels"]
+        ]
+        for name in (name for name in names if not self.find(name)):
+            loaded = self.load()
+            known = {*loaded.model["services"], *loaded.left_out} if loaded else set()
+            if name not in known:
+                others = ", ".join(sorted({*known, *map(self.shorten, regular)})) or "none"
+                raise InvalidArgumentError(
+                    f"no such service: {name}. The project {self.project.name} has {others}"
+                )
+        return list(filter(None, map(self.find, dict.fromkeys(names)))) if names else regular
+
+    def list_tasks(self, services: Sequence[Json]) -> list[Json]:
+        """The tasks of these services, with the ended ones."""
+        ids = [service["ID"] for service in services]
+        return self.client.list("/tasks", filters({"service": ids})) if ids else []
+
+    def find_running_task(self, name: str, index: int) -> Json:
+        """The task of slot `index`, or for 0 the first that runs.  Raises SwarmError."""
+        tasks = sorted(
+            filter(is_running, self.list_tasks(self.select([name]))),
+            key=lambda task: (task.get("Slot", 0), task["NodeID"]),
+        )
+        wanted = (task for task in tasks if task["DesiredState"] in ("running", "complete"))
+        for position, task in enumerate(wanted, 1):
+            if index in (0, task.get("Slot") or position):
+                return task
+        which = f" container #{index}" if index else ""
+        raise PreconditionError(f'service "{name}" is not running{which}: see `swarmd ps --all`')

@@ -1,0 +1,75 @@
+"""Joins this process's input, output and terminal to those of a process in a task."""
+
+import contextlib
+import os
+import signal
+import sys
+import threading
+from collections.abc import Iterator
+
+from swarmd.cli.commands.service.logs import frames
+from swarmd.client.duplex import CHUNK_BYTES, Duplex
+from swarmd.client.http import Client
+from swarmd.errors import InvalidArgumentError, SwarmError
+
+_STDOUT = 1
+
+
+def choose_tty(*, is_asked: bool | None, is_refused: bool, has_input: bool) -> bool:
+    """Whether to allocate a terminal: by default, if input and output both are one."""
+    if is_refused or is_asked is None:
+        return not is_refused and os.isatty(0) and os.isatty(1)
+    if is_asked and has_input and not os.isatty(0):
+        raise InvalidArgumentError("the input device is not a TTY: leave out -t")
+    return is_asked
+
+
+def read_size() -> tuple[int, int] | None:
+    """The rows and columns of the output's terminal, if it is one."""
+    if not os.isatty(1):
+        return None
+    size = os.get_terminal_size(1)
+    return size.lines, size.columns
+
+
+def resize(client: Client, resize_path: str) -> None:
+    """Give the remote terminal the size of this one."""
+    if size := read_size():
+        with contextlib.suppress(SwarmError):  # the process may have ended
+            client.post(resize_path, query={"h": str(size[0]), "w": str(size[1])})
+
+
+@contextlib.contextmanager
+def lend_terminal(client: Client, resize_path: str, *, has_input: bool) -> Iterator[None]:
+    """Meanwhile all keys go to the remote terminal, and its size follows this one's."""
+    with contextlib.ExitStack() as stack:
+        if sys.platform != "win32":
+            import termios  # noqa: PLC0415 - Windows has neither
+            import tty  # noqa: PLC0415
+
+            before = signal.signal(signal.SIGWINCH, lambda *_: resize(client, resize_path))
+            stack.callback(signal.signal, signal.SIGWINCH, before)
+            if has_input:
+                stack.callback(termios.tcsetattr, 0, termios.TCSADRAIN, termios.tcgetattr(0))
+                tty.setraw(0, termios.TCSANOW)
+        resize(client, resize_path)
+        yield
+
+
+def relay(duplex: Duplex, output: Iterator[bytes], *, has_tty: bool, has_input: bool) -> None:
+    """Send the input and print the output, until the output ends."""
+    if has_input:
+        threading.Thread(target=_send_input, args=(duplex,), daemon=True).start()
+    for stream, data in ((_STDOUT, chunk) for chunk in output) if has_tty else frames(output):
+        file = sys.stdout if stream == _STDOUT else sys.stderr
+        file.buffer.write(data)
+        file.flush()
+
+
+def _send_input(duplex: Duplex) -> None:
+    with contextlib.suppress(OSError):  # the process need not read it all
+        try:
+            while data := os.read(0, CHUNK_BYTES):
+                duplex.send(data)
+        finally:
+            duplex.send_eof()
