@@ -10,5 +10,6 @@ Decide (no I/O): `task` and `outcome` (one task: what next, and what an outcome 
 Act: `loop` (the `Agent`), `executor` (orders → engine), `pulls` (images), `node_local` (networks that
 the node makes by itself), `files` (secrets and configs → memory), `observe` (engine → worker),
 `session` and `dispatcher` (the leader), `logs`, `state` (disk), `homes` (whose data is here),
-`leases` (how long a slot may run without the leader), `prober` (runs probes), `waiting`.
+`leases` (how long a slot may run without the leader), `prober` (runs probes),
+`port_wait` (the ports that a task without a check waits for), `waiting`.
 """

@@ -12,6 +12,7 @@ import msgspec
 from swarmd.agent.assigned import SpecKey
 from swarmd.model.base import Labels
 from swarmd.model.container_options import Hook
+from swarmd.model.rollout import PullPolicy
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task
 from swarmd.ports import Container
@@ -44,6 +45,8 @@ class Pull(_Tagged, frozen=True, kw_only=True):
     is_pinned: bool = False
     #: percent of the disk above which the image is removed once it is unneeded; 0 for never
     prune_at: int = 0
+    #: a node below `ROLLOUT_LEVEL` ignores it
+    policy: PullPolicy = PullPolicy.ALWAYS
 
     def __repr__(self) -> str:
         """Without the credentials: actions are logged."""

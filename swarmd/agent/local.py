@@ -10,7 +10,7 @@ from swarmd.model.container_options import options_of
 from swarmd.model.ids import TaskID
 from swarmd.model.names import is_mutable
 from swarmd.model.spec import ContainerSpec, ServiceSpec
-from swarmd.model.task import Task, TaskState, TaskStatus, task_name
+from swarmd.model.task import PortState, Task, TaskState, TaskStatus, task_name
 from swarmd.ports import Container, Timestamp
 from swarmd.wire.task_networks import TaskNetworks
 
@@ -62,6 +62,8 @@ class Memory(Record, frozen=True, kw_only=True):
     not_live: str = ""
     post_start: HookRun = HookRun()
     pre_stop: HookRun = HookRun()
+    #: None while it waits for its port, or if it waits for none
+    port_state: PortState | None = None
 
 
 class Image(Enum):
@@ -158,7 +160,8 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     def unreadiness(self) -> str:
         """Why its readiness probe fails.  Without a verdict, what was last reported holds."""
         verdict, status = self.memory.readiness, self.memory.status
-        return (status.err if status.is_unready else "") if verdict is None else verdict
+        is_unready = status.is_unready and not status.has_lost_port  # that is the leader's verdict
+        return (status.err if is_unready else "") if verdict is None else verdict
 
     @property
     def lacks_files(self) -> bool:

@@ -7,6 +7,7 @@ remove its network rules.
 import msgspec
 
 from swarmd.agent.local import Local
+from swarmd.agent.port_wait import list_awaited_ports
 from swarmd.model.ids import TaskID
 from swarmd.model.project import main_address
 from swarmd.model.spec import ServiceSpec
@@ -32,6 +33,8 @@ class LocalContainer(msgspec.Struct, frozen=True, kw_only=True):
     is_unready: bool = False
     #: where its probes go
     address: str = ""
+    #: see `port_wait`
+    awaited_ports: tuple[int, ...] = ()
 
 
 class Presence:
@@ -61,6 +64,7 @@ class Presence:
             is_serving=_is_serving(local),
             is_unready=local.memory.status.is_unready,
             address=_own_address(local, container),
+            awaited_ports=list_awaited_ports(local),
         )
         self._put(shown)
 

@@ -1,21 +1,34 @@
 """Runs the probes of this node's containers, and hands their verdicts to the worker."""
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable, Iterable
 from functools import partial
 
 from swarmd.agent.local import Local
+from swarmd.agent.port_wait import record_port
 from swarmd.agent.presence import LocalContainer
-from swarmd.agent.probes import Liveness, Readiness, on_the_beat, with_liveness, with_readiness
+from swarmd.agent.probes import (
+    EAGER_PAUSE,
+    Liveness,
+    Readiness,
+    on_the_beat,
+    with_liveness,
+    with_readiness,
+)
 from swarmd.model.container_options import Probe, options_of
 from swarmd.model.ids import TaskID
+from swarmd.model.rollout import PORT_WAIT
+from swarmd.model.settings import value
 from swarmd.model.spec import SECOND
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
 from swarmd.ports.task_probes import ProbeRequest, TaskProbes
 
 log = logging.getLogger(__name__)
+
+_CLOSED_PORT_INTERVAL = 5 * SECOND
 
 Change = Callable[[TaskID, Callable[[Local], Local]], None]
 
@@ -55,7 +68,27 @@ class Prober:
             loops.append(self._keep(container, probe, tally))
         if probe := options.live:
             loops.append(self._keep(container, probe, Liveness(probe, self._now())))
+        if container.awaited_ports:
+            loops.append(self._await_port(container))
         return [self._group.create_task(loop) for loop in loops]
+
+    async def _await_port(self, container: LocalContainer) -> None:
+        try:
+            async with asyncio.timeout(value(container.spec.labels, PORT_WAIT) / SECOND):
+                await self._poll_ports(container, EAGER_PAUSE)
+        except TimeoutError:
+            self._change(container.task.id, partial(record_port, is_open=False))
+            await self._poll_ports(container, _CLOSED_PORT_INTERVAL)
+        self._change(container.task.id, partial(record_port, is_open=True))
+
+    async def _poll_ports(self, container: LocalContainer, interval: int) -> None:
+        while True:
+            for port in container.awaited_ports:
+                probe = Probe(port=port, interval=interval, timeout=SECOND)
+                with contextlib.suppress(OSError):  # such as a process that has just ended
+                    if not await self._probes.ask(_request(container, probe)):
+                        return
+            await asyncio.sleep(on_the_beat(interval, self._now()) / SECOND)
 
     async def _keep(
         self, container: LocalContainer, probe: Probe, tally: Readiness | Liveness

@@ -12,13 +12,31 @@ from collections.abc import Awaitable, Callable
 from swarmd.agent.actions import Lost, Pull, Pulled
 from swarmd.agent.assigned import SpecKey
 from swarmd.config import AgentConfig
+from swarmd.engine.archive import pinned_digest
 from swarmd.errors import EngineError
+from swarmd.model.rollout import PULL_POLICY, PullPolicy
+from swarmd.model.service import StoredSpec
+from swarmd.model.settings import prune_threshold, shares_image, value
 
 log = logging.getLogger(__name__)
 
 _Key = tuple[SpecKey, str]
 #: Gets an image, and calls back once the registry has answered.  Raises EngineError.
 FetchImage = Callable[[Pull, Callable[[], None]], Awaitable[Pulled]]
+
+
+def make_pre_pull(stored: StoredSpec, image: str, registry_auth: str) -> Pull:
+    """The request with which a node fetches a version's image before it has a task of it."""
+    labels = stored.spec.labels
+    return Pull(
+        image=image,
+        version=(stored.service_id, stored.version),
+        registry_auth=registry_auth,
+        is_shared=shares_image(labels),
+        is_pinned=bool(pinned_digest(stored.spec.image)),
+        prune_at=prune_threshold(labels),
+        policy=PullPolicy(value(labels, PULL_POLICY)),
+    )
 
 
 class _UnderWay:

@@ -33,6 +33,7 @@ from swarmd.agent.actions import (
     Start,
 )
 from swarmd.agent.local import Image, Local, Memory, Stopping, container_spec
+from swarmd.agent.port_wait import awaits_port, describe_closed_port
 from swarmd.agent.probes import describe_slow_start, slow_start_ends_at
 from swarmd.agent.statuses import UNHEALTHY, at_least, ended, with_memory, with_status
 from swarmd.defaults import STOP_GRACE
@@ -41,7 +42,8 @@ from swarmd.model.base import Record
 from swarmd.model.container_options import options_of
 from swarmd.model.ids import ClusterID
 from swarmd.model.names import is_mutable
-from swarmd.model.settings import prune_threshold, shares_image
+from swarmd.model.rollout import PULL_POLICY, PullPolicy
+from swarmd.model.settings import prune_threshold, shares_image, value
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.writers import needs_guard
 from swarmd.model.task import NOT_READY, ContainerStatus, HostPort, TaskState, TaskStatus
@@ -158,7 +160,10 @@ def _make(local: Local) -> Step:
 def _pull(local: Local) -> Pull | None:
     """The pull that has to come before the create, if any."""
     is_missing, is_stale = local.image is Image.MISSING, local.image is Image.STALE
-    is_open = is_mutable(local.image_name) and not local.pinned_image
+    policy = PullPolicy(value(local.spec.labels, PULL_POLICY))
+    is_open = (
+        is_mutable(local.image_name) and not local.pinned_image and policy is PullPolicy.ALWAYS
+    )
     is_due = is_missing or (local.image is Image.UNASKED and is_open)
     if not (is_due or is_stale) or local.registry_auth is None:
         return None
@@ -172,6 +177,7 @@ def _pull(local: Local) -> Pull | None:
         is_shared=shares_image(local.spec.labels),
         is_pinned=bool(pinned_digest(container_spec(local.spec).image)),
         prune_at=prune_threshold(local.spec.labels),
+        policy=policy,
     )
 
 
@@ -231,7 +237,8 @@ def _alive(local: Local, container: Container) -> Local:
         is_checked, unready = True, describe_slow_start(local)
     if is_checked and local.state is TaskState.STARTING:
         process = msgspec.structs.replace(process, health_output=_check_output(local, container))
-    if (is_checked and local.state is TaskState.STARTING) or local.awaits_readiness:
+    is_awaited = local.state is TaskState.STARTING and (is_checked or awaits_port(local))
+    if is_awaited or local.awaits_readiness:
         starting = msgspec.structs.replace(
             local.memory.status, message="starting", container=process, err=unready
         )
@@ -239,8 +246,11 @@ def _alive(local: Local, container: Container) -> Local:
     running = TaskStatus(
         state=TaskState.RUNNING,
         message=NOT_READY if unready else "started",
-        err=unready or (local.lost_image and _BY_TAG.format(local.lost_image)),
+        err=unready
+        or describe_closed_port(local)
+        or (local.lost_image and _BY_TAG.format(local.lost_image)),
         is_unready=bool(unready),
+        port_state=local.memory.port_state,
         container=process,
         host_ports=_host_ports(local.spec, container),
     )

@@ -20,7 +20,7 @@ from swarmd.kept_logs.gather import Gathering
 from swarmd.kept_logs.query import Query
 from swarmd.lib.golang import nanoseconds
 from swarmd.model.assignment import LogBatch, LogOptions
-from swarmd.model.features import DEPLOYMENTS_LEVEL
+from swarmd.model.features import DEPLOYMENTS_LEVEL, ROLLOUT_LEVEL
 from swarmd.model.ids import NodeID, RequestID, Version
 from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.model.stack import AtomicState
@@ -181,6 +181,8 @@ class Call:
         def with_revisions(view: View, now: Timestamp) -> Sequence[Change]:
             if self.author.message or self.author.atomic:
                 check_level(view, DEPLOYMENTS_LEVEL, "atomic deployments and messages")
+            if self.author.is_guarded:
+                check_level(view, ROLLOUT_LEVEL, "guarded deployments")
             changes = self.permitted(view, decide(view, now), now)
             check_quotas(view, changes, now)
             return recorded(view, changes, now, self.author)
@@ -219,7 +221,12 @@ def _author(request: Request) -> Author:
         raise BadRequestError('write an atomic deployment as "ID; atomic", without a value')
     atomic = AtomicState.SENDING if "atomic" in terms else None
     return Author(
-        principal, deployment, message=terms.get("message", ""), atomic=atomic, timeout=timeout
+        principal,
+        deployment,
+        message=terms.get("message", ""),
+        atomic=atomic,
+        timeout=timeout,
+        is_guarded="guarded" in terms,
     )
 
 

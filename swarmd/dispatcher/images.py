@@ -11,6 +11,7 @@ from swarmd.model.names import built_parts, is_mutable, registry_of, short_image
 from swarmd.model.node import Node, NodeState
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service, StoredSpec
+from swarmd.model.storage.operation import Action, Operation
 from swarmd.store.entry import Change, PutService
 from swarmd.store.view import View
 
@@ -40,6 +41,20 @@ def nodes_of(view: View, stored: StoredSpec) -> set[NodeID]:
     """The nodes that should run a task of this version of a spec."""
     tasks = view.tasks_of(stored.service_id).values()
     return {t.node_id for t in tasks if t.is_wanted and t.spec_version == stored.version}
+
+
+def list_moving_versions(view: View, operation: Operation) -> list[StoredSpec]:
+    """The versions of the tasks that a move will start on its node."""
+    if operation.action is not Action.MOVE:
+        return []
+    names = (operation.service, *operation.sharers)
+    keys = {
+        (service.id, task.spec_version)
+        for service in filter(None, map(view.service_named, names))
+        for task in view.tasks_of(service.id).values()
+        if task.is_active and (operation.sharers or task.slot == operation.slot)
+    }
+    return [view.specs_of(service_id)[version] for service_id, version in sorted(keys)]
 
 
 def credentials(view: View, service: Service) -> str:

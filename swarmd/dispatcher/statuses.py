@@ -13,6 +13,7 @@ from itertools import islice
 
 import msgspec
 
+from swarmd.dispatcher.control.versions import last_good
 from swarmd.errors import NotPermittedError
 from swarmd.lib.golang import int64_or_zero
 from swarmd.model.assignment import FoundImage, StatusUpdate
@@ -22,6 +23,7 @@ from swarmd.model.features import (
     HISTORY_LEVEL,
     INTERRUPTIONS_LEVEL,
     PROBES_LEVEL,
+    ROLLOUT_LEVEL,
     RUN_TIMES_LEVEL,
     SCALING_LEVEL,
 )
@@ -30,7 +32,7 @@ from swarmd.model.names import PROTOCOLS
 from swarmd.model.networking.devices import engine_name
 from swarmd.model.service import StoredSpec
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.task import TaskState, TaskStatus
+from swarmd.model.task import PortState, Task, TaskState, TaskStatus
 from swarmd.store.entry import Change, PatchTask, PutSpec, level_of
 from swarmd.store.view import View
 
@@ -56,6 +58,8 @@ def accepted(view: View, node_id: NodeID, updates: Iterable[StatusUpdate]) -> It
             raise NotPermittedError(f"task {task.id} is not assigned to node {node_id}")
         status = _cut(_with_network_names(view, update.status), level_of(view.cluster))
         status = task.stopped_as(status)
+        if status.port_state is PortState.CLOSED and _must_answer(view, task):
+            status = msgspec.structs.replace(status, is_unready=True)
         if status.host_ports:
             status = _with_own_ports(status, view.spec_of(task))
         is_guess = status.is_interrupted or task.status.is_interrupted
@@ -63,6 +67,15 @@ def accepted(view: View, node_id: NodeID, updates: Iterable[StatusUpdate]) -> It
             continue
         if status.state.rank >= task.state.rank and status != task.status:
             yield PatchTask(id=task.id, status=status)
+
+
+def _must_answer(view: View, task: Task) -> bool:
+    """Whether the task's version is untried, and replaces one whose port answered."""
+    service = view.service(task.service_id)
+    good = last_good(view, service) if service else None
+    if good is None or not good.has_answered:
+        return False
+    return view.specs_of(task.service_id)[task.spec_version].is_untried
 
 
 def first_images(view: View, node_id: NodeID, images: Iterable[FoundImage]) -> Iterator[Change]:
@@ -135,4 +148,7 @@ def _cut(status: TaskStatus, level: int) -> TaskStatus:
         is_unready=status.is_unready
         and status.state is TaskState.RUNNING
         and level >= PROBES_LEVEL,
+        port_state=status.port_state
+        if status.state is TaskState.RUNNING and level >= ROLLOUT_LEVEL
+        else None,
     )

@@ -23,6 +23,7 @@ from swarmd.images.prune import Pruner
 from swarmd.images.sources import Search, Source
 from swarmd.model.names import BUILT, is_mutable, is_refused_login
 from swarmd.model.node import Node
+from swarmd.model.rollout import PullPolicy
 from swarmd.net.caller import RpcConnection
 from swarmd.net.serve import Handler
 from swarmd.peers import methods
@@ -45,6 +46,7 @@ _UNPINNED = (
     "name the image by digest or id, or load it on a manager"
 )
 _NO_SOURCE = "no node sent a verifiable copy: pull the image on one, or load it on a manager"
+_NEVER = "the pull policy is never: load the image on the node, or deploy with another policy"
 _NOT_KEPT = "no node sent this built image: start a node that has it, or deploy with --build"
 
 
@@ -106,7 +108,7 @@ class Images:
             refusal = EngineError(404, "an image id cannot be pulled")
             return Pulled(image_id=await self._copy(pull, refusal))
         try:
-            digest = await self._pull(pull.image, pull.registry_auth, answered)
+            digest = await self._pull_if_allowed(pull, answered)
         except EngineError as error:
             if not pull.is_shared or await self._engine.inspect_image(pull.image):
                 raise
@@ -114,6 +116,11 @@ class Images:
         if digest and is_mutable(pull.image):
             await self._name_by_digest(pull, digest)
         return Pulled(digest=digest)
+
+    async def _pull_if_allowed(self, pull: Pull, answered: Callable[[], None]) -> str:
+        if pull.policy is PullPolicy.NEVER:
+            raise EngineError(404, _NEVER)
+        return await self._pull(pull.image, pull.registry_auth, answered)
 
     async def _pull(self, image: str, auth: str, answered: Callable[[], None]) -> str:
         """If the registry refuses the swarm's login, try the service's own."""
@@ -242,18 +249,19 @@ class Images:
         """See `pre_pull.PullOn`."""
         own = self._identity()
         if node.id == own.node_id:
-            return await self._pre_pull(pull)
+            return await self.pre_pull(pull)
         link = await self._peers.to_node(node, own.advertise_address)
         return unpack(await link.call(methods.PRE_PULL, pack(pull), timeout_s=None), str)
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
         """Answer a manager's `pull_on`."""
-        return pack(await self._pre_pull(unpack(payload, Pull)))
+        return pack(await self.pre_pull(unpack(payload, Pull)))
 
-    async def _pre_pull(self, pull: Pull) -> str:
+    async def pre_pull(self, pull: Pull) -> str:
+        """Fetch an image before a task needs it.  Returns why this node lacks it, or ""."""
         is_here = await self._engine.inspect_image(pull.image) is not None
         try:
-            if is_mutable(pull.image) or not is_here:
+            if not is_here or (is_mutable(pull.image) and pull.policy is PullPolicy.ALWAYS):
                 await self.fetch(pull, lambda: None)
         except EngineError as error:
             return "" if is_here else error.message  # a task would use the local image too

@@ -9,16 +9,15 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from swarmd.agent.actions import Pull
 from swarmd.agent.assigned import SpecKey
+from swarmd.agent.pulls import make_pre_pull
 from swarmd.dispatcher.images import credentials, is_pre_pulling, nodes_of, pre_pull_ended
 from swarmd.dispatcher.swarm_logins import header, login_of
-from swarmd.engine.archive import pinned_digest
 from swarmd.errors import SwarmError
 from swarmd.explain.forecast import Forecast
 from swarmd.lib.bell import Bell
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
-from swarmd.model.settings import prune_threshold, shares_image
 from swarmd.ports import Crypto, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind
@@ -89,16 +88,8 @@ class PrePulls:
 
     async def _pre_pull(self, view: View, service: Service) -> None:
         spec = view.spec(service)
-        pull = Pull(
-            image=spec.image,
-            version=(service.id, service.spec_version),
-            registry_auth=header(
-                self._crypto, login_of(view, spec.image), credentials(view, service)
-            ),
-            is_shared=shares_image(spec.labels),
-            is_pinned=bool(pinned_digest(spec.image)),
-            prune_at=prune_threshold(spec.labels),
-        )
+        auth = header(self._crypto, login_of(view, spec.image), credentials(view, service))
+        pull = make_pre_pull(view.current(service), spec.image, auth)
         planned = await planned_nodes(view, service, self._store.now())
         self._planned[pull.version] = planned
         nodes = (node for node in view.nodes().values() if node.id in planned)

@@ -12,7 +12,13 @@ import msgspec
 
 from swarmd.agent.actions import Pull
 from swarmd.agent.assigned import SpecKey
-from swarmd.dispatcher.images import is_pre_pulling, needed, nodes_of, references
+from swarmd.dispatcher.images import (
+    is_pre_pulling,
+    list_moving_versions,
+    needed,
+    nodes_of,
+    references,
+)
 from swarmd.engine.archive import is_foreign, pinned_digest
 from swarmd.errors import NotFoundError, NotPermittedError, PreconditionError
 from swarmd.images.copies import Offer
@@ -107,6 +113,9 @@ async def permitted_spec(view: View, planned: Planned, node_id: str, key: SpecKe
     if service and stored and (is_built or shares_image(view.spec(service).labels)):
         if node_id in nodes_of(view, stored):
             return stored
+        for operation in view.open_operations().values():
+            if operation.node_id == node_id and stored in list_moving_versions(view, operation):
+                return stored
         is_next = is_pre_pulling(service) and stored.version == service.spec_version
         if is_next and node_id in await planned(key):
             return stored

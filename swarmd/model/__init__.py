@@ -16,6 +16,7 @@ The other packages share these types.
     capabilities       Linux capabilities to add and drop
     settings           swarmd's own settings, stored in labels
     setting_types      the types of their values
+    rollout            settings that make deployments safe
     routes             HTTP routes and their options, stored in labels
     project            the settings with which tasks behave like containers of Compose
     traefik/           reads the labels of Traefik

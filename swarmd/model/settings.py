@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model import features, project, routes
+from swarmd.model import features, project, rollout, routes
 from swarmd.model.setting_types import (
     COMMA_LIST,
     COMMAND,
@@ -32,8 +32,8 @@ from swarmd.model.setting_types import (
 )
 from swarmd.model.storage import volumes
 
-#: By label.  `project`, `routes` and `volumes` have rows of their own.
-SETTINGS: dict[str, Setting] = {**routes.SETTINGS, **volumes.SETTINGS, **project.SETTINGS}
+#: By label.  Some modules have rows of their own.
+SETTINGS = {**routes.SETTINGS, **volumes.SETTINGS, **project.SETTINGS, **rollout.SETTINGS}
 BINPACK, LEAST_LOAD = "binpack", "least-load"
 _PERCENT = 100
 

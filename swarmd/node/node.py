@@ -103,10 +103,17 @@ class Node:
         self.sampler = Sampler(ports, *self.planes.counters)
         self.collector = Collector(own, self.peers, self.sampler)
         self.volumes = VolumeReports(ports.engine, own, self.peers)
-        self._runner = Runner(ports, identity.node_id, self.peers, self._ask_leader, self._export)
+        self.images = Images(ports, own, self.links, self.peers, self._ask_leader)
+        self._runner = Runner(
+            ports,
+            identity.node_id,
+            self.peers,
+            self._ask_leader,
+            self._export,
+            self.images.pre_pull,
+        )
         self._listing = InventorySource(ports.engine)
         self.inventory = InventoryCache(own, self._records, self.peers)
-        self.images = Images(ports, own, self.links, self.peers, self._ask_leader)
         self.checker = Checker(
             ports, own, self.peers, self.gossip.alive, self.planes, settings.state_dir
         )

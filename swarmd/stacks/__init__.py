@@ -7,4 +7,5 @@ stopped    tells a server that has stopped from a one-shot
 outcome    what came of a revision
 compare    the differences between two revisions
 basis      what a saved plan depends on, and what has changed since
+guard      when a failed deployment of `swarmd up` is not taken back
 """

@@ -22,12 +22,13 @@ from swarmd.model.dependencies import awaited_names
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import short_image
 from swarmd.model.project import START_DEADLINE
+from swarmd.model.rollout import PORT_WAIT
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Awaited, Failure, Service
 from swarmd.model.settings import progress_deadline, value
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.writers import WAITING_FOR_WRITER
-from swarmd.model.task import UNPLACED_STATES, Task, TaskState, ending
+from swarmd.model.task import UNPLACED_STATES, PortState, Task, TaskState, ending
 from swarmd.ports import Timestamp
 from swarmd.stacks.stopped import find_stopped_servers
 from swarmd.store.view import View
@@ -64,6 +65,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     slot: str = ""
     #: of a working service: all its tasks run at their first try, and are only being watched
     has_started: bool = False
+    #: of a service that is done: what may be wrong all the same
+    warning: str = ""
     #: slots of a server that have stopped, and that its restart policy leaves so
     stopped_slots: int = 0
 
@@ -133,7 +136,8 @@ class _Release:
         if status and (service.was_rolled_back or status.state.is_paused):
             return self._after_failure(status.failure or Failure(cause=status.message))
         if done := self._done():
-            return self.told(State.DONE, self._with_trial(done))
+            arrived = self.told(State.DONE, self._with_trial(done))
+            return msgspec.structs.replace(arrived, warning=self._describe_closed_port())
         if failure := self._failure():
             return self.told(State.FAILED, self._running(), failure)
         working = self.told(State.WORKING, self._activity())
@@ -173,6 +177,15 @@ class _Release:
             return f"completed in {max(1, round(took_s))} s"
         return "" if is_untried else self._running()
 
+    def _describe_closed_port(self) -> str:
+        for task in self._wanted:
+            if task.status.port_state is PortState.CLOSED:
+                return (
+                    f"its task {task.status.err}. Check the port, and that the server listens on "
+                    f'0.0.0.0. The label {PORT_WAIT} sets another time, or none with ""'
+                )
+        return ""
+
     # ---- failure
 
     def _after_failure(self, failure: Failure) -> Progress:
@@ -197,6 +210,8 @@ class _Release:
             times = f", {attempts} times" if attempts > 1 and not task.is_overdue else ""
             return Failure(cause=f"its task {ending(task)}{times}", task_id=task.id)
         for task in self._wanted:
+            if task.status.has_lost_port:
+                return Failure(cause=f"its task {ending(task)}", task_id=task.id)
             is_looping = task.tried_since and task.created_at - task.tried_since >= self._patience
             if is_looping and not self._has_recovered(task) and (last := self._last_end(task)):
                 return Failure(cause=f"its task {ending(last)}, again and again", task_id=last.id)

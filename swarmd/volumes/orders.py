@@ -8,13 +8,19 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from swarmd.agent.actions import Pull
+from swarmd.agent.pulls import make_pre_pull
 from swarmd.defaults import NODE_PORT
+from swarmd.dispatcher.control.logins import login_for
+from swarmd.dispatcher.images import list_moving_versions, references
+from swarmd.dispatcher.swarm_logins import header, login_of
 from swarmd.errors import NotPermittedError, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.base import Record
 from swarmd.model.features import DUMP_FILES_LEVEL
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.node import Role
+from swarmd.model.service import StoredSpec
 from swarmd.model.settings import BACKUP_COMMAND, BACKUP_KEEP, RESTORE_COMMAND, value
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase
 from swarmd.peers.pool import address_of
@@ -44,6 +50,8 @@ class Order(Record, frozen=True, kw_only=True):
     stack: str = ""
     #: the volumes that a dump covers; None if the service does not say
     dumped: tuple[str, ...] | None = None
+    #: for each image that a move needs, the pulls to try in turn; from `ROLLOUT_LEVEL` on
+    images: tuple[tuple[Pull, ...], ...] = ()
 
 
 class Report(Record, frozen=True, kw_only=True):
@@ -79,7 +87,11 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
     if operation.action is Action.MOVE:
         if (source := view.node(operation.source)) is None:
             raise PreconditionError("the slot's home was removed from the swarm")
-        return Order(source_address=address_of(source, f"0.0.0.0:{NODE_PORT}"))
+        versions = list_moving_versions(view, operation) if operation.phase is Phase.ONLINE else ()
+        return Order(
+            source_address=address_of(source, f"0.0.0.0:{NODE_PORT}"),
+            images=tuple(_list_pulls(view, crypto, stored) for stored in versions),
+        )
     service = view.service_named(operation.service)
     labels = view.spec(service).labels if service else {}
     command = BACKUP_COMMAND if operation.action is Action.BACKUP else RESTORE_COMMAND
@@ -90,6 +102,12 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
         stack=labels.get(NAMESPACE_LABEL, ""),
         dumped=list_dumped_volumes(view, service, operation.slot, node) if service else (),
     )
+
+
+def _list_pulls(view: View, crypto: Crypto, stored: StoredSpec) -> tuple[Pull, ...]:
+    image, service = stored.spec.image, view.services()[stored.service_id]
+    auth = header(crypto, login_of(view, image), login_for(view, service, registry_of(image)))
+    return tuple(make_pre_pull(stored, reference, auth) for reference in references(stored))
 
 
 def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequence[Change]:

@@ -9,9 +9,17 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 
-from swarmd.errors import EngineError, NotPermittedError, SwarmError, UnavailableError
+from swarmd.agent.actions import Pull
+from swarmd.errors import (
+    EngineError,
+    NotPermittedError,
+    PreconditionError,
+    SwarmError,
+    UnavailableError,
+)
 from swarmd.lib.bell import Bell
 from swarmd.model.ids import NodeID
+from swarmd.model.names import short_image
 from swarmd.model.storage.operation import Action, Operation, Phase
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
@@ -45,7 +53,9 @@ class Runner:
         peers: ConnectionPool,
         ask_leader: AskLeader,
         export: Callable[[], Awaitable[bytes]],
+        pre_pull: Callable[[Pull], Awaitable[str]] | None = None,
     ) -> None:
+        self._pre_pull = pre_pull
         self._ports, self._node_id = ports, node_id
         self._ask_leader, self._export = ask_leader, export
         #: None before the first session
@@ -125,7 +135,10 @@ class Runner:
             return _RESTARTED
         while True:
             try:
-                await step.run(await self._order(step))
+                order = await self._order(step)
+                for pulls in order.images:
+                    await self._fetch_image(pulls)
+                await step.run(order)
             except (SwarmError, OSError) as error:
                 why = str(error) or type(error).__name__
             else:
@@ -134,6 +147,17 @@ class Runner:
                 return why
             step.update(error=why)  # the leader shows it, and keeps holding the slot
             await asyncio.sleep(_TIDY_AGAIN_S)
+
+    async def _fetch_image(self, pulls: Sequence[Pull]) -> None:
+        """Raises PreconditionError if none of the pulls brings it."""
+        error = ""
+        for pull in pulls:
+            if self._pre_pull is None or not (error := await self._pre_pull(pull)):
+                return
+        raise PreconditionError(
+            f"image {short_image(pulls[0].image)} could not be fetched, so no task was stopped "
+            f"({error}). Pull or load it there, and try again"
+        )
 
     async def _order(self, step: Step) -> Order:
         """A refusal means that the phase is over, which the session is about to say."""

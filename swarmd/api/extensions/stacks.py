@@ -255,7 +255,8 @@ def _atomic(view: View, revision: StackRevision) -> Mapping[str, object] | None:
         return None
     watched = open_deployment(view, revision.stack)
     is_replaced = atomic.state.is_open and (watched is None or watched.number != revision.number)
-    return {"State": "superseded" if is_replaced else atomic.state, "To": atomic.to}
+    state = "superseded" if is_replaced else atomic.state
+    return {"State": state, "To": atomic.to, **({"IsGuarded": True} if atomic.is_guarded else {})}
 
 
 HANDLERS: Mapping[str, CallHandler] = {

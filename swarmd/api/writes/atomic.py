@@ -15,10 +15,12 @@ from swarmd.model.stack import Atomic, AtomicState, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import (
     AUTOMATIC_ROLLBACK,
+    forked,
     open_deployment,
     revisions,
     written_since,
 )
+from swarmd.stacks.guard import describe_migration, select_triggers
 from swarmd.stacks.progress import PATIENCE, State, judged
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change, PutStackRevision
@@ -51,12 +53,18 @@ def _judged(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp)
     found = judged(
         view, [one for one in view.services_in(revision.stack) if one.id in changed], now
     )
-    if failures := [one for one in found if one.has_failed]:
+    failures = [one for one in found if one.has_failed]
+    if failures and atomic.is_guarded:
+        failures = select_triggers(view, revision.stack, atomic.to, failures)
+    if failures:
         first = next((one for one in failures if one.task_id), failures[0])
         return [failed(revision, f"{first.name}: {first.cause}", now)]
     working = [one for one in found if one.state is not State.DONE]
     if not working:
         return [_put(revision, AtomicState.SUCCEEDED, "converged")]
+    if atomic.is_guarded and not any(one.state is State.WORKING for one in working):
+        # The rest is up to the services' own failure actions, or to a user.
+        return [PutStackRevision(record=replace(revision, atomic=None))]
     # A power cut may have used up the time.  A new leader gives the services a moment to come back.
     least = view.contact.since + min(PATIENCE, atomic.deadline - revision.created_at)
     if atomic.deadline and max(atomic.deadline, least) <= now:
@@ -90,6 +98,11 @@ def _undone(
         except ConflictError as error:
             problem = " ".join(str(error).split())
             continue
+        if atomic.is_guarded and (
+            risk := describe_migration(view, forked(view, changes, now), revision.stack)
+        ):
+            outcome = f"{revision.outcome}; not taken back, because {risk[:_OUTCOME_CHARS]}"
+            return [_put(revision, AtomicState.KEPT, outcome)]
         author = Author(
             _PRINCIPAL,
             request_id,

@@ -307,6 +307,7 @@ def _as_before(stored: StoredSpec, former: StoredSpec) -> StoredSpec:
     """A restored version with the image that it ran then, and the proof that it worked."""
     if former.digest or former.local_images:
         stored = with_image_of(former, stored)
+    stored = replace(stored, has_answered=stored.has_answered or former.has_answered)
     return replace(stored, proven_at=stored.proven_at or former.proven_at or stored.proven_at)
 
 

@@ -98,6 +98,7 @@ class Monitor:
         if exited and not is_exit_success(view, service):
             failed += exited
         early = [task.id for task in _not_lost(failed, self.tasks) if self._counts(task)]
+        early += [t.id for t in self.tasks if t.status.has_lost_port and t.id not in known]
         counted = {task.slot_key for task, _ in self._retries if task.id in known}
         again = {
             task.slot_key: task.id

@@ -22,7 +22,7 @@ from swarmd.model.sameness import is_equivalent
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import CANARY
-from swarmd.model.task import Task, TaskState
+from swarmd.model.task import PortState, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PutSpec, level_of
 from swarmd.store.view import View
@@ -40,7 +40,7 @@ def prove(view: View, service: Service, now: Timestamp) -> Step:
     is_judged = not (is_updating or is_scheduled(current.spec.labels))
     step = evidence(view, service, now) if is_judged else NOTHING
     if step is None:
-        return _proven(current, now)
+        return _proven(_record_answer(current, current_tasks(view, service)), now)
     if good is not None or service.job is not None or len(view.specs_of(service.id)) == 1:
         return step
     earlier = _earlier(view, service, now)
@@ -95,7 +95,7 @@ def _earlier(view: View, service: Service, now: Timestamp) -> Step:
             by_version.setdefault(task.spec_version, []).append(task)
     worked = [v for v, tasks in by_version.items() if _have_worked(specs[v], tasks, now)]
     if worked:
-        return _proven(specs[max(worked)], now)
+        return _proven(_record_answer(specs[max(worked)], by_version[max(worked)]), now)
     lasts = (
         t.running_at + UPDATE_MONITOR for ts in by_version.values() for t in ts if t.is_running
     )
@@ -107,6 +107,11 @@ def _have_worked(stored: StoredSpec, tasks: Sequence[Task], now: Timestamp) -> b
         return any(task.state is TaskState.COMPLETE for task in tasks)
     ran = [(t.observed_at if t.is_terminal else now) - t.running_at for t in tasks if t.running_at]
     return bool(ran) and (max(ran) >= UPDATE_MONITOR or not any(t.has_failed for t in tasks))
+
+
+def _record_answer(stored: StoredSpec, tasks: Sequence[Task]) -> StoredSpec:
+    has_answered = any(task.status.port_state is PortState.OPEN for task in tasks)
+    return replace(stored, has_answered=has_answered)
 
 
 def _proven(stored: StoredSpec, now: Timestamp) -> Step:

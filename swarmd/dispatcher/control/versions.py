@@ -13,10 +13,12 @@ from msgspec.structs import replace
 from swarmd.model.features import CANARY_LEVEL, GOOD_VERSIONS_LEVEL
 from swarmd.model.ids import ID_LENGTH, ServiceID, Version
 from swarmd.model.payload import payload_references
+from swarmd.model.rollout import AUTO_ROLLBACK, PULL_POLICY, PullPolicy
 from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import CANARY, value
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.migration import find_written_data, is_same_image
 from swarmd.model.task import Task
 from swarmd.model.validation.validate import canary_obstacle
 from swarmd.store.entry import Kind, level_of
@@ -98,7 +100,18 @@ def slot_version(view: View, service: Service, old: Task | None) -> Version:
         return service.task_version
     own = view.stored_spec(service.id, old.spec_version) if old else None
     kept = last_good(view, service) if own is None or own.is_untried else own
+    if kept and kept is not own:
+        has_crashed = status is not None and status.failed_tasks
+        newer = own or (view.current(service) if has_crashed else None)
+        kept = newer if newer and _may_have_migrated(newer, kept) else kept
     return kept.version if kept and not missing(view, kept.spec) else service.task_version
+
+
+def _may_have_migrated(newer: StoredSpec, older: StoredSpec) -> bool:
+    """Whether a guarded service must not fall back from one version to the other."""
+    if not value(newer.spec.labels, AUTO_ROLLBACK) or is_same_image(newer, older):
+        return False
+    return bool(find_written_data(newer.spec, older.spec))
 
 
 def missing(view: View, spec: ServiceSpec) -> list[str]:
@@ -133,8 +146,15 @@ def successor(view: View, service: Service, spec: ServiceSpec) -> StoredSpec:
             return replace(source, version=made.version, spec=spec)
     current = view.current(service)
     if not is_same_work(current.spec, spec):
-        return made
+        return replace(made, digest=current.digest) if _keeps_digest(current.spec, spec) else made
     return replace(with_image_of(current, made), is_promoted=current.is_promoted)
+
+
+def _keeps_digest(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether nothing asks for another look at the tag."""
+    is_forced = old.task_template.force_update != new.task_template.force_update
+    is_pulled = value(new.labels, PULL_POLICY) == PullPolicy.ALWAYS
+    return old.image == new.image and not (is_forced or is_pulled)
 
 
 def with_image_of(source: StoredSpec, stored: StoredSpec) -> StoredSpec:

@@ -9,4 +9,5 @@ Modules:
     loss       a slot that has lost its home, and with it its data
     writers    containers outside the swarm that write to a task's data
     operation  a move, backup or restore of a slot's data
+    migration  whether a version may leave data that another cannot read
 """

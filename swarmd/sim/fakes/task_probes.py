@@ -7,7 +7,7 @@ from random import Random
 from swarmd.model.container_options import LIVE, READY, options_of
 from swarmd.model.task import NOT_LIVE, Task, TaskState
 from swarmd.ports.task_probes import ProbeRequest
-from swarmd.sim.fakes.engine_state import EngineState
+from swarmd.sim.fakes.engine_state import BROKEN, EngineState, fate_of
 from swarmd.store.apply import Touched
 from swarmd.store.view import View
 
@@ -27,6 +27,8 @@ class Servers:
 
     def __init__(self) -> None:
         self.is_healed = False
+        #: their containers open no port
+        self.deaf_images = {"deaf", BROKEN}
         #: (container, port, whether it passed)
         self._answered: set[tuple[str, int, bool]] = set()
 
@@ -34,7 +36,7 @@ class Servers:
         """The result of a probe now."""
         spell = asyncio.get_running_loop().time() // _SPELL_S
         draw = Random(f"{request.container_id} {request.port} {spell}").random()
-        passes = self.is_healed or draw >= _UNWELL[request.port]
+        passes = self.is_healed or draw >= _UNWELL.get(request.port, 0)
         self._answered.add((request.container_id, request.port, passes))
         return "" if passes else "connection refused"
 
@@ -70,4 +72,6 @@ class SimTaskProbes:
         container = self._engine.containers.get(request.container_id)
         if container is None or container.pid != request.pid:
             raise ProcessLookupError(request.pid)
+        if fate_of(container) in self._servers.deaf_images:
+            return "connection refused"
         return self._servers.answer(request)

@@ -100,6 +100,11 @@ class _Wait:
         self._poll(self._has_ended)
         if self._atomic_state() in ("undone", "stuck"):
             self._follow_rollback()
+        elif self._revision and self._atomic_state() == "kept":
+            self._fail(
+                f"{self._title()} {self._revision['Outcome']}.  Correct the cause, and deploy again. "
+                "The former image may need a backup of that data."
+            )
         elif self._atomic_state() == "superseded":
             self._fail(f"{self._title()} was superseded by a later deployment.")
         elif self._failures:
@@ -109,6 +114,9 @@ class _Wait:
                 f"{self._title()} goes on, but --timeout {duration_text(self._timeout)} has passed."
             )
         self._board.finish(self._lines(), self._summary(self._success()))
+        _echo_error(
+            [f"{one['Name']}: {one['Warning']}" for one in self._services if one.get("Warning")]
+        )
 
     def goes_on(self) -> str:
         """What to say when the command ends before the deployment does."""
@@ -163,6 +171,9 @@ class _Wait:
         return self._until is not None and time.perf_counter() >= self._until
 
     def _has_ended(self) -> bool:
+        if self._revision and self._atomic_state() == "watched":
+            has_started = self._is_start_enough and self._is_settled() and not self._failures
+            return "IsGuarded" in self._revision["Atomic"] and (has_started or self._is_late())
         if self._atomic_state() in _OPEN:
             return False  # the leader decides, and keeps the time
         if self._atomic_state() not in ("", "succeeded") or self._is_late():

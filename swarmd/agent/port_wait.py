@@ -1,0 +1,54 @@
+"""Decides which ports a task without a check waits for, and what the probes of them mean.
+
+The task is STARTING until one of them answers, or `swarmd.port-wait` has passed.  The leader decides
+whether a closed port is a failure.
+"""
+
+import msgspec
+
+from swarmd.agent.local import Local
+from swarmd.lib.golang import duration_text
+from swarmd.model.container_options import options_of
+from swarmd.model.rollout import PORT_WAIT
+from swarmd.model.routes import routes_of
+from swarmd.model.settings import value
+from swarmd.model.task import PortState
+
+#: Of a published range, only the first ones are probed.
+_MAX_PORTS = 16
+
+
+def list_awaited_ports(local: Local) -> tuple[int, ...]:
+    """The routed ports, or else the published ones; none once one has answered."""
+    spec = local.spec
+    if not value(spec.labels, PORT_WAIT) or spec.runs_to_completion:
+        return ()
+    has_check = options_of(spec).ready or (local.container and local.container.health)
+    if has_check or local.memory.port_state in (PortState.OPEN, PortState.LATE):
+        return ()
+    routed = {route.port for route in routes_of(spec) if route.port}
+    published = {port.target_port for port in spec.ports if port.protocol in ("", "tcp")}
+    return tuple(sorted(routed or published)[:_MAX_PORTS])
+
+
+def awaits_port(local: Local) -> bool:
+    """Whether the wait has not ended yet."""
+    return local.memory.port_state is None and bool(list_awaited_ports(local))
+
+
+def describe_closed_port(local: Local) -> str:
+    """The task's error after a wait in vain; else empty."""
+    if local.memory.port_state is not PortState.CLOSED:
+        return ""
+    ports = " or ".join(map(str, list_awaited_ports(local)))
+    limit = duration_text(value(local.spec.labels, PORT_WAIT))
+    return f"did not answer on port {ports} within {limit}"
+
+
+def record_port(local: Local, *, is_open: bool) -> Local:
+    """The task once its port has answered, or the wait is over."""
+    opened = PortState.LATE if local.memory.port_state else PortState.OPEN
+    memory = msgspec.structs.replace(
+        local.memory, port_state=opened if is_open else PortState.CLOSED
+    )
+    return msgspec.structs.replace(local, memory=memory)

@@ -1,0 +1,33 @@
+"""Whether one version of a service may leave data that another cannot read."""
+
+from swarmd.model.service import StoredSpec
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.writers import find_shared_source
+
+
+def is_same_image(first: StoredSpec, second: StoredSpec) -> bool:
+    """Whether two versions are known to run the same image."""
+    if _get_digest(first) or _get_digest(second):
+        return _get_digest(first) == _get_digest(second)
+    nodes = first.local_images.keys() & second.local_images.keys()
+    is_rebuilt = any(first.local_images[node] != second.local_images[node] for node in nodes)
+    return first.spec.image == second.spec.image and not is_rebuilt
+
+
+def _get_digest(stored: StoredSpec) -> str:
+    return stored.spec.image.partition("@")[2] or stored.digest
+
+
+def find_written_data(writer: ServiceSpec, reader: ServiceSpec) -> str:
+    """A volume or directory that `writer` can change and `reader` mounts; empty if there is none."""
+    written = [source for source, is_writable in _list_sources(writer) if is_writable]
+    return find_shared_source(written, [source for source, _ in _list_sources(reader)])
+
+
+def _list_sources(spec: ServiceSpec) -> list[tuple[str, bool]]:
+    container = spec.task_template.container_spec
+    return [
+        (mount.source.replace("{{.Service.Name}}", spec.name), not mount.read_only)
+        for mount in (container.mounts if container else ())
+        if mount.source
+    ]

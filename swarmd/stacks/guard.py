@@ -1,0 +1,81 @@
+"""Decides when a guarded deployment is not taken back.  Pure.
+
+`swarmd up` makes its deployments atomic without being asked.  So the rollback must neither overrule
+the file's own failure action, nor start an old image on data that a new one may have migrated.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from swarmd.dispatcher.control.versions import last_good
+from swarmd.model.names import short_image
+from swarmd.model.rollout import AUTO_ROLLBACK
+from swarmd.model.service import Service, StoredSpec
+from swarmd.model.settings import value
+from swarmd.model.storage.migration import find_written_data, is_same_image
+from swarmd.model.task import Task, TaskState
+from swarmd.stacks.content import content_at
+from swarmd.stacks.progress import Progress
+from swarmd.store.view import View
+
+
+def select_triggers(
+    view: View, stack: str, target: int, failures: Sequence[Progress]
+) -> list[Progress]:
+    """The failures that take the stack back to revision `target`.
+
+    A service without a failed task may only be waiting for one that has.  A service that has never
+    worked gains nothing from its former spec.
+    """
+    former = {member.object_id for member in content_at(view, stack, target).values()}
+
+    def is_trigger(failure: Progress) -> bool:
+        service = view.services()[failure.id]
+        has_way_back = service.id not in former or last_good(view, service) is not None
+        return has_way_back and bool(value(view.spec(service).labels, AUTO_ROLLBACK))
+
+    return list(
+        filter(is_trigger, [failure for failure in failures if failure.task_id] or failures)
+    )
+
+
+def describe_migration(view: View, after: View, stack: str) -> str:
+    """Why the stack must not become what it is in `after`; empty if that is safe for its data."""
+    restored = [after.current(service) for service in after.services_in(stack)]
+    for service in view.services_in(stack):
+        kept = after.service(service.id)
+        if kept and after.current(kept) == view.current(service):
+            continue
+        for started in _list_started_versions(view, service):
+            users = [old for old in restored if find_written_data(started.spec, old.spec)]
+            users = [old for old in users if old.service_id == service.id] or users
+            if users and not any(is_same_image(started, old) for old in users):
+                return (
+                    f"{service.name} has started the new image {short_image(started.spec.image)} on "
+                    f"{find_written_data(started.spec, users[0].spec)}, and may have migrated that data"
+                )
+    return ""
+
+
+def _list_started_versions(view: View, service: Service) -> Iterator[StoredSpec]:
+    """The last good version, and the later ones that may have had a process."""
+    good, status = last_good(view, service), service.update_status
+    versions = {t.spec_version for t in view.tasks_of(service.id).values() if _may_have_run(t)}
+    if status and any(view.task(task_id) is None for task_id in status.failed_tasks):
+        versions.add(service.spec_version)  # the history of tasks is too short to tell
+    if good:
+        yield good
+    for version in sorted(versions):
+        if good is None or version > good.version:
+            yield view.specs_of(service.id)[version]
+
+
+def _may_have_run(task: Task) -> bool:
+    """A node may have started a task without having reported it yet."""
+    if task.state is TaskState.SHUTDOWN:
+        return bool(task.running_at or task.status.container)
+    is_placed = task.state.rank >= TaskState.ASSIGNED.rank
+    return (
+        is_placed
+        and task.state is not TaskState.REJECTED
+        and task.desired_state is not TaskState.READY
+    )
