@@ -72,7 +72,7 @@ class Autoscaler:
             changed = [one.service_id for one in touched if one.kind is Kind.SERVICE]
         for service_id in changed:
             service = view.service(service_id)
-            if service is None or policy_of(view.spec(service)) is None:
+            if service is None or service.is_stopped or policy_of(view.spec(service)) is None:
                 self._scalers.pop(service_id, None)
             elif service_id not in self._scalers:
                 self._scalers[service_id] = Scaler()

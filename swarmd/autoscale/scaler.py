@@ -117,6 +117,8 @@ def rescaled(view: View, seen: Service, scaling: Scaling | None) -> list[Change]
     service = view.service(seen.id)
     if not service or (service.spec_version, service.scaling) != (seen.spec_version, seen.scaling):
         return []
+    if service.is_stopped or seen.is_stopped:
+        return []
     if scaling and (room := room_for(view, service)) and scaling.replicas > room.replicas:
         return []  # another service has taken the room meanwhile
     reason = None

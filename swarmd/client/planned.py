@@ -66,8 +66,13 @@ class PlannedClient(Client):
             self._foreseen.clear()
             (answer,) = self._answers([asked])
         if answer["Status"] >= 400:
+            # A caller learns of all its missing rights at once.
+            later = [
+                other for _, other in self._foreseen if other["Status"] == answer["Status"] == 403
+            ]
+            messages = dict.fromkeys(refusal["Body"]["message"] for refusal in (answer, *later))
             self._foreseen.clear()  # without this write, later ones make other ids
-            raise ApiError(answer["Status"], answer["Body"]["message"])
+            raise ApiError(answer["Status"], "\n".join(messages))
         if is_write:
             self._written.append(asked)
         return JsonResponse(answer)

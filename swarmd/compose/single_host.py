@@ -31,7 +31,7 @@ def translate(one: Translation, services: Services) -> None:
         # With `none`, a drain or a lost node would end the service for good.
         service["restart"] = "on-failure"
     variables = service.get("environment", {})
-    variables.update({name: _as_text(value) for name, value in variables.items() if value})
+    variables.update({name: escape_templates(value) for name, value in variables.items() if value})
     for key, label, usual in (
         ("pid", PID, ()),
         ("ipc", IPC, ("private",)),
@@ -86,7 +86,7 @@ def add_name(one: Translation, services: Services) -> None:
         network_owner(one, services).add_alias(str(name))
 
 
-def _as_text(value: str) -> str:
+def escape_templates(value: str) -> str:
     """The value of a variable, which a node would take for a template."""
     return value if _FOR_A_SWARM.search(value) else value.replace("{{", '{{"{{"}}')
 

@@ -16,6 +16,7 @@ from swarmd.compose.networks import creation_of
 from swarmd.compose.payloads import Kind, StackPayloads
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS
+from swarmd.model.settings import ONE_OFF
 
 RESOLVE_IMAGE = ("always", "changed", "never")
 
@@ -193,7 +194,11 @@ def _check_networks(specs: StackSpecs, existing: Sequence[Mapping[str, Json]]) -
 
 def _removals(specs: StackSpecs, services: Mapping[str, Mapping[str, Json]]) -> list[RemoveService]:
     unwanted = sorted(services.keys() - specs.services.keys() - set(specs.left_out))
-    return [RemoveService(_text(services[name], "ID"), name) for name in unwanted]
+    return [
+        RemoveService(_text(services[name], "ID"), name)
+        for name in unwanted
+        if _text(services[name], "Spec", "Labels", ONE_OFF) != "yes"  # its command may still run
+    ]
 
 
 def _deployment(

@@ -37,6 +37,8 @@ REASONS: Mapping[Cause, str] = {
     Cause.AUTOSCALED: "{0}",
     Cause.NODE_ELIGIBLE: "the service runs on every eligible node",
     Cause.SERVICE_REMOVED: "the service was removed",
+    Cause.STOPPED: "a user stopped the service",
+    Cause.STARTED: "a user started the service",
     Cause.TASK_ENDED: "task {0:.12} ended",
     Cause.RESTART_FORBIDDEN: "the restart policy allows no further attempt",
     Cause.NODE_DOWN: "node {0} was down",

@@ -153,13 +153,22 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
         rollback_cause=status.failure.cause
         if status and status.failure and service.was_rolled_back
         else "",
-        cause=blocked
+        cause=_describe_stop(service)
+        or blocked
         or _cause(view, service, now or view.time)
         or _unready(view, wanted)
         or _no_run(view, service),
         failures=_failures(view, service, troubled),
         remedy=shortest_remedy(nodes)
         or (_way_back(view, service) if state is UpdateState.PAUSED else ""),
+    )
+
+
+def _describe_stop(service: Service) -> str:
+    if not service.is_stopped:
+        return ""
+    return (
+        f"a user has stopped it: `swarmd start` or `swarmd service update {service.name}` starts it"
     )
 
 

@@ -137,3 +137,9 @@ ARCHIVES_LEVEL = 9
 ROLLOUT_LEVEL = 9
 #: Adds tasks that behave like containers of Compose, and the deadline of a slow start.
 COMPOSE_LEVEL = 9
+#: Adds the orders to stop, start and restart a service.
+ORDERS_LEVEL = 9
+#: Adds one-off services.  A node closes the input of their containers when the client does.
+ONE_OFF_LEVEL = 9
+#: A node connects a manager to a port of a task.
+FORWARD_LEVEL = 9

@@ -18,6 +18,8 @@ class Cause(StrEnum):
     AUTOSCALED = "autoscaled"
     NODE_ELIGIBLE = "node-eligible"
     SERVICE_REMOVED = "service-removed"
+    STOPPED = "stopped"
+    STARTED = "started"
     # Restarts and moves
     TASK_ENDED = "task-ended"
     RESTART_FORBIDDEN = "restart-forbidden"

@@ -173,6 +173,16 @@ class VirtualIP(Record, frozen=True, kw_only=True):
     address: str
 
 
+class Order(StrEnum):
+    """What a user has asked of all tasks of a service.  The leader clears each but STOP."""
+
+    STOP = "stop"
+    START = "start"
+    RESTART = "restart"
+    #: the start that an update implies; it repeats no completed work
+    RESUME = "resume"
+
+
 class Service(Record, frozen=True, kw_only=True, weakref=True):
     """One service.  Its specs are stored beside it, by version."""
 
@@ -208,9 +218,20 @@ class Service(Record, frozen=True, kw_only=True, weakref=True):
     #: host → credentials, for the other registries of the previous and the last good version;
     #: from `model.features.GOOD_VERSIONS_LEVEL` on
     other_logins: Mapping[str, str] = {}
+    #: from `model.features.ORDERS_LEVEL` on
+    order: Order | None = None
 
     def __repr__(self) -> str:
         return redacted(self, "registry_auth", "previous_registry_auth", "other_logins")
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether a user has stopped it."""
+        return self.order is Order.STOP
+
+    def resume(self) -> "Service":
+        """The service after a client's update, rollback or run, each of which ends a stop."""
+        return msgspec.structs.replace(self, order=Order.RESUME) if self.is_stopped else self
 
     @property
     def was_rolled_back(self) -> bool:

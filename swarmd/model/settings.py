@@ -67,6 +67,13 @@ RESTART_MAX_DELAY = _row(
     level=features.ATTEMPTS_LEVEL,
 )
 ONE_SHOT = _row("swarmd.one-shot", YES_NO, "Tasks do their work and exit; an update waits for that")
+ONE_OFF = _row(
+    "swarmd.one-off",
+    YES_NO,
+    "The task waits for its client, and never runs twice; `swarmd run` writes it",
+    level=features.ONE_OFF_LEVEL,
+    has_flag=False,
+)
 DEPENDS_ON = _row(
     "swarmd.depends-on",
     COMMA_LIST,
@@ -374,6 +381,11 @@ def _given(labels: Mapping[str, str], of: str) -> Iterator[Setting]:
 def is_sticky(labels: Mapping[str, str]) -> bool:
     """Whether the service's slots stay on their nodes."""
     return labels.get(STICKY) == "yes"
+
+
+def is_one_off(labels: Mapping[str, str]) -> bool:
+    """Whether the service is one command of `swarmd run`."""
+    return labels.get(ONE_OFF) == "yes"
 
 
 def is_ordered(labels: Mapping[str, str]) -> bool:

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from swarmd.model.dependencies import awaited_names
 from swarmd.model.receiver import Severity
+from swarmd.model.settings import is_one_off
 from swarmd.ports import Crypto, Timestamp
 from swarmd.problems import deployments, hosts, jobs, upkeep
 from swarmd.problems.losses import find_losses
@@ -70,6 +71,8 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
     judge = Judge(view, now)
     examiner = Examiner(judge)
     for service in view.services().values():
+        if service.is_stopped or is_one_off(view.spec(service).labels):
+            continue
         is_work = view.spec(service).runs_to_completion
         own = jobs.findings(view, service, examiner, now) if is_work else examiner.server(service)
         for finding in (

@@ -9,6 +9,7 @@ from swarmd.model.ids import PROPOSED
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import NetworkSpec
 from swarmd.model.payload import PayloadSpec
+from swarmd.model.settings import is_one_off
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import StackObject, StackRevision
 from swarmd.ports import Timestamp
@@ -40,6 +41,11 @@ class Live(NamedTuple):
         """The stack that it belongs to; empty if none."""
         return self.spec.labels.get(NAMESPACE_LABEL, "")
 
+    @property
+    def is_one_off(self) -> bool:
+        """Whether it is a command of `swarmd run`, which no revision has and no rollback touches."""
+        return isinstance(self.spec, ServiceSpec) and is_one_off(self.spec.labels)
+
 
 def by_id(view: View, kind: Kind, identity: str) -> Live | None:
     """The object with this id, or None."""
@@ -55,8 +61,9 @@ def live(view: View, key: Key) -> Live | None:
 
 
 def members(view: View, stack: str) -> dict[Key, Live]:
-    """The objects that carry the stack's label now."""
-    return {key: one for key, one in _objects(view, view.services_in(stack)) if one.stack == stack}
+    """The objects that carry the stack's label now, without one-off services."""
+    found = _objects(view, view.services_in(stack))
+    return {key: member for key, member in found if member.stack == stack and not member.is_one_off}
 
 
 def everything(view: View) -> Iterator[tuple[Key, Live]]:

@@ -123,6 +123,11 @@ class _Release:
         )
 
     def progress(self) -> Progress:
+        if self._service.is_stopped:
+            return self.told(State.DONE, "stopped")
+        return self.told(State.WORKING, "starting") if self._service.order else self._judge_tasks()
+
+    def _judge_tasks(self) -> Progress:
         service, status = self._service, self._service.update_status
         if is_scheduled(self._spec.labels) or (
             service.job and is_before_its_first_run(self._view, service)

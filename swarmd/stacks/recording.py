@@ -85,8 +85,8 @@ def recorded(
     after = forked(view, changes, now)
     stacks: dict[str, dict[Key, str]] = {}
     for stack, key in dict.fromkeys(touched):
-        new = live(after, key)
-        if new != live(view, key):
+        old, new = live(view, key), live(after, key)
+        if new != old and not all(found.is_one_off for found in (old, new) if found):
             stacks.setdefault(stack, {})[key] = new.id if new and new.stack == stack else ""
         if author.atomic and _goes_on(view, stack, author):
             stacks.setdefault(stack, {})  # the leader sees that its client is still there

@@ -11,6 +11,8 @@ from itertools import compress, filterfalse, islice
 from operator import attrgetter
 from typing import NamedTuple, TypeVar, cast
 
+from msgspec.structs import replace
+
 from swarmd.model.autoscale import scaled
 from swarmd.model.certificate import Certificate
 from swarmd.model.cluster import Cluster
@@ -31,7 +33,7 @@ from swarmd.model.node import Node
 from swarmd.model.payload import Config, Payload, Secret
 from swarmd.model.receiver import Receiver
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.spec import ServiceSpec
+from swarmd.model.spec import Replicated, ServiceMode, ServiceSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Operation
@@ -303,8 +305,11 @@ class View:
         return self._specs[service.id][service.spec_version].spec
 
     def scaled_spec(self, service: Service) -> ServiceSpec:
-        """The current spec, with the autoscaler's number of replicas if the service has one."""
-        return scaled(service, self.spec(service))
+        """The current spec, with the replicas that should run now: the autoscaler's, or none."""
+        spec = self.spec(service)
+        if service.is_stopped and spec.mode.replicated:
+            return replace(spec, mode=ServiceMode(replicated=Replicated(replicas=0)))
+        return scaled(service, spec)
 
     def spec_of(self, task: Task) -> ServiceSpec:
         """The spec that a task was made from."""

@@ -30,6 +30,7 @@ from swarmd.model.labels import (
 )
 from swarmd.model.networking.port_addresses import Key, host_bindings, on_host
 from swarmd.model.node import Node, NodeDescription
+from swarmd.model.settings import is_one_off
 from swarmd.model.spec import (
     SECOND,
     ContainerSpec,
@@ -177,6 +178,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
         user=container.user,
         tty=container.tty,
         open_stdin=container.open_stdin,
+        stdin_once=container.open_stdin and is_one_off(spec.labels),
         healthcheck=container.healthcheck or (_UNCHECKED if spec.runs_to_completion else None),
         stop_signal=container.stop_signal,
         stop_timeout=_stop_timeout(container),

@@ -115,3 +115,5 @@ class CreateBody(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal
     #: seconds; the engine keeps it when it is itself asked to stop
     stop_timeout: int | None = None
     exposed_ports: Mapping[str, Mapping[str, str]] = {}
+    #: the input ends when the first attached client ends it
+    stdin_once: bool = False

@@ -21,7 +21,7 @@ from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.dispatcher.control.versions import canary_share, last_good, previous
 from swarmd.errors import InvalidArgumentError, NotPermittedError, UnclassifiedError
 from swarmd.lib.memo import Memo
-from swarmd.model.autoscale import policy_of
+from swarmd.model.autoscale import policy_of, scaled
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
 from swarmd.model.networking.port_addresses import opened
 from swarmd.model.node import NodeState
@@ -294,7 +294,7 @@ def _ignored_replicas(view: View, service: Service | None, sent: ServiceSpec) ->
     if not (service and policy_of(view.spec(service)) and policy_of(sent)):
         return []
     is_redeployed = NAMESPACE_LABEL in sent.labels and sent.replicas == view.spec(service).replicas
-    if is_redeployed or sent.replicas == view.scaled_spec(service).replicas:
+    if is_redeployed or sent.replicas == scaled(service, view.spec(service)).replicas:
         return []
     return [f"the number of replicas is ignored: {autoscaled_hint(service.name)}"]
 
@@ -349,7 +349,7 @@ def _registry_auth(request: Request) -> str:
 
 
 def _shown(view: View, service: Service, *, fill_defaults: bool = False) -> ShownService:
-    spec = view.scaled_spec(service)
+    spec = scaled(service, view.spec(service))  # also if it is stopped: clients send it back
     before = previous(view, service)
     return shown(
         service,

@@ -171,7 +171,7 @@ def update(
         return [
             *scaled,
             PutSpec(record=stored),
-            PutService(record=changed),
+            PutService(record=changed.resume()),
             *outlived(view, changed),
         ]
 
@@ -269,9 +269,8 @@ def return_to_last_good(reference: str, version: int) -> Decide:
 def _returned(view: View, service: Service, to: StoredSpec, now: Timestamp) -> list[Change]:
     if reason := obstacle(view, service, to):
         raise PreconditionError(f"service {service.name} cannot be rolled back: {reason}")
-    return [
-        PutService(record=rolled_back(view, service, to, now, message=BY_REQUEST, is_manual=True))
-    ]
+    back = rolled_back(view, service, to, now, message=BY_REQUEST, is_manual=True)
+    return [PutService(record=back.resume())]
 
 
 def remove(reference: str) -> Decide:

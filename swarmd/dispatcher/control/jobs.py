@@ -89,7 +89,7 @@ def started_run(
         stored = with_image_of(view.current(service), stored)
         specs.append(PutSpec(record=stored))
         job = replace(job, spec_version=stored.version)
-    return [*specs, PutService(record=replace(put.record, job=job))]
+    return [*specs, PutService(record=replace(put.record.resume(), job=job))]
 
 
 def is_before_its_first_run(view: View, service: Service) -> bool:

@@ -8,6 +8,8 @@
     across:        allocate (networks, then services and tasks) → place → preempt → bind_homes
                    → allocate (nodes) → unused revisions; dismiss_claims comes first
 
+A user's order puts `stop_tasks` and `start_tasks` first.  Stopped and one-off services skip most passes.
+
 Each pass sees the cluster as those before it would leave it, so a new service goes from its spec to
 placed tasks in one commit.  Looking at a service that nothing touched changes nothing:
 `control(dirty) == control(all)` is a property test.
@@ -39,11 +41,13 @@ from swarmd.dispatcher.control.replicated import replicated
 from swarmd.dispatcher.control.restart import end_unplaced, release, restart
 from swarmd.dispatcher.control.revisions import renew, unused
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Step, earliest
+from swarmd.dispatcher.control.stopping import start_tasks, stop_tasks
 from swarmd.dispatcher.control.update import update
 from swarmd.dispatcher.scheduler.filters import priority_of
 from swarmd.dispatcher.scheduler.place import needs_usage, place
 from swarmd.model.ids import NetworkID, NodeID, ServiceID
 from swarmd.model.service import Service
+from swarmd.model.settings import is_one_off
 from swarmd.model.spec import ModeKind
 from swarmd.model.task import TaskState
 from swarmd.model.usage import Usage
@@ -135,6 +139,16 @@ def _reconcile(draft: Draft, dirty_set: DirtySet, service_id: ServiceID, now: Ti
 
 
 def _row(view: View, service: Service) -> tuple[Pass, ...]:
+    if service.is_stopped:
+        return (stop_tasks, end_unplaced, reap)
+    ordered = (stop_tasks, start_tasks) if service.order else ()
+    spec = view.spec(service)
+    if is_one_off(spec.labels) and spec.mode.replicated:  # nothing may replace its task
+        return (enforce, restart, replicated, *ordered, end_unplaced, reap)
+    return (*ordered, *_row_of_mode(view, service))
+
+
+def _row_of_mode(view: View, service: Service) -> tuple[Pass, ...]:
     tidy = (end_unplaced, release)
     match kind := view.spec(service).mode.kind:
         case ModeKind.REPLICATED:

@@ -26,7 +26,7 @@ from swarmd.dispatcher.scheduler.topology import domain, groupings
 from swarmd.model.ids import NO_NODE
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.settings import is_ordered, is_stateful
+from swarmd.model.settings import is_one_off, is_ordered, is_stateful
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PutTask
@@ -49,8 +49,10 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
         taken = (*(t.slot for t in listed.quiet_tasks()), *(slot.number for slot in filled))
         new = list(itertools.islice(_free_numbers(taken), missing))
         version = slot_version(view, service, None)
+        is_held = is_one_off(view.spec(service).labels)  # until its client has attached
         for number in new:
-            task = in_version(view, new_task(view, service, now, slot=number), version)
+            task = new_task(view, service, now, slot=number, is_held=is_held)
+            task = in_version(view, task, version)
             if not portion.takes([PutTask(record=task)], Reason(Cause.MISSING_REPLICA)):
                 break
         reused = frozenset(new)

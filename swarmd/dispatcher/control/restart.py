@@ -46,7 +46,7 @@ from swarmd.model.node import NodeState
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Service
-from swarmd.model.settings import RESTART_MAX_DELAY, value
+from swarmd.model.settings import RESTART_MAX_DELAY, is_one_off, value
 from swarmd.model.spec import SECOND, ModeKind, RestartCondition, RestartPolicy, ServiceSpec
 from swarmd.model.task import FAILED_STATES, UNPLACED_STATES, Task, TaskState, TaskStatus, goal
 from swarmd.ports import Timestamp
@@ -299,7 +299,7 @@ def awaited(view: View, old: Task) -> TaskID:
 def _permits(spec: ServiceSpec, task: Task, now: Timestamp) -> bool:
     """Whether the spec's policy lets another task follow `task`, which ended or was lost at `now`."""
     policy = restart_policy(spec)
-    if task.is_overdue:
+    if task.is_overdue or is_one_off(spec.labels):
         return False
     if task.status.is_interrupted and spec.runs_to_completion:
         return True  # its work is done once, and this was not an attempt at it

@@ -12,6 +12,7 @@ from swarmd.model.features import (
     ISOLATION_LEVEL,
     JOBS_LEVEL,
     NODE_LOCAL_LEVEL,
+    ONE_OFF_LEVEL,
     PAYLOADS_LEVEL,
     PORT_ADDRESSES_LEVEL,
     PROBES_LEVEL,
@@ -21,6 +22,7 @@ from swarmd.model.features import (
 )
 from swarmd.model.names import BUILT
 from swarmd.model.networking.port_addresses import host_bindings
+from swarmd.model.settings import is_one_off
 from swarmd.model.spec import ServiceSpec
 
 _STRING = re.compile(r'"(?:\\.|[^"\\])*+"|`[^`]*+`')
@@ -48,6 +50,7 @@ def feature_level_needed(spec: ServiceSpec) -> int:
         PORT_ADDRESSES_LEVEL if host_bindings(spec) else FIRST_LEVEL,
         SECRET_VARIABLES_LEVEL if has_secret_variables(spec) else FIRST_LEVEL,
         BUILT_IMAGES_LEVEL if spec.image.startswith(BUILT) else FIRST_LEVEL,
+        ONE_OFF_LEVEL if is_one_off(spec.labels) else FIRST_LEVEL,
         ENCRYPTION_LEVEL if spec.is_encrypted else FIRST_LEVEL,
     )
 

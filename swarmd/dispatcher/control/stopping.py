@@ -1,0 +1,68 @@
+"""Stops, starts and restarts a service on a user's order.
+
+The spec does not change, so the replicas, the autoscaler's target and the way back stay as they
+are.  Stopped tasks remain in their slots' history, with their logs.
+"""
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.control.global_services import takes_updates
+from swarmd.dispatcher.control.restart import blocker
+from swarmd.dispatcher.control.slots import Cleanliness, Slot, in_version, new_task, slots_of
+from swarmd.dispatcher.control.step import NOTHING, Portion, Step
+from swarmd.dispatcher.control.versions import slot_version
+from swarmd.model.ids import NO_NODE
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.service import Order, Service
+from swarmd.model.settings import is_one_off
+from swarmd.model.task import TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PatchTask, PutService, PutTask
+from swarmd.store.view import View
+
+_STOPPED, _STARTED = Reason(Cause.STOPPED), Reason(Cause.STARTED)
+
+
+def stop_tasks(view: View, service: Service, _now: Timestamp) -> Step:
+    """Shut all tasks down.  After that, a restart goes on as a start."""
+    if service.order not in (Order.STOP, Order.RESTART):
+        return NOTHING
+    portion = Portion()
+    for task in view.tasks_of(service.id).values():
+        change = PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
+        if task.is_wanted and not portion.takes([change], _STOPPED):
+            return portion.step()
+    if service.order is Order.RESTART:
+        portion.takes([PutService(record=replace(service, order=Order.START))], _STOPPED)
+    return portion.step()
+
+
+def start_tasks(view: View, service: Service, now: Timestamp) -> Step:
+    """Give each idle slot a task, whatever the restart policy says.  A job's own passes do that."""
+    portion = Portion()
+    for slot in slots_of(view, service).values() if service.job is None else ():
+        changes = _start_slot(view, service, slot, now)
+        if changes and not portion.takes(changes, _STARTED):
+            return portion.step()
+    status = service.update_status
+    if status and status.state.is_under_way:  # the stop does not count towards its deadline
+        status = replace(status, resumed_at=now)
+    portion.takes([PutService(record=replace(service, order=None, update_status=status))], _STARTED)
+    return portion.step()
+
+
+def _start_slot(view: View, service: Service, slot: Slot, now: Timestamp) -> list[Change]:
+    spec, old = view.spec(service), slot.newest
+    if is_one_off(spec.labels):
+        held = (task for task in slot.wanted if task.desired_state is TaskState.READY)
+        return [PatchTask(id=task.id, desired_state=TaskState.RUNNING) for task in held]
+    is_update = service.order is Order.RESUME
+    if slot.wanted or (is_update and old.state is TaskState.COMPLETE):
+        return []
+    if not old.slot and not ((node := view.node(old.node_id)) and takes_updates(spec, node)):
+        return []
+    before, node_id = blocker(view, old), NO_NODE if old.slot else old.node_id
+    task = new_task(view, service, now, slot=old.slot, node_id=node_id, is_held=bool(before))
+    if not Cleanliness(view, service).is_clean(old):
+        task = in_version(view, task, slot_version(view, service, None if is_update else old))
+    return [PutTask(record=replace(task, replaces=before))]
