@@ -8,6 +8,7 @@ import msgspec
 
 from swarmd.errors import ConflictError, NotFoundError, SwarmError
 from swarmd.model.container_options import API
+from swarmd.model.project import COMPOSE
 from swarmd.model.routes import ACME_DIRECTORY, ACME_EMAIL, ROUTE, TRAEFIK_LABELS
 from swarmd.model.settings import EARLY_NAMES, PUBLISH_ON
 from swarmd.sim.checks.history import UnansweredError
@@ -258,10 +259,14 @@ def _spec(
     labels = {"Labels": own} if own else {}
     container = {**content, "Env": [f"MARK={wish.mark}"], **labels}
     early = {EARLY_NAMES: "yes"} if probes and wish.mark % 2 else {}
+    of_up = {COMPOSE: "yes"} if probes and wish.mark % 4 < 2 else {}
     return json.dumps(
         {
             "Name": name,
-            "Labels": route | early | ({PUBLISH_ON: wish.publish_on} if wish.publish_on else {}),
+            "Labels": route
+            | early
+            | of_up
+            | ({PUBLISH_ON: wish.publish_on} if wish.publish_on else {}),
             "TaskTemplate": {
                 "ContainerSpec": container,
                 "Resources": {"Reservations": reserved},

@@ -406,3 +406,26 @@ def test_sctp_gets_the_same_rules_as_tcp() -> None:
 
     assert any("l4proto sctp dnat" in line for line in published_by("sctp"))
     assert published_by("sctp") == [line.replace("tcp", "sctp") for line in published_by("tcp")]
+
+
+OF_UP = msgspec.structs.replace(WEB, main_address="10.0.1.101")
+
+
+def test_only_what_the_guard_accepts_is_redirected_to_the_main_address() -> None:
+    text = container_rules(plane(), OF_UP)
+    (accepted,) = lines(text, "add rule", "guard_ingress", "accept")
+    match = accepted.removesuffix("accept").replace("guard_ingress", "to_main_address")
+    assert lines(text, "add rule", "to_main_address") == [
+        f"{match}ip protocol tcp dnat to 10.0.1.101"
+    ]
+    assert "to_main_address" not in container_rules(plane(), WEB)
+
+
+def test_its_own_vip_leads_to_a_task_of_up_until_it_is_a_backend() -> None:
+    serving = plane()
+    starting = msgspec.structs.replace(serving, services=without_tasks(serving, {WEB_1}).services)
+    before = ContainerRules(starting)
+    assert lines(changes(None, before.of(OF_UP).rules), "asking", "dnat to 10.0.1.101")
+    after = ContainerRules(serving, before)
+    assert not lines(changes(None, after.of(OF_UP).rules), "asking", "dnat")
+    assert not lines(container_rules(starting, WEB), "asking", "dnat")
