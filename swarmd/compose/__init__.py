@@ -26,6 +26,7 @@ Inside, in the order in which a file goes through them:
     data_notes    volumes that lose data in a swarm         build         `build` in one form
     single_host   keys that only Compose's dialect honours  differences   of the two, for a file
     project_mounts  what `swarmd up` makes of `./paths`     project_data  who stays with which data
+    project_tasks   the replicas, node and labels that `swarmd up` gives services
     selection     the services that `swarmd up` is asked for
     unstartable   paths with which no engine starts a container
 

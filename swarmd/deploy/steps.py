@@ -40,6 +40,8 @@ class Options:
     logins: Callable[[str], dict[str, str]] | None = None
     #: whether the caller waits afterwards, and shows the services' progress itself
     is_awaited: bool = False
+    #: services that get new tasks even if nothing else changes
+    restarted: frozenset[str] = frozenset()
 
 
 def prepare(
@@ -155,6 +157,7 @@ class _Deployer:
         self._client = client
         self._specs = specs
         self._logins = options.logins
+        self._restarted = options.restarted
         self._messages = messages
         self._digests = Digests(client)
         self._names_services = names_services
@@ -263,7 +266,7 @@ class _Deployer:
         if isinstance(operation, compose.CreateService):
             return Write("POST", "/services/create", None, headers, spec), warning
         looks = operation.resolves_image or self._specs.is_compose
-        if looks and self._was_rebuilt(operation.id, spec):
+        if operation.name in self._restarted or (looks and self._was_rebuilt(operation.id, spec)):
             template = spec["TaskTemplate"]
             spec = {
                 **spec,

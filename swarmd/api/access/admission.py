@@ -22,6 +22,7 @@ from swarmd.model.dependencies import dependencies
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, PREDEFINED_NETWORKS, built_prefix
 from swarmd.model.network import ENCRYPTED, MTU_OPTION, NetworkSpec
 from swarmd.model.payload import payload_references
+from swarmd.model.project import container_name
 from swarmd.model.spec import (
     BindOptions,
     ContainerSpec,
@@ -57,6 +58,7 @@ OWN_SETTINGS = frozenset(
         pre-pull prefer progress-deadline publish-on rebalance restart-max-delay restore-command
         scale-down-window scale-tolerance scale-up-window schedule shared-home sticky strategy time-limit
         time-zone timetable dump-covers one-off auto-rollback port-wait pull-policy
+        compose start-deadline
     """.split()  # noqa: SIM905
 )
 _NODE_LABEL = re.compile(r"node\.labels\.([\w.-]+)", re.IGNORECASE)
@@ -376,6 +378,8 @@ def name_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
         is_own = rights.owns(stack_of(network.spec))
         taken = _names_of_others(view, rights, network.id)
         names = dict.fromkeys(config.aliases, f"{field}.Aliases")
+        if replica := container_name(spec, 1):
+            names[replica] = "Name"
         if hostname and (taken or not is_own):
             names[hostname] = f"{_CONTAINER}.Hostname"
             if settings.is_stateful(spec.labels) and not hostname.endswith(_SLOT):
@@ -406,6 +410,7 @@ def _names_of_others(view: View, rights: Rights, network_id: str) -> set[str]:
         for config in spec.task_template.networks
         for name in (
             spec.name,
+            container_name(spec, 1),
             (spec.task_template.container_spec or ContainerSpec()).hostname,
             *config.aliases,
         )

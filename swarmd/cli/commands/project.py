@@ -17,6 +17,7 @@ from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.plan.run import show
 from swarmd.cli.registry import auth_header
 from swarmd.client.planned import PlannedClient
+from swarmd.compose.project_tasks import check_data_nodes
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen
 from swarmd.deploy.down import external_objects, forget_homes, own_volumes, remove_volumes
@@ -24,6 +25,7 @@ from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.revision import Deployment, DeploymentClient, terms_of
 from swarmd.deploy.steps import Options, send
+from swarmd.deploy.tasks import TaskPlan, plan_tasks
 from swarmd.deploy.up import (
     DataPlan,
     addresses,
@@ -73,6 +75,8 @@ def _warn(text: str) -> None:
 @repeated("--profile", text='Include the services of a profile, or "*" for all')
 @switch("--dry-run", text="Show what would change, without building or changing anything")
 @repeated("--ignore-node", text="Assume that this unreachable node has none of the volumes")
+@click.option("--node", help='Run the whole project on this node from now on; "" ends that')
+@repeated("--scale", text="Run this many replicas, whatever the file says (SERVICE=NUM)")
 @switch("--no-deps", text="Leave out the services that the named ones depend on")
 @switch("--remove-orphans", text="Remove the services that the files no longer have")
 @click.option(
@@ -106,16 +110,21 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
     loaded, files = project.load(flags["profile"], names)
     wanted = chosen(loaded, names, with_dependencies=not flags["no_deps"])
     swarm = look_at(client, project.name, flags["ignore_node"])
-    plan = plan_data(project, unbuilt(project, loaded, swarm), swarm, wanted)
+    tasks = plan_tasks(
+        client, project.name, loaded, swarm, wanted, scales=flags["scale"], node=flags["node"]
+    )
+    plan = plan_data(project, unbuilt(project, tasks.loaded, swarm), swarm, wanted)
     specs = plan.specs(plan.files.loaded)
+    check_data_nodes(specs.services, plan.groups, swarm)
     check_writers(client, plan, specs, _warn)
     logins = functools.cache(auth_header) if flags["with_registry_auth"] else None
-    _tell(plan, specs, flags, _login_lines(specs, logins) if logins else ())
+    _tell(plan, tasks, specs, flags, _login_lines(specs, logins) if logins else ())
     options = Options(
         prune=flags["remove_orphans"],
         resolve_image=_PULL[flags["pull"]],
         logins=logins,
         is_awaited=True,
+        restarted=tasks.restarted,
     )
 
     def rehearse(messages: Messages, how: Options) -> None:
@@ -154,15 +163,19 @@ def _login_lines(specs: compose.StackSpecs, logins: Callable[[str], object]) -> 
 
 
 def _tell(
-    plan: DataPlan, specs: compose.StackSpecs, flags: Mapping[str, Any], more: Iterable[str]
+    plan: DataPlan,
+    tasks: TaskPlan,
+    specs: compose.StackSpecs,
+    flags: Mapping[str, Any],
+    more: Iterable[str],
 ) -> None:
-    for warning in (*map(str, plan.files.loaded.notes), *plan.warnings()):
+    for warning in (*map(str, plan.files.loaded.notes), *plan.warnings(), *tasks.warnings(specs)):
         _warn(warning)
     orphans = sorted(plan.swarm.services.keys() - {*specs.services, *specs.left_out})
     if orphans and not flags["remove_orphans"]:
         _warn(f"The files no longer have {', '.join(orphans)}: add --remove-orphans to remove that")
     click.echo(f"Project {plan.stack}")
-    for line in (*plan.lines(), *more):
+    for line in (*plan.lines(), *tasks.lines(specs), *more):
         click.echo(one_line(f"  {line}"))
 
 

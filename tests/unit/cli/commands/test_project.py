@@ -131,3 +131,19 @@ def test_up_refuses_a_folder_in_use_only_on_the_services_node(
         "container old on host1 writes to /srv/db. Its anonymous volume at /logs is not taken over"
     )
     assert (text in cli("up", "--dry-run").err) == is_refused
+
+
+@pytest.mark.parametrize("is_anonymous", [True, False])
+def test_up_starts_no_stopped_server_without_its_anonymous_volume(
+    cli: Cli, *, is_anonymous: bool
+) -> None:
+    Path("compose.yaml").write_text("services: {db: {image: a}}")
+    deployed = {"ID": "s", "Spec": {"Name": "shop_db", "Labels": {}, "TaskTemplate": {}}}
+    stopped = {"ID": "s", "Name": "shop_db", "Text": "completed in 9 s", "StoppedSlots": 1}
+    volume = {"Name": "0f", "UsedBy": ["shop_db.1"], "IsAnonymous": is_anonymous}
+    cli.answers({"GET /services": [deployed], "GET /swarmd/versions": {"FeatureLevel": 9}})
+    cli.answers({"GET /swarmd/stacks/shop/progress": {"Services": [stopped]}})
+    cli.answers({"GET /swarmd/volumes": {"Volumes": [volume], "Missing": []}})
+    ran = cli("up", "--dry-run")
+    assert ("anonymous volume 0f" in ran.err) == is_anonymous
+    assert ("started again: db" in ran.out) != is_anonymous

@@ -1,0 +1,134 @@
+"""Gives a project's services the replicas, the node and the labels that `swarmd up` asks for."""
+
+import copy
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from swarmd.compose.data_notes import pins
+from swarmd.compose.load import Loaded
+from swarmd.compose.project_data import Group, Swarm
+from swarmd.compose.relations import name_in
+from swarmd.compose.selection import chosen
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.model.project import COMPOSE, START_DEADLINE
+from swarmd.model.settings import autoscaled_hint, is_autoscaled
+from swarmd.model.storage.volumes import Spec
+
+#: Remembers `--node` for the next `up`.  It is no setting: only the command line reads it.
+_NODE_LABEL = "io.swarmd.project.node"
+_DEFAULT_START_DEADLINE = "10m"
+_SCALE = re.compile(r"(.+)=([0-9]{1,9})")
+
+
+def _copy(loaded: Loaded) -> Loaded:
+    return replace(loaded, model=copy.deepcopy(loaded.model))
+
+
+def scale_services(loaded: Loaded, stack: str, scales: Sequence[str]) -> Loaded:
+    """Apply each `SERVICE=NUM`.  Raises InvalidArgumentError."""
+    loaded = _copy(loaded)
+    for scale in scales:
+        if not (match := _SCALE.fullmatch(scale)):
+            raise InvalidArgumentError(f'invalid --scale "{scale}": write SERVICE=NUM, as in web=3')
+        (name,) = chosen(loaded, [match[1]], with_dependencies=False)
+        deploy = loaded.model["services"][name].setdefault("deploy", {})
+        if deploy.get("mode", "").startswith("global"):
+            raise InvalidArgumentError(f"{name} runs once on each node: leave out --scale {scale}")
+        if is_autoscaled(deploy.get("labels", {})):
+            raise InvalidArgumentError(autoscaled_hint(name_in(stack, name)))
+        deploy["replicas"] = int(match[2])
+    return loaded
+
+
+def add_compose_labels(loaded: Loaded) -> Loaded:
+    """Make tasks behave like containers, unless the file's own labels say otherwise."""
+    loaded = _copy(loaded)
+    for service in loaded.model["services"].values():
+        deploy = service.setdefault("deploy", {})
+        labels = deploy["labels"] = {COMPOSE: "yes", **deploy.get("labels", {})}
+        # A file with a failure action was written for a swarm, and relies on its check's timing.
+        if labels[COMPOSE] == "yes" and "failure_action" not in deploy.get("update_config", {}):
+            labels.setdefault(START_DEADLINE, _DEFAULT_START_DEADLINE)
+    return loaded
+
+
+def choose_nodes(loaded: Loaded, stack: str, swarm: Swarm, node: str | None) -> dict[str, str]:
+    """The hostname to which each service is pinned: `node`, or if that is None, the earlier one.
+
+    Raises InvalidArgumentError unless exactly one node has that name.
+    """
+    earlier = {name: spec["Labels"].get(_NODE_LABEL, "") for name, spec in swarm.services.items()}
+    of_project = max(earlier.values(), default="")
+    hostnames = {}
+    for name in loaded.model["services"]:
+        if wanted := earlier.get(name_in(stack, name), of_project) if node is None else node:
+            hostnames[name] = _find_hostname(swarm, wanted)
+    return hostnames
+
+
+def _find_hostname(swarm: Swarm, node: str) -> str:
+    hostnames = {node_id: swarm.names({node_id}) for node_id in swarm.nodes}
+    wanted = hostnames.get(node, node).lower()
+    found = [hostname for hostname in hostnames.values() if hostname.lower() == wanted]
+    if len(found) != 1:
+        raise InvalidArgumentError(
+            f"the project is to run on {node}, but {len(found) or 'no'} nodes have that name: "
+            'give --node a hostname that `swarmd node ls` shows once, or "" for any node'
+        )
+    return found[0]
+
+
+def pin_services(loaded: Loaded, swarm: Swarm, hostnames: Mapping[str, str]) -> Loaded:
+    """Constrain services to their nodes.  Raises ComposeError if the file names another node."""
+    loaded = _copy(loaded)
+    for name, hostname in hostnames.items():
+        deploy = loaded.model["services"][name].setdefault("deploy", {})
+        constraints = deploy.setdefault("placement", {}).setdefault("constraints", [])
+        written = pins({"TaskTemplate": {"Placement": {"Constraints": constraints}}})
+        for (key, value), text in written.items():
+            other = swarm.names({value}) if value in swarm.nodes else value
+            if key in ("node.id", "node.hostname") and other.lower() != hostname.lower():
+                at = loaded.place("services", name, "deploy", "placement", "constraints")
+                raise at.refusal(f'{text} excludes --node {hostname}: remove it, or give --node ""')
+        constraints.append(f"node.hostname=={hostname}")
+        deploy.setdefault("labels", {})[_NODE_LABEL] = hostname
+    return loaded
+
+
+def check_data_nodes(services: Mapping[str, Spec], groups: Sequence[Group], swarm: Swarm) -> None:
+    """Raises PreconditionError if `--node` would part a service from its data."""
+    for group in groups:
+        home = swarm.names({group.node_id}) if group.node_id else ""
+        for name in sorted(services.keys() & group.services):
+            if home and (wanted := services[name]["Labels"].get(_NODE_LABEL, home)) != home:
+                raise PreconditionError(
+                    f"{name} cannot run on {wanted}, because its data is on {home}: give --node "
+                    f'{home}, or --node "" to leave each service with its data'
+                )
+
+
+def check_fixed_addresses(loaded: Loaded, names: Collection[str]) -> None:
+    """Raises ComposeError if one of these services asks for an address, which nobody could reach."""
+    for name in sorted(names):
+        networks: Mapping[str, Any] = loaded.model["services"][name].get("networks") or {}
+        for network, options in networks.items():
+            for key in ("ipv4_address", "ipv6_address"):
+                if address := (options or {}).get(key):
+                    raise loaded.place("services", name, "networks", network, key).refusal(
+                        f"a task cannot have a fixed address: remove this key, and use the name "
+                        f"{name} or a published port wherever {address} is used"
+                    )
+
+
+def warn_of_sockets(services: Mapping[str, Spec], swarm: Swarm) -> Iterator[str]:
+    """A warning for each service that may watch another engine than the project's."""
+    for name, spec in services.items() if len(swarm.nodes) > 1 else ():
+        mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
+        has_socket = any(mount.get("Source", "").endswith("/docker.sock") for mount in mounts)
+        if has_socket and "Replicated" in spec["Mode"] and not pins(spec):
+            yield (
+                f"{name} mounts the engine's socket, which shows only the containers of its node: "
+                "add --node NAME to keep the whole project on one"
+            )

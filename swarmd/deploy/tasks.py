@@ -1,0 +1,141 @@
+"""Plans how `swarmd up` runs a project's tasks, and which stopped servers it starts again."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from swarmd import compose
+from swarmd.client.http import Client, Json, filters, path
+from swarmd.compose import project_tasks
+from swarmd.compose.project_data import Swarm
+from swarmd.compose.relations import name_in
+from swarmd.model.features import COMPOSE_LEVEL
+from swarmd.model.project import COMPOSE, START_DEADLINE
+from swarmd.model.settings import ONE_SHOT
+
+
+@dataclass(frozen=True, slots=True)
+class TaskPlan:
+    """A project with the settings of its tasks, and the state of those that exist."""
+
+    loaded: compose.Loaded
+    stack: str
+    swarm: Swarm
+    #: of `--node`
+    hostnames: Collection[str]
+    #: `GET /swarmd/versions`
+    versions: Json
+    #: the leader's verdict on each deployed service that `up` is asked for, by name
+    progress: Mapping[str, Json]
+    #: each server that has stopped → why it is not started again, or ""
+    stopped: Mapping[str, str]
+
+    @property
+    def restarted(self) -> frozenset[str]:
+        """The services that get new tasks even if nothing else changes."""
+        return frozenset(name for name, obstacle in self.stopped.items() if not obstacle)
+
+    def lines(self, specs: compose.StackSpecs) -> Iterator[str]:
+        """The plan, for people."""
+        for hostname in sorted(self.hostnames):
+            yield f'the project runs on {hostname}, until you give another --node or --node ""'
+        if self.restarted:
+            yield f"stopped, and started again: {self._join(self.restarted)}"
+        services: Mapping[str, Any] = specs.services
+        if completed := [
+            name
+            for name, found in self.progress.items()
+            if found["Text"].startswith("completed") and name not in self.stopped
+            if "Replicated" in services[name]["Mode"] and ONE_SHOT not in services[name]["Labels"]
+        ]:
+            yield (
+                f"completed, and run again only if changed: {self._join(completed)}. "
+                "Give a server `restart: unless-stopped`"
+            )
+        for label, change in (
+            (
+                COMPOSE,
+                "keep their host name, reach themselves by name, and await dependencies' checks",
+            ),
+            (START_DEADLINE, "are not stopped during a slow start"),
+        ):
+            if names := [
+                name
+                for name in services.keys() & self.swarm.services.keys()
+                if services[name]["Labels"].get(label, "") not in ("", "no")
+                if label not in self.swarm.services[name]["Labels"]
+            ]:
+                yield f"future tasks of {self._join(names)} {change} ({label}); this replaces none"
+
+    def warnings(self, specs: compose.StackSpecs) -> Iterator[str]:
+        """Where tasks will not behave like containers."""
+        yield from project_tasks.warn_of_sockets(specs.services, self.swarm)
+        yield from filter(None, self.stopped.values())
+        nodes = self.versions.get("Nodes", {})
+        old = {key for key in nodes.keys() & self.swarm.nodes.keys() if _is_old(nodes[key])}
+        if _is_old(self.versions):
+            yield (
+                "Tasks keep a swarm's names and health checks, and stopped servers stay so: "
+                "upgrade swarmd on all managers, then run `swarmd up` again"
+            )
+        elif old:
+            yield (
+                f"Tasks on {self.swarm.names(old)} keep a swarm's names and health checks: "
+                "upgrade swarmd there"
+            )
+
+    def _join(self, names: Collection[str]) -> str:
+        return ", ".join(sorted(name.removeprefix(f"{self.stack}_") for name in names))
+
+
+def _is_old(versions: Json) -> bool:
+    return bool(versions.get("FeatureLevel", 0) < COMPOSE_LEVEL)
+
+
+def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
+    client: Client,
+    stack: str,
+    loaded: compose.Loaded,
+    swarm: Swarm,
+    names: Collection[str],
+    *,
+    scales: Sequence[str] = (),
+    node: str | None = None,
+) -> TaskPlan:
+    """Plan the tasks of the services `names`.  Raises InvalidArgumentError."""
+    # A deployed service has done without its address, and must stay open to updates.
+    new = [name for name in names if name_in(stack, name) not in swarm.services]
+    project_tasks.check_fixed_addresses(loaded, new)
+    hostnames = project_tasks.choose_nodes(loaded, stack, swarm, node)
+    loaded = project_tasks.scale_services(loaded, stack, scales)
+    loaded = project_tasks.pin_services(loaded, swarm, hostnames)
+    versions, progress = client.find("/swarmd/versions") or {}, {}
+    if not _is_old(versions):
+        loaded = project_tasks.add_compose_labels(loaded)
+        if deployed := {name_in(stack, name) for name in names} & swarm.services.keys():
+            listed = client.get(path("swarmd", "stacks", stack, "progress"))["Services"]
+            progress = {found["Name"]: found for found in listed if found["Name"] in deployed}
+    stopped = {
+        name: _explain_obstacle(client, swarm, found)
+        for name, found in progress.items()
+        if found.get("StoppedSlots")
+    }
+    return TaskPlan(loaded, stack, swarm, set(hostnames.values()), versions, progress, stopped)
+
+
+def _explain_obstacle(client: Client, swarm: Swarm, progress: Json) -> str:
+    """What a forced update of a stopped server would lose; empty if nothing."""
+    name = progress["Name"]
+    if client.list("/tasks", filters({"service": [progress["ID"]], "desired-state": ["running"]})):
+        return (
+            f"Some replicas of {name} have stopped, and start again only when it changes: "
+            "give it `restart: unless-stopped`"
+        )
+    for volume in swarm.volumes()["Volumes"]:
+        is_own = any(task.partition(".")[0] == name for task in volume["UsedBy"])
+        if is_own and volume["IsAnonymous"] and not any(swarm.users(volume["Name"])):
+            return (
+                f"{name} has stopped, and starts again only when it changes, because it has the "
+                f"anonymous volume {volume['Name']}: to keep that data, mount it as an external volume"
+            )
+    return ""

@@ -1,0 +1,111 @@
+"""What `swarmd up` makes of a project's tasks, in a simulated swarm."""
+
+import json
+
+import pytest
+
+from swarmd.model.project import COMPOSE, START_DEADLINE
+from swarmd.model.task import Task
+from tests.unit.cli.conftest import Ran
+from tests.unit.stacks.simulated import Shop
+
+pytestmark = pytest.mark.slow
+
+
+def up(shop: Shop, flags: str = "", **services: dict[str, object]) -> Ran:
+    file = shop.folder / "compose.yaml"
+    written = {name: {"image": "busybox:1", **service} for name, service in services.items()}
+    file.write_text(json.dumps({"services": written, "volumes": {"files": None, "rows": None}}))
+    return shop(f"up -p shop --pull never -f {file} {flags}")
+
+
+def running(shop: Shop, name: str = "") -> list[Task]:
+    view = shop.swarm.first.daemon.view()
+    tasks = (task for task in view.tasks() if task.is_wanted and task.is_running)
+    return [task for task in tasks if view.spec_of(task).name.startswith(f"shop_{name}")]
+
+
+def finish(shop: Shop, name: str) -> None:
+    task = running(shop, name)[0]
+    (host,) = (host for host in shop.swarm.world.machines if host.node_id == task.node_id)
+    host.engine.exited(task.status.container.container_id, 0)
+    shop.wait(2)
+
+
+def test_the_new_defaults_replace_no_task_and_only_a_server_is_started_again(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    services = {"db": {}, "seed": {"command": "seed"}, "web": {"depends_on": ["db"]}}
+    with monkeypatch.context() as patch:  # for older managers, it sends what 0.3.0 did
+        patch.setattr("swarmd.deploy.tasks.COMPOSE_LEVEL", 1000)
+        assert "upgrade swarmd on all managers" in up(shop, **services).err
+    assert COMPOSE not in shop("service inspect shop_web").out
+    finish(shop, "seed")
+    before = {task.id for task in running(shop)}
+    services["db"] = {"networks": {"default": {"ipv4_address": "10.0.1.9"}}}
+    ran = up(shop, **services)
+    assert (ran.code, {task.id for task in running(shop)}) == (0, before)
+    assert all(f"({label}); this replaces none" in ran.out for label in (COMPOSE, START_DEADLINE))
+
+    finish(shop, "db")
+    assert "shop_db has 0 of 1 replicas" in shop("status").out
+    assert up(shop, "--dry-run", **services).code == 2
+    ran = up(shop, **services)
+    assert "started again: db\n" in ran.out
+    assert "run again only if changed: seed." in ran.out
+    assert (ran.code, len(running(shop, "db")), running(shop, "seed")) == (0, 1, [])
+    assert running(shop, "web")[0].id in before
+    assert "Nothing had to change" in up(shop, **services).out
+
+
+def test_a_stopped_replica_is_named_and_the_running_one_is_kept(shop: Shop) -> None:
+    assert up(shop, "--scale web=2", web={"ports": ["80"]}).code == 0
+    finish(shop, "web")
+    before = running(shop)
+    assert (
+        "replicas of shop_web have stopped" in up(shop, "--scale web=2", web={"ports": ["80"]}).err
+    )
+    assert running(shop) == before
+
+
+def test_volumes_share_a_node_and_the_project_stays_on_a_named_one(shop: Shop) -> None:
+    services = {
+        "app": {"volumes": ["files:/data"]},
+        "db": {"volumes": ["rows:/data"]},
+        "web": {"volumes": ["/var/run/docker.sock:/docker.sock"]},
+    }
+    assert "add --node NAME" in up(shop, **services).err
+    (app,), (db,) = running(shop, "app"), running(shop, "db")
+    assert app.node_id == db.node_id
+    hostnames = {node.id: node.hostname for node in shop.swarm.first.daemon.view().nodes().values()}
+    home, other = hostnames.pop(db.node_id), min(hostnames.values())
+    assert (
+        f"its data is on {home}: give --node {home}" in up(shop, f"--node {other}", **services).err
+    )
+
+    assert up(shop, f"--node {home} --scale web=3", **services).code == 0
+    assert [task.node_id for task in running(shop)] == [db.node_id] * 5
+    ran = up(shop, **services, media={"volumes": ["/srv/media:/media"]})
+    assert (ran.code, f"the project runs on {home}" in ran.out) == (0, True)
+    assert [task.node_id for task in running(shop)] == [db.node_id] * 4
+    assert up(shop, "--node=", **services).code == 0
+    view = shop.swarm.first.daemon.view()
+    assert not view.spec(view.service_named("shop_db")).constraints
+    assert running(shop, "db")[0].id == db.id
+
+
+def test_what_cannot_work_is_refused_before_anything_changes(shop: Shop) -> None:
+    node = next(iter(shop.swarm.first.daemon.view().nodes()))
+    for flags, web, words in (
+        ("--scale web", {}, "write SERVICE=NUM"),
+        ("--scale web=-1", {}, "write SERVICE=NUM"),
+        ("--scale wbe=2", {}, "no such service: wbe"),
+        ("--scale web=2", {"deploy": {"mode": "global"}}, "once on each node"),
+        ("--node nowhere", {}, "no nodes have that name"),
+        (f"--node {node}", {"deploy": {"placement": {"constraints": ["node.id==x"]}}}, "excludes"),
+        ("", {"networks": {"default": {"ipv4_address": "10.0.1.9"}}}, "a fixed address"),
+        ("", {"networks": {"default": {"ipv6_address": "fd00::9"}}}, "wherever fd00::9 is used"),
+    ):
+        ran = up(shop, flags, web=web)
+        assert (ran.code, words in ran.err) == (1, True), ran
+    assert not shop.swarm.first.daemon.view().services()
