@@ -21,7 +21,7 @@ from swarmd.model.base import docker_name
 from swarmd.model.dependencies import awaited_names
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import short_image
-from swarmd.model.project import START_DEADLINE
+from swarmd.model.project import START_DEADLINE, is_compose
 from swarmd.model.rollout import PORT_WAIT
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Awaited, Failure, Service
@@ -79,8 +79,10 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
 class Judge:
     """Judges services at one moment, each once."""
 
-    def __init__(self, view: View, now: Timestamp) -> None:
+    def __init__(self, view: View, now: Timestamp, timeout: int = 0) -> None:
         self.view, self.now = view, now
+        #: nanoseconds that the client is willing to wait; 0 if it has not said
+        self.timeout = timeout
         self._known: dict[ServiceID, Progress] = {}
 
     def of(self, service: Service) -> Progress:
@@ -99,6 +101,9 @@ class _Release:
         self._judge, self._view, self._service = judge, judge.view, service
         self._spec = self._view.scaled_spec(service)
         self._patience = progress_deadline(self._spec.labels) or PATIENCE
+        if is_compose(self._spec) and awaited_names(self._spec):
+            # Under Compose it is usual to exit and be restarted until the database answers.
+            self._patience = progress_deadline(self._spec.labels) or max(PATIENCE, judge.timeout)
         self._all = list(self._view.tasks_of(service.id).values())
         self._tasks = current_tasks(self._view, service)
         self._wanted = [task for task in self._tasks if task.is_wanted]
@@ -338,6 +343,8 @@ def _awaits_writer(task: Task) -> bool:
     return is_starting and task.status.message == WAITING_FOR_WRITER
 
 
-def judged(view: View, services: Sequence[Service], now: Timestamp) -> list[Progress]:
+def judged(
+    view: View, services: Sequence[Service], now: Timestamp, timeout: int = 0
+) -> list[Progress]:
     """The progress of each service."""
-    return list(map(Judge(view, now).of, services))
+    return list(map(Judge(view, now, timeout).of, services))

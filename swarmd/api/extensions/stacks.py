@@ -1,5 +1,6 @@
 """`/swarmd/stacks`: the revisions of stacks, their differences, and rollback."""
 
+import re
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -194,7 +195,11 @@ async def progress(call: Call) -> Response:
     stack, number = call.request.params["id"], call.request.query.get("revision", "")
     is_named = number and stack in view.stacks()
     revision = _named(view, stack, number) if is_named else open_deployment(view, stack)
-    services = judged(view, view.services_in(stack), now)
+    timeout = call.request.query.get("timeout", "0")
+    if not re.fullmatch("[0-9]{1,19}", timeout):
+        raise BadRequestError("invalid timeout: write a number of nanoseconds")
+    is_watched = revision and revision.atomic  # then the leader's own verdict counts
+    services = judged(view, view.services_in(stack), now, 0 if is_watched else int(timeout))
     return respond.json({"Services": services, "Revision": revision and _summary(view, revision)})
 
 

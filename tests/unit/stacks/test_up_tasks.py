@@ -68,6 +68,12 @@ def test_a_stopped_replica_is_named_and_the_running_one_is_kept(shop: Shop) -> N
     assert running(shop) == before
 
 
+def test_a_service_may_crash_until_the_timeout_while_its_dependency_starts(shop: Shop) -> None:
+    ran = up(shop, "--timeout 90s", db={}, app={"image": "broken:1", "depends_on": ["db"]})
+    assert "--timeout 1m30s has passed" in ran.err
+    assert "again and again" not in ran.err
+
+
 def test_volumes_share_a_node_and_the_project_stays_on_a_named_one(shop: Shop) -> None:
     services = {
         "app": {"volumes": ["files:/data"]},

@@ -144,6 +144,8 @@ class _Wait:
 
     def _look(self) -> None:
         query = {"revision": str(self._revision["Number"])} if self._revision else {}
+        if self._timeout:
+            query["timeout"] = str(self._timeout)
         found = self._client.get(path("swarmd", "stacks", self._sent.stack, "progress"), query)
         self._revision = found["Revision"]
         by_id = {one["ID"]: one for one in found["Services"]}
