@@ -173,6 +173,14 @@ async def test_a_neighbour_and_a_home_in_the_own_stack_need_no_grant(
     await root.of().ok(CREATE, body)
 
 
+async def test_a_replica_of_up_takes_no_name_of_another_stack(root: Client) -> None:
+    body = _in("proxy", labels={"swarmd.compose": "yes", "swarmd.start-deadline": "10m"})
+    other = _in("proxy", "shop-web-1") | {"Name": "bank_x", "Labels": {NAMESPACE_LABEL: "bank"}}
+    await root.ok(CREATE, other)
+    assert "alias=shop-web-1" in await root.of(grants="network=proxy").refused(CREATE, body)
+    await root.of(grants="network=proxy").ok(CREATE, body | {"Name": "shop_api"})
+
+
 async def test_an_ordinary_service_needs_no_grant_and_stays_off_the_managers(root: Client) -> None:
     container = {
         "Labels": {"swarmd.ready": "http://:80/up", "swarmd.live": "tcp://:80"},
