@@ -234,7 +234,8 @@ def _of_service(
         if not spec.reads_traefik:
             fault = (
                 "it was rolled back to before --traefik-labels: run "
-                f"`swarmd service update --force {service.name}`"
+                f"`swarmd service update --force {service.name}`. "
+                "That replaces its tasks, and the new ones get empty anonymous volumes"
             )
     for route, router, why in found:
         entry = Entry(

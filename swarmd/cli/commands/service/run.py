@@ -30,7 +30,7 @@ def run(session: Session, args: list[str], *, detach: bool, quiet: bool) -> None
     if not any(mode in service["Spec"]["Mode"] for mode in JOB_MODES):
         raise PreconditionError(
             f"service {reference} is not a job: `swarmd service update --force {reference}` "
-            "restarts its tasks"
+            "replaces its tasks. The new ones get empty anonymous volumes"
         )
     _start(client, service, args[1:])
     click.echo(reference)
