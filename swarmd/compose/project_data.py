@@ -312,9 +312,11 @@ class _Placing:
         if len(found) > 1:
             self._check_answer(found)
             first = "run `swarmd down`, and " if any(swarm.users(store.name)) else ""
+            last = swarm.names(found & swarm.homes(self._owner))
+            hint = f", and {self._owner} had its home on {last}" if last else ""
             raise self._refusal(
                 store.service,
-                f"{swarm.names(found)} each have a volume {store.name}: {first}mark each node "
+                f"{swarm.names(found)} each have a volume {store.name}{hint}: {first}mark each node "
                 f"with old data by `swarmd node update --label-add {old_copy_label(store.name)}=yes "
                 f"NODE`. {_OPT_OUT}",
             )

@@ -11,7 +11,7 @@ from swarmd.model.receiver import Severity
 from swarmd.model.settings import move_after
 from swarmd.ports import Timestamp
 from swarmd.problems.problem import CERTAIN, Problem, Topic, of_service
-from swarmd.store.losses import find_last_backup, keeps_data
+from swarmd.store.losses import find_last_backup, find_returned_host, keeps_data
 from swarmd.store.view import View
 
 
@@ -29,6 +29,7 @@ def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:
         spec, has_backup = view.scaled_spec(service), find_last_backup(view, slot) is not None
         is_expected = move_after(spec.labels) is not None and not has_backup
         is_urgent = loss.slot <= spec.replicas and not is_expected
+        needs_restore = has_backup and find_returned_host(view, loss) is None
         explain = f"swarmd service explain {service.name}"
         problem = Problem(
             key=loss_key(loss.id),
@@ -36,7 +37,7 @@ def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:
             severity=Severity.CRITICAL if is_urgent else Severity.WARNING,
             title=summarize_loss(view, loss),
             cause=advise_on_loss(view, loss, now),
-            command=choose_restore_command(view, slot) if has_backup else explain,
+            command=choose_restore_command(view, slot) if needs_restore else explain,
             since=loss.lost_at,
             grace=CERTAIN,
         )

@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.model.features import LOSSES_LEVEL
-from swarmd.model.node import Node
+from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.loss import Loss
@@ -96,6 +96,52 @@ def record_relabelling(
             yield from record_loss(view, node, slot, now)
     for label in filter(home_service, labels):
         yield from record_new_home(view, node, label, is_named=True)
+    for label in list_switched_homes(view, node, labels):
+        loss = view.losses()[label]
+        others = [home.id for home in homes_of(view, label) if home.id != node.id]
+        if others == [loss.node_id] and _is_first_loss(loss):
+            yield from end_loss(view, label)
+
+
+def list_switched_homes(view: View, node: Node, labels: Mapping[str, str]) -> list[str]:
+    """The home labels of lost slots that the node gives up with these labels, and another node has."""
+    removed = (node.spec.labels.keys() - labels.keys()) & view.losses().keys()
+    return [label for label in sorted(removed) if len(homes_of(view, label)) > 1]
+
+
+def _is_first_loss(loss: Loss) -> bool:
+    """Whether the loss's node had the data itself, and was not a home that came after it."""
+    return loss.bound_at <= loss.lost_at
+
+
+def find_returned_host(view: View, loss: Loss) -> Node | None:
+    """The host with the lost data, if it is back after the slot has got another home.
+
+    It has a new id if it joined again.  A host that was installed anew does not remember the slot.
+    """
+    slot = (loss.service, loss.slot)
+    spec = _find_sticky_spec(view, slot)
+    if spec is None or not (_is_first_loss(loss) and homes_of(view, loss.id)):
+        return None
+    outdated = _find_marked_copies(view, _list_home_sources(view, spec), loss.slot)
+    for node in _find_former_homes(view, slot):
+        if (node.id == loss.node_id or node.hostname == loss.hostname) and node not in outdated:
+            return node
+    return None
+
+
+def _find_former_homes(view: View, slot: Slot) -> list[Node]:
+    """The ready nodes that the slot has left."""
+    nodes = view.nodes_marked(former_home_mark(slot[0]))
+    ready = (node for node in nodes if node.status.state is NodeState.READY)
+    return [node for node in ready if home_label(*slot) in former_home_labels(node)]
+
+
+def find_left_copies(view: View, slot: Slot) -> list[Node]:
+    """The ready nodes on which a move or restore has left a copy of the slot's data."""
+    spec = _find_sticky_spec(view, slot)
+    marked = _find_marked_copies(view, _list_home_sources(view, spec), slot[1]) if spec else []
+    return [node for node in _find_former_homes(view, slot) if node in marked]
 
 
 def record_removal(view: View, node: Node, now: Timestamp) -> Iterator[Change]:
@@ -145,6 +191,8 @@ def record_new_home(view: View, node: Node, label: str, *, is_named: bool = Fals
     A user who names a node may have put the data there.  Still, nothing replaces a backup unasked.
     """
     loss, where = view.losses().get(label), whereabouts(view, label)
+    if loss and is_named and node is find_returned_host(view, loss):
+        return [PutLoss(record=replace(loss, node_id=node.id))]
     if loss is None or where.homes:
         return []
     has_data = node.id == loss.node_id or node is where.claimant
@@ -175,19 +223,27 @@ def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
     label, is_shared = home_label(owner, number), bool(spec.labels.get(SHARED_HOME))
     if not is_sticky(spec.labels) or homes_of(view, label):
         return []
-    if is_shared:
-        specs = map(view.spec, view.services().values())
-        members = [other for other in specs if other.labels.get(SHARED_HOME) == owner]
-    else:
-        members = [spec]
-    sources = [source for member in members for source in _list_sources(member)]
-    marks = (old_copy_label(expand_slot(source, slot)) for source in sources)
-    found = [node for mark in marks for node in view.nodes_marked(mark)]
+    sources = _list_home_sources(view, spec)
+    found = _find_marked_copies(view, sources, slot)
     # The labels of a shared home's copies are exact: `down --volumes` removes them with the data.
     if sources and (not is_shared or label in view.losses()):
         has_common_source = any(".Task.Slot" not in source for source in sources)
         found += _find_outdated_homes(view, label, of_any_slot=has_common_source)
     return list({node.id: node for node in found}.values())
+
+
+def _list_home_sources(view: View, spec: ServiceSpec) -> list[str]:
+    """The sources of the spec, and of all services that share its home."""
+    members = [spec]
+    if owner := spec.labels.get(SHARED_HOME):
+        specs = map(view.spec, view.services().values())
+        members = [other for other in specs if other.labels.get(SHARED_HOME) == owner]
+    return [source for member in members for source in _list_sources(member)]
+
+
+def _find_marked_copies(view: View, sources: Iterable[str], slot: int) -> list[Node]:
+    marks = (old_copy_label(expand_slot(source, slot)) for source in sources)
+    return [node for mark in marks for node in view.nodes_marked(mark)]
 
 
 def _find_outdated_homes(view: View, label: str, *, of_any_slot: bool) -> Iterator[Node]:

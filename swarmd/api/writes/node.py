@@ -9,6 +9,7 @@ import msgspec
 
 from swarmd.api.cluster import Decide
 from swarmd.ca.former import with_removed
+from swarmd.dispatcher.control.homes import evict_slots
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
 from swarmd.errors import PreconditionError
 from swarmd.model.features import LOSSES_LEVEL
@@ -26,6 +27,7 @@ from swarmd.store.homes import relabelled
 from swarmd.store.losses import (
     find_last_backup,
     list_stranded_slots,
+    list_switched_homes,
     record_relabelling,
     record_removal,
 )
@@ -52,8 +54,9 @@ def update(reference: str, version: int, spec: NodeSpec, managers: Managers) -> 
             labels = {name: value for name, value in spec.labels.items() if name != STANDBY}
             wanted = msgspec.structs.replace(spec, labels=labels)
         losses = list(record_relabelling(view, node, wanted.labels, now))
+        tasks = list(evict_slots(view, node, list_switched_homes(view, node, wanted.labels), now))
         node = relabelled(view, node, wanted.labels, now)
-        return [PutNode(record=msgspec.structs.replace(node, spec=wanted)), *losses]
+        return [PutNode(record=msgspec.structs.replace(node, spec=wanted)), *losses, *tasks]
 
     return decide
 

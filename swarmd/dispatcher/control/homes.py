@@ -1,6 +1,6 @@
 """Binds the slots of a sticky service to their nodes, follows their data, and releases them."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 import msgspec
 
@@ -101,6 +101,21 @@ def placed_again(view: View, now: Timestamp) -> Iterator[Change]:
             if task.is_active and task.node_id and not task.is_running:
                 yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason)
                 yield PutTask(record=successor(view, service, task, now), reason=reason)
+
+
+def evict_slots(
+    view: View, node: Node, labels: Collection[str], now: Timestamp
+) -> Iterator[Change]:
+    """Replace the node's tasks of the slots with these home labels, which a user gave another node."""
+    for service in view.services().values() if labels else ():
+        for task in view.tasks_of(service.id).values():
+            is_here = task.is_active and task.node_id == node.id
+            if is_here and label_of(view, service, task.slot) in labels:
+                yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
+                # It is held until the old task has stopped.
+                new = successor(view, service, task, now)
+                held = msgspec.structs.replace(new, desired_state=TaskState.READY, replaces=task.id)
+                yield PutTask(record=held)
 
 
 def successor(view: View, service: Service, old: Task, now: Timestamp) -> Task:

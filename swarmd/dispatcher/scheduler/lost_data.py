@@ -6,13 +6,13 @@ It is safe to follow in its order: the restore comes first, and no later command
 from collections.abc import Sequence
 
 from swarmd.lib.golang import duration_text
-from swarmd.model.node import NodeState
+from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.loss import Loss
 from swarmd.ports import Timestamp
 from swarmd.store.homes import homes_of, whereabouts
-from swarmd.store.losses import Slot, find_last_backup
+from swarmd.store.losses import Slot, find_last_backup, find_left_copies, find_returned_host
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
@@ -45,6 +45,10 @@ def advise_restore(
             parts.append(f"`{command}` restores {name(saved)} from {source} of {when}")
     if unsaved := [slot for slot in slots if slot not in times]:
         parts.append(f"{name(unsaved)} {'has' if len(unsaved) == 1 else 'have'} no backup")
+    for slot in () if hides_names else unsaved:
+        if copies := find_left_copies(view, slot):
+            hosts = " and ".join(sorted(node.hostname for node in copies))
+            parts.append(f"an old copy of {name([slot])} was left on {hosts}")
     return "; ".join(parts)
 
 
@@ -90,11 +94,36 @@ def summarize_loss(view: View, loss: Loss) -> str:
 
 
 def advise_on_loss(view: View, loss: Loss, now: Timestamp | None) -> str:
-    """Both ways to end the loss.  After the first, the second changes nothing."""
-    restore = advise_restore(view, [(loss.service, loss.slot)], now)
+    """Both ways to end the loss.  After the first, the second changes no data."""
+    restore = _advise_recovery(view, loss, now)
     if loss.is_accepted:
         return restore
-    return f"{restore}. To go on without that data, run `swarmd volume accept-loss {loss.subject}`"
+    return (
+        f"{restore}. To go on without the lost data, run `swarmd volume accept-loss {loss.subject}`"
+    )
+
+
+def _advise_recovery(view: View, loss: Loss, now: Timestamp | None) -> str:
+    """How to get the newest data that is left: the returned host's, a backup, or an old copy."""
+    slot = (loss.service, loss.slot)
+    if host := find_returned_host(view, loss):
+        return f"{host.hostname} is back. To return to its data, {_advise_switch(view, loss, host)}"
+    restore, copies = advise_restore(view, [slot], now), find_left_copies(view, slot)
+    if find_last_backup(view, slot) or not (copies and homes_of(view, loss.id)):
+        return restore
+    left_at = {node.id: left.at for node in copies if (left := node.home_changes.get(loss.id))}
+    newest = max(copies, key=lambda node: left_at.get(node.id, 0))
+    return f"{restore}. To use the copy on {newest.hostname}, {_advise_switch(view, loss, newest)}"
+
+
+def _advise_switch(view: View, loss: Loss, target: Node) -> str:
+    homes = homes_of(view, loss.id)
+    commands = [
+        f"`swarmd node update --label-add {loss.id}=yes {target.id}`",
+        *(f"`swarmd node update --label-rm {loss.id} {home.id}`" for home in homes),
+    ]
+    hosts = " and ".join(home.hostname for home in homes)
+    return f"run {', then '.join(commands)}; what the slot has written since stays on {hosts}"
 
 
 def describe_loss(view: View, loss: Loss, now: Timestamp | None) -> str:

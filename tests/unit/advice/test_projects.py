@@ -101,3 +101,23 @@ def test_an_old_copy_is_passed_over_once_the_loss_is_accepted(site: Site) -> Non
     site.user.ok(first, find_commands(site.user.refused(first, UP))[-1])
     site.user.ok(first, UP)
     assert ROW not in first.engine.directories[DATA]
+
+
+def test_all_services_of_a_home_return_to_their_host(site: Site) -> None:
+    first, second, _ = site.world.machines
+    write_project(db={"volumes": ["data:/d"]}, web={"volumes": ["data:/d:ro"]})
+    site.user.ok(first, UP)
+    site.lose(second)
+    site.user.wait(10)
+    site.user.ok(first, "swarmd node update --label-rm swarmd.home.blog_db.1 h2")
+    site.user.wait(10)
+    site.start(second)
+    site.user.wait(20)
+    site.user.follow(first, site.user.ok(first, "swarmd service explain blog_db"))
+    site.user.wait(20)
+    tasks = first.daemon.view().tasks()
+    assert [task.node_id for task in tasks if task.is_running] == [second.node_id] * 2
+    assert ROW in second.engine.directories[DATA]
+
+    site.user.ok(first, "swarmd down")
+    assert "and blog_db had its home on h2: mark" in site.user.refused(first, UP)

@@ -224,3 +224,44 @@ def test_an_old_copy_is_avoided_after_a_look_at_it_and_a_rename(story: Story) ->
     story.follow(explanation)
     story.user.wait(5)
     assert mark not in story.run("swarmd node inspect h2")
+
+
+@pytest.mark.parametrize("is_removed", [True, False], ids=["joins again", "was released"])
+def test_a_slot_that_started_empty_returns_to_its_host(story: Story, is_removed: bool) -> None:
+    if not is_removed:
+        story.run("swarmd volume backup db")
+    story.lose(story.home)
+    story.run(ANYWHERE)
+    newest = story.scene.writes(story.home)
+    story.run(
+        f"swarmd node {'rm --force' if is_removed else 'update --label-rm swarmd.home.db.1'} h3"
+    )
+    assert story.await_start(story.manager) == ()
+    if is_removed:
+        story.rejoin(story.home)
+    else:
+        story.scene.swarm.loop.call_soon(story.scene.world.revive, story.home)
+    story.user.wait(20)
+
+    story.scene.checks.forget(1)
+    add, remove, accept, _ = find_commands(story.read_status())
+    story.run(add)
+    assert "has started without the data" in story.read_status()
+    story.run(remove)
+    assert "has its data: nothing was changed" in story.run(accept)
+    assert story.await_start(story.home) == newest
+    assert story.scene.writes(story.manager)
+    story.run("swarmd volume backup db")
+
+
+def test_a_slot_that_started_empty_is_offered_its_old_copy(story: Story) -> None:
+    story.run(ANYWHERE)
+    old = story.scene.writes(story.old)
+    story.lose(story.home)
+    assert "an old copy of db.1 was left on h2" in story.read_doctor()
+    story.run("swarmd node rm --force h3")
+    assert story.await_start(story.manager) == ()
+    story.scene.checks.forget(1)
+    story.follow(story.read_explanation())
+    assert story.await_start(story.old) == old
+    assert "Nothing is wrong" in story.read_status()
