@@ -42,6 +42,7 @@ SHARED = {"Propagation": "rshared"}
 GPU = {"GenericResources": [{"DiscreteResourceSpec": {"Kind": "gpu", "Value": 1}}]}
 #: the grants that it needs, the last of them for this field, and the spec
 _PRIVILEGED_HOOK = '[{"command": "a"}, {"command": "b", "privileged": true}]'
+_AT_BANK = "node.labels.swarmd.home.bank_db.1==yes"
 _PREVIEWED = {
     "swarmd.route": "shop.test:80",
     "swarmd.canary": "0%",
@@ -100,11 +101,7 @@ DOORS = [
     ("service=bank_later", "Constraints", _on("node.hostname NEAR bank_later")),
     ("service=bank_db", "placement", _on("Node.Labels.swarmd.home.bank_db.1==yes")),
     ("volume=bank_data", "placement", _on("node.labels.swarmd.old-copy.bank_data!=yes")),
-    (
-        "service=bank_db",
-        "placement",
-        spec(labels={"swarmd.prefer": "node.labels.swarmd.home.bank_db.1==yes"}),
-    ),
+    ("service=bank_db", "placement", spec(labels={"swarmd.prefer": _AT_BANK})),
     ("host=*.shop.test", "route", spec(labels={"swarmd.route": "*.shop.test:80"})),
     ("host=a.test", "traefik", spec(labels={"Traefik.http.routers.a.Rule": "Host(`a.test`)"})),
     ("host=shop.test", "route", spec(labels={"swarmd.route": "Shop.test/api:80"})),
