@@ -110,6 +110,8 @@ _OURS = """
     GET    /swarmd/operations                      operation_list       read        own
     POST   /swarmd/operations                      operation_create     deploy      own
     DELETE /swarmd/operations/{id}                 operation_cancel     deploy      own
+    GET    /swarmd/operations/{id}/archive         archive_download     deploy      own
+    POST   /swarmd/operations/{id}/archive         archive_upload       deploy      own
     DELETE /swarmd/losses/{id}                     loss_accept          deploy      own
     GET    /swarmd/problems                        problem_list         read        own
     GET    /swarmd/routes                          route_list           read        own

@@ -44,7 +44,7 @@ MAX_BODY_BYTES = 16 * 1024 * 1024
 #: A swarm's whole state is as large as a snapshot may be.
 _MOST_BYTES = {"restore": 1 << 30}
 #: Routes whose handlers get an `Upload`.
-UPLOADS = ("stack_image",)
+UPLOADS = ("stack_image", "archive_upload")
 #: X-Registry-Config and filters are long; Go takes heads of up to 1 MiB.
 _MAX_LINE_BYTES = 1024 * 1024
 _CHUNK_BYTES = 256 * 1024

@@ -303,6 +303,11 @@ volume = LazyGroup(
         "backup": ("swarmd.cli.commands.volume_operations:backup", "Back up a slot's data now"),
         "backups": ("swarmd.cli.commands.volume:backups", "List the backups of a service"),
         "cancel": ("swarmd.cli.commands.volume_operations:cancel", "End a move, backup or restore"),
+        "export": ("swarmd.cli.commands.volume_copy:export", "Write a volume into an archive"),
+        "import": (
+            "swarmd.cli.commands.volume_copy:import_",
+            "Fill a volume from a folder or archive",
+        ),
         "list": ("swarmd.cli.commands.volume:ls", ""),
         "ls": ("swarmd.cli.commands.volume:ls", "List the volumes of all nodes"),
         "move": ("swarmd.cli.commands.volume_operations:move", "Move a slot with its volumes"),

@@ -6,6 +6,7 @@ counted, or ends with the connection.
 """
 
 import contextlib
+import itertools
 import json
 import os
 import socket
@@ -187,7 +188,7 @@ class Client:
     ) -> Response:
         """Send one request; the response is not read yet, except an error's.
 
-        The body is JSON, bytes, or an open gzip file of any size.
+        The body is JSON, bytes, an open gzip file of any size, or an iterator of a tar archive.
 
         Raises:
             ApiError: any status from 400.
@@ -210,6 +211,9 @@ class Client:
                 connection.sendall(_head(method, path, query, headers, size, "application/gzip"))
                 with contextlib.suppress(OSError):  # the response says why the daemon read no more
                     connection.sendfile(body)
+            elif isinstance(body, Iterator):
+                connection.sendall(_head(method, path, query, headers, None, "application/x-tar"))
+                _send_chunked(connection, body)
             else:
                 connection.sendall(_head(method, path, query, headers, len(data)) + data)
             reader = connection.makefile("rb")
@@ -294,7 +298,19 @@ def _encoded(body: object) -> bytes:
     """Bytes are sent as they are."""
     if isinstance(body, bytes):
         return body
-    return b"" if body is None or isinstance(body, BufferedReader) else json.dumps(body).encode()
+    return b"" if body is None or isinstance(body, Iterator) else json.dumps(body).encode()
+
+
+def _send_chunked(connection: socket.socket, chunks: Iterator[bytes]) -> None:
+    """If the iterator raises, the body gets no end, so the daemon discards it."""
+    with contextlib.ExitStack() as on_error:
+        on_error.callback(connection.close)
+        for chunk in itertools.chain(filter(None, chunks), [b""]):
+            try:
+                connection.sendall(b"%x\r\n%b\r\n" % (len(chunk), chunk))
+            except OSError:
+                break  # the response says why the daemon read no more
+        on_error.pop_all()
 
 
 def local_host(host: str) -> str:
@@ -351,7 +367,7 @@ def _head(
     target: str,
     query: Mapping[str, str] | None,
     headers: Mapping[str, str] | None,
-    size: int,
+    size: int | None,
     kind: str = "application/json",
 ) -> bytes:
     if query:
@@ -359,7 +375,9 @@ def _head(
     connection = "Upgrade" if "Upgrade" in (headers or {}) else "close"
     lines = [f"{method} {target} HTTP/1.1", "Host: swarmd", f"Connection: {connection}"]
     lines += [f"{name}: {value}" for name, value in (headers or {}).items()]
-    if size or method == "POST":
+    if size is None:
+        lines += [f"Content-Type: {kind}", "Transfer-Encoding: chunked"]
+    elif size or method == "POST":
         lines += [f"Content-Type: {kind}", f"Content-Length: {size}"]
     return "\r\n".join([*lines, "", ""]).encode("latin-1")
 

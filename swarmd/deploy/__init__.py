@@ -9,6 +9,10 @@
     writers   refuses `swarmd up` while another container writes to the project's data
     messages  where progress and warnings go
 
+    volume_copies   imports and exports a volume of any node
+    volume_targets  finds the volume that a project's short name means
+    tar_streams     reads a folder or an archive as a stream
+
 The command line and the console call it.  It prints nothing, and blocks while it waits.  The caller
 gives it the variables, the folder, the readers of files and the registry logins.
 """

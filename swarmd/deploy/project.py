@@ -30,6 +30,10 @@ MOST_FILES, MOST_BYTES = 100, 2 << 20
 _INSTEAD = "copy it into the image instead"
 
 
+class NoProjectError(InvalidArgumentError):
+    """No Compose file was named or found."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Asked:
     """What the command line says of a project; all may be empty."""
@@ -82,7 +86,7 @@ def find(
     name = asked.name or variables.get(_NAME_VARIABLE, "")
     files = list(asked.files) or named or _searched(start)
     if not files and (needs_files or not name):
-        raise InvalidArgumentError(
+        raise NoProjectError(
             f"there is no {_FILES[0]} in {start} or above it: name a file with --file"
         )
     folder = _folder(asked, files)

@@ -12,6 +12,7 @@
     programs      runs programs that end with the daemon
     confinement   keeps such a program from being led out of a volume
     volume_files  the VolumeFiles port: rsync
+    tar           packs and unpacks a volume
     restic        the Archive port
     task_probes   the TaskProbes port
 

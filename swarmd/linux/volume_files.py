@@ -9,11 +9,11 @@ import contextlib
 import os
 import socket
 import tempfile
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 
 from swarmd.errors import ProgramError
-from swarmd.linux import programs
+from swarmd.linux import programs, tar
 from swarmd.ports import Connection, Timestamp
 from swarmd.ports.volumes import Progress
 
@@ -122,6 +122,17 @@ class HostVolumeFiles:
             # Writes to a mapped file change its time only once.  A wrong time makes rsync compare it.
             newer = ("-type", "f", "-newermt", f"@{live_since // 10**9 - _ROUNDING_S}")
             await _run(path, "find", ".", *newer, "-exec", "touch", "--date=@1", "{}", "+")
+        await self.sync(path)
+
+    async def pack(
+        self, path: str, write: Callable[[bytes], Awaitable[None]], *, is_live: bool
+    ) -> None:
+        """See `VolumeFiles`."""
+        await tar.pack(path, write, is_live=is_live)
+
+    async def unpack(self, path: str, chunks: AsyncIterator[bytes]) -> None:
+        """See `VolumeFiles`."""
+        await tar.unpack(path, chunks)
         await self.sync(path)
 
     async def rename(self, renames: Sequence[tuple[str, str]]) -> None:

@@ -104,14 +104,8 @@ class Node:
         self.collector = Collector(own, self.peers, self.sampler)
         self.volumes = VolumeReports(ports.engine, own, self.peers)
         self.images = Images(ports, own, self.links, self.peers, self._ask_leader)
-        self._runner = Runner(
-            ports,
-            identity.node_id,
-            self.peers,
-            self._ask_leader,
-            self._export,
-            self.images.pre_pull,
-        )
+        node_id, pre_pull = identity.node_id, self.images.pre_pull
+        self._runner = Runner(ports, node_id, self.peers, self._ask_leader, self._export, pre_pull)
         self._listing = InventorySource(ports.engine)
         self.inventory = InventoryCache(own, self._records, self.peers)
         self.checker = Checker(
@@ -341,6 +335,9 @@ class Node:
         elif purpose == methods.VOLUME:
             self.trust.permit(methods.COPY_VOLUME, connection.peer)
             await self._runner.transfers.serve(connection)
+        elif purpose == methods.ARCHIVE:
+            self.trust.permit(methods.COPY_ARCHIVE, connection.peer)
+            await self._runner.transfers.archives.serve(connection)
 
     def _handler(self, method: str) -> Handler | None:
         own: dict[str, Handler] = {

@@ -4,7 +4,7 @@ A `path` is a volume's mountpoint.  Every method raises ProgramError, with what 
 OSError.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Protocol, TypeAlias
 
 import msgspec
@@ -12,6 +12,8 @@ import msgspec
 from swarmd.ports.clock import Timestamp
 from swarmd.ports.network import Connection
 
+#: How the extended attributes begin that imports and exports keep.  Others belong to a host.
+ARCHIVED_ATTRIBUTES = ("user.", "security.capability", "system.posix_acl_")
 #: Called with the bytes that are done so far.
 Progress: TypeAlias = Callable[[int], None]
 
@@ -55,6 +57,16 @@ class VolumeFiles(Protocol):
         `live_since` is the sender's time of its `sync`, if its files may change meanwhile.  The next
         call compares the content of the files that changed since.
         """
+        ...
+
+    async def pack(
+        self, path: str, write: Callable[[bytes], Awaitable[None]], *, is_live: bool
+    ) -> None:
+        """Write it as a tar archive.  A file that changes meanwhile is an error, unless `is_live`."""
+        ...
+
+    async def unpack(self, path: str, chunks: AsyncIterator[bytes]) -> None:
+        """Fill an empty one durably from a tar archive, which must be complete and stay inside."""
         ...
 
     async def rename(self, renames: Sequence[tuple[str, str]]) -> None:

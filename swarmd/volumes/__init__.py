@@ -5,6 +5,7 @@ Decide (no I/O):
     states      tells from the records who uses each volume, and which are left over
     slots       the volumes of a sticky slot, and the nodes that could take it
     requests    checks what a client asks for, and queues it
+    archive_requests  finds the volume and the node of an import or export
     schedule    queues the backups, prunes and trial restores that are due
     phases      takes each operation through its phases
     scratch     the service into which a dump is loaded
@@ -19,6 +20,7 @@ Act:
     steps       its work in each phase
     local       its volumes: checks, new ones, the switch
     transfer    copies volumes from one node to another
+    archives    carries an import or export between a manager and the node
     catalog     a manager creates the repository, and lists backups
     report      a node lists or removes its volumes, and a manager asks for that
 """

@@ -33,6 +33,8 @@ class LocalVolumes:
             volume = listed.get(name)
             if volume is not None:
                 _check(volume, may_run)
+            elif operation.has_archive:
+                raise PreconditionError(f"there is no volume {name}: see `swarmd volume ls`")
             if volume is None or await self._files.has_files(volume.path) is None:
                 raise PreconditionError(
                     f"volume {name} is missing: restore it from a backup with "
@@ -67,14 +69,30 @@ class LocalVolumes:
                 )
             paths.append(made.path)
         if paths:
-            space = await self._meters.disk(paths[0])
-            free, needed = space.total_bytes - space.used_bytes, size_bytes + _SPARE_BYTES
-            if free < needed:
-                raise PreconditionError(
-                    f"the data needs {size_text(size_bytes)} and a reserve of {size_text(_SPARE_BYTES)}, and on the engine's disk "
-                    f"{size_text(free)} are free: make room. `swarmd volume ls --orphans` may help"
-                )
+            await self.check_room(paths[0], size_bytes)
         return paths
+
+    async def check_room(self, path: str, size_bytes: int) -> None:
+        """Raise unless so many more bytes fit into the volume at `path`."""
+        space = await self._meters.disk(path)
+        free, needed = space.total_bytes - space.used_bytes, size_bytes + _SPARE_BYTES
+        if free < needed:
+            raise PreconditionError(
+                f"the data needs {size_text(size_bytes)} and a reserve of {size_text(_SPARE_BYTES)}, and on the engine's disk "
+                f"{size_text(free)} are free: make room. `swarmd volume ls --orphans` may help"
+            )
+
+    async def check_replaceable(self, operation: Operation) -> None:
+        """Raise if an import would take the place of files unasked, or could not keep them."""
+        listed, name = await self._listed(), operation.volumes[0].name
+        if name not in listed or not await self._files.has_files(listed[name].path):
+            return
+        if not operation.may_replace:
+            raise PreconditionError(
+                f"volume {name} has files already: add --replace, which keeps them in another volume"
+            )
+        if _make_kept_name(operation, name) in listed:
+            raise PreconditionError(f"volume {name} was replaced in this very second: try again")
 
     async def incoming(
         self, operation: Operation, *, may_run: tuple[str, ...] | None = None
@@ -94,11 +112,10 @@ class LocalVolumes:
         It may be repeated after a crash: a new volume without its directory is switched already.
         """
         incoming, listed = await self.incoming(operation), await self._listed()
-        stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(operation.queued_at // SECOND))
         renames: list[tuple[str, str]] = []
         kept = []
         for one, new in zip(operation.volumes, incoming, strict=True):
-            before = f"{one.name}-before-{stamp}"
+            before = _make_kept_name(operation, one.name)
             has_files = await self._files.has_files(new.path)
             # A dump has nothing of a volume that it left empty.  One that came as files is marked.
             is_restored = not operation.reads_dump or await self._files.is_marked(new.path)
@@ -129,6 +146,11 @@ class LocalVolumes:
                 else:
                     await self._engine.remove_volume(volume.name)
         return left
+
+
+def _make_kept_name(operation: Operation, name: str) -> str:
+    stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(operation.queued_at // SECOND))
+    return f"{name}-before-{stamp}"
 
 
 def _check(volume: Volume, may_run: tuple[str, ...] | None) -> None:

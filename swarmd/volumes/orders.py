@@ -82,7 +82,7 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
     operation, node = _awaiting(view, node_id, report), view.node(node_id)
     if operation is None or node is None or not (operation.service or node.role is Role.MANAGER):
         raise NotPermittedError("this node has no such work")
-    if operation.phase is Phase.SWITCHING:
+    if operation.phase is Phase.SWITCHING or operation.has_archive:
         return Order()
     if operation.action is Action.MOVE:
         if (source := view.node(operation.source)) is None:

@@ -5,6 +5,8 @@
     restore         online → (a dump: loading → unloading) → stopping → switching
     trial restore   online → (a dump: loading → unloading)
     prune           online
+    import          online → stopping → switching
+    export          as a backup
 
 A node fills only new volumes, and the home changes in the commit that ends the last phase.  So an
 operation that fails leaves the slot on the data that it had.  The exception is `must_finish`.
@@ -42,9 +44,10 @@ from swarmd.store.entry import (
     level_of,
 )
 from swarmd.store.homes import relabelled
-from swarmd.store.losses import end_loss
+from swarmd.store.losses import end_loss, record_new_home
 from swarmd.store.view import View
 from swarmd.volumes import scratch
+from swarmd.volumes.archive_requests import check_unmounted
 from swarmd.volumes.requests import WaitError, planned, sharer_names, volumes_for
 from swarmd.volumes.slots import (
     absence,
@@ -122,12 +125,16 @@ def _begun(view: View, operation: Operation, leader: NodeID) -> Operation:
     if not operation.service:
         return replace(operation, node_id=leader, mode=Mode.DUMP, ahead=(Phase.ONLINE,))
     operation = planned(view, operation)
-    service, _ = find_slot(view, operation.subject)
-    if operation.mode is Mode.STOPPED and (why := _shortage(view, operation, service)):
-        raise WaitError(why)
+    if operation.mode is Mode.STOPPED and not operation.is_unmounted:
+        service, _ = find_slot(view, operation.subject)
+        if why := _shortage(view, operation, service):
+            raise WaitError(why)
     for other in running:
         is_alike = other.is_requested and other.action is operation.action
         is_near = {other.node_id, other.source} & {operation.node_id, operation.source} - {""}
+        # A client sets the pace of an archive, so no other service waits for one.
+        if other.has_archive:
+            continue
         if is_near and other.service and (is_alike or not operation.is_requested):
             raise _wait_behind(operation, other)
     return replace(operation, ahead=_phases(operation))
@@ -148,8 +155,11 @@ def _phases(operation: Operation) -> tuple[Phase, ...]:
         Action.RESTORE: (*loads, Phase.STOPPING, Phase.SWITCHING),
         Action.TRIAL: loads,
         Action.PRUNE: (),
+        Action.IMPORT: (Phase.STOPPING, Phase.SWITCHING),
+        Action.EXPORT: copies if operation.mode is Mode.STOPPED else (),
     }
-    return (Phase.ONLINE, *rest[operation.action])
+    skipped = Phase.STOPPING if operation.is_unmounted else None
+    return (Phase.ONLINE, *(phase for phase in rest[operation.action] if phase is not skipped))
 
 
 def _check(view: View, operation: Operation, now: Timestamp) -> None:
@@ -176,21 +186,31 @@ def _check(view: View, operation: Operation, now: Timestamp) -> None:
         raise PreconditionError(f"{name_of(node)} is no longer a manager")
 
 
-def _check_slot(view: View, operation: Operation) -> None:
-    if view.service_named(operation.service) is None:
-        raise PreconditionError(f"service {operation.service} was removed")
-    service, slot = find_slot(view, operation.subject)
-    homes = homes_of(view, service.name, slot)
-    is_source_gone = operation.action is Action.RESTORE and view.node(operation.source) is None
+def _check_home(view: View, operation: Operation) -> None:
+    homes = homes_of(view, operation.service, operation.slot)
+    may_lack_home = operation.action is Action.RESTORE or operation.has_archive
+    is_source_gone = may_lack_home and view.node(operation.source) is None
     if [node.id for node in homes] != ([] if is_source_gone else [operation.source]):
         raise PreconditionError(f"the home of {operation.subject} changed meanwhile")
     if operation.is_for_lost_home and homes and not absence(homes[0]):
         raise PreconditionError(f"{name_of(homes[0])} is back with the data of {operation.subject}")
+
+
+def _check_slot(view: View, operation: Operation) -> None:
+    if operation.is_unmounted:
+        _check_home(view, operation)
+        if operation.phase is Phase.ONLINE:  # later, a new task waits for the operation
+            check_unmounted(view, operation)
+        return
+    if view.service_named(operation.service) is None:
+        raise PreconditionError(f"service {operation.service} was removed")
+    service, slot = find_slot(view, operation.subject)
+    _check_home(view, operation)
     if not set(sharer_names(view, service, slot)) <= set(operation.sharers):
         raise PreconditionError(
             f"another service shares the home of {operation.subject} now: try again"
         )
-    if operation.volumes:
+    if operation.volumes and not operation.has_archive:
         names = {one.name for one in volumes_for(view, operation, service)}
         if not names <= {one.name for one in operation.volumes}:
             raise PreconditionError(f"{operation.subject} got another volume meanwhile: try again")
@@ -325,6 +345,11 @@ def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change
     # An older leader would remove these labels only for a shared home.
     may_mark = operation.sharers or level_of(view.cluster) >= LOSSES_LEVEL
     left = {old_copy_label(volume.name) for volume in operation.volumes if may_mark}
+    if operation.action is Action.IMPORT:
+        left = {old_copy_label(operation.volumes[0].name)}
+        yield from record_new_home(
+            view, view.nodes()[operation.node_id], home_label(operation.service, operation.slot)
+        )
     for node in filter(None, (source, view.node(operation.node_id))):
         labels = {key: text for key, text in node.spec.labels.items() if key not in moved | left}
         labels |= dict.fromkeys(sorted(moved if node.id == operation.node_id else left), "yes")

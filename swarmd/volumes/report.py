@@ -16,9 +16,10 @@ from swarmd.peers import methods
 from swarmd.peers.fan_out import for_ready_nodes
 from swarmd.peers.identity import Identity
 from swarmd.peers.pool import ConnectionPool
-from swarmd.ports import Engine, Peer, Seconds, Volume
+from swarmd.ports import Connection, Engine, Peer, Seconds, Volume
 from swarmd.ports.engine import Writer
 from swarmd.store.view import View
+from swarmd.volumes import archives
 from swarmd.wire.container import CLUSTER_LABEL
 from swarmd.wire.packed import pack, unpack
 
@@ -51,6 +52,10 @@ class VolumeReports:
             methods.RELEASE_VOLUME: self._answer_release,
             methods.WRITERS: self._answer_writers,
         }
+
+    async def connect_archive(self, node: Node, run: str) -> Connection:
+        """The connection for the archive of a node's import or export.  Raises SwarmError."""
+        return await archives.connect(self._peers, self._identity().advertise_address, node, run)
 
     async def release(self, node: Node, name: str) -> None:
         """Remove the containers of ended tasks that have a node's volume.  An older node keeps them."""

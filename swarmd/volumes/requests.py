@@ -1,6 +1,7 @@
 """Checks what a client asks for, and makes the record of the operation.  Pure."""
 
 from collections.abc import Iterator
+from typing import Annotated
 
 import msgspec
 
@@ -13,12 +14,20 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP_COMMAND, BACKUP_MODE, RESTORE_COMMAND, home_label, value
 from swarmd.model.storage.coverage import describe_unloadable_dump
-from swarmd.model.storage.operation import Action, Backup, Mode, Operation, SlotVolume, operation_id
+from swarmd.model.storage.operation import (
+    KEPT_SUFFIX,
+    Action,
+    Backup,
+    Mode,
+    Operation,
+    SlotVolume,
+    operation_id,
+)
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.find import find_node
 from swarmd.store.view import View
-from swarmd.volumes import scratch
+from swarmd.volumes import archive_requests, scratch
 from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
 from swarmd.volumes.slots import (
     absence,
@@ -47,6 +56,11 @@ class Request(
     mode: Mode | None = None
     allow_empty: bool = False
     if_lost: bool = False
+    volume: str = ""
+    replace: bool = False
+    size_bytes: Annotated[int, msgspec.Meta(ge=0, le=1 << 62)] = 0
+    undeployed: bool = False
+    constraints: tuple[str, ...] = ()
 
 
 def queued(
@@ -70,6 +84,12 @@ def queued(
 
 def requested(view: View, request: Request, run: str, now: Timestamp) -> Operation:
     """The operation to queue.  Raises SwarmError, with the remedy, if it could not work."""
+    if request.action in (Action.IMPORT, Action.EXPORT):
+        return _request_archive(view, request, run, now)
+    if request.volume or request.undeployed:
+        raise InvalidArgumentError(
+            f"a {request.action} takes all volumes of a deployed slot: name only that"
+        )
     service, slot = find_slot(view, request.slot)
     operation = msgspec.structs.replace(
         queued(view, request.action, service.name, slot, run, now),
@@ -82,18 +102,61 @@ def requested(view: View, request: Request, run: str, now: Timestamp) -> Operati
         operation = msgspec.structs.replace(operation, backup=_backup(request, slot))
     if request.node and request.action not in (Action.MOVE, Action.RESTORE):
         raise InvalidArgumentError(f"the {operation.title} runs on the slot's home: name no node")
-    earlier = view.open_operations().get(operation.id)
-    if earlier and (earlier.is_under_way or earlier.is_requested):
-        raise ConflictError(
-            f"a {operation.title} has not ended yet: wait for it, or run "
-            f"`swarmd volume cancel {operation.subject}`"
-        )
+    _check_first(view, operation)
     try:
         planned(view, operation)
     except WaitError:
         if not request.if_lost:  # that one waits for a node to join
             raise
     return operation
+
+
+def _check_first(view: View, operation: Operation) -> None:
+    earlier = view.open_operations().get(operation.id)
+    if earlier and (earlier.is_under_way or earlier.is_requested):
+        raise ConflictError(
+            f"{'an' if operation.has_archive else 'a'} {operation.title} has not ended yet: wait for it, or run "
+            f"`swarmd volume cancel {operation.subject}`"
+        )
+
+
+def _request_archive(view: View, request: Request, run: str, now: Timestamp) -> Operation:
+    """An import or export has its node and volume from the start, for the check of the caller."""
+    is_export = request.action is Action.EXPORT
+    if request.backup or request.mode is Mode.DUMP:
+        raise InvalidArgumentError(f"an {request.action} takes no backup and no dump: leave it out")
+    reference = KEPT_SUFFIX.sub("", request.slot) if is_export else request.slot
+    if request.undeployed:
+        unmounted = request.volume
+        name, slot = archive_requests.parse_undeployed(reference, unmounted)
+    else:
+        service, slot = find_slot(view, reference)
+        name, unmounted = service.name, "" if reference == request.slot else request.slot
+    operation = msgspec.structs.replace(
+        queued(view, request.action, name, slot, run, now),
+        is_requested=True,
+        node_id=find_node(view, request.node).id if request.node else NO_NODE,
+        mode=(request.mode or Mode.STOPPED) if is_export else None,
+        may_replace=request.replace,
+        total_bytes=request.size_bytes,
+        is_unmounted=bool(unmounted),
+    )
+    _check_first(view, operation)
+    node = archive_requests.select_node(view, operation, request.constraints)
+    volume = (
+        SlotVolume(name=unmounted)
+        if unmounted
+        else archive_requests.select_volume(view, reference, request.volume, node)
+    )
+    return planned(view, msgspec.structs.replace(operation, node_id=node.id, volumes=(volume,)))
+
+
+def _plan_archive(view: View, operation: Operation) -> Operation:
+    home = archive_requests.check_node(view, operation)
+    names = (
+        () if operation.is_unmounted else sharer_names(view, *find_slot(view, operation.subject))
+    )
+    return msgspec.structs.replace(operation, source=home.id if home else NO_NODE, sharers=names)
 
 
 def _backup(request: Request, slot: int) -> Backup:
@@ -113,6 +176,8 @@ def planned(view: View, operation: Operation) -> Operation:
 
     Raises WaitError, or PreconditionError if waiting would not help.
     """
+    if operation.has_archive:
+        return _plan_archive(view, operation)
     service, slot = find_slot(view, operation.subject)
     if operation.action is not Action.MOVE and not location_of(view):
         raise PreconditionError(NO_REPOSITORY)

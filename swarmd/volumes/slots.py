@@ -26,7 +26,7 @@ from swarmd.wire.container import volume_name
 
 _SLOT = re.compile(r"(.+)\.([1-9][0-9]{0,8})")
 #: What the engine takes for a local volume.
-_VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,200}")
+VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,200}")
 
 
 def name_of(node: Node) -> str:
@@ -169,7 +169,7 @@ def slot_volumes(
             name = expanded(volume.name, spec, one, slot, node)
             if volume.device and (skip_binds or not volume.is_writable):
                 continue  # like a bind mount
-            if volume.device or not _VOLUME_NAME.fullmatch(name):
+            if volume.device or not VOLUME_NAME.fullmatch(name):
                 raise PreconditionError(
                     f"volume {name or volume.name} is a directory of its host, which swarmd "
                     "leaves alone: use a volume without driver options"

@@ -86,6 +86,11 @@ def node_volumes(view: View, found: Mapping[NodeID, Sequence[Volume]]) -> Iterat
             )
 
 
+def is_mounted(view: View, node: Node, name: str) -> bool:
+    """Whether a task of any service would mount this volume on the node."""
+    return any(_Specs(view).naming(node, Volume(name=name, driver="local")))
+
+
 def _last_backups(view: View) -> dict[tuple[NodeID, str], str]:
     """By node and volume.  A dump stands for a volume only if its slot writes to no other."""
     found = {}

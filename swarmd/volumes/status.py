@@ -25,6 +25,9 @@ _DOING = {
     (Action.MOVE, Phase.OFFLINE): "copying the last changes",
     (Action.BACKUP, Phase.ONLINE): "saving",
     (Action.BACKUP, Phase.OFFLINE): "saving while the task is stopped",
+    (Action.IMPORT, Phase.ONLINE): "copying into a new volume",
+    (Action.EXPORT, Phase.ONLINE): "reading the volume",
+    (Action.EXPORT, Phase.OFFLINE): "reading the volume while no task runs",
     (Action.PRUNE, Phase.ONLINE): "deleting old backups",
 }
 _PHASES = {
@@ -102,8 +105,11 @@ def shown(view: View, operation: Operation) -> ShownOperation:
         kept=operation.kept,
         sharers=operation.sharers,
         backup=shown_backup(operation.service, operation.backup) if operation.backup else None,
-        stops_task=operation.action in (Action.MOVE, Action.RESTORE)
-        or operation.mode is Mode.STOPPED,
+        stops_task=not operation.is_unmounted
+        and (
+            operation.action in (Action.MOVE, Action.RESTORE, Action.IMPORT)
+            or operation.mode is Mode.STOPPED
+        ),
         warnings=operation.warnings,
     )
 
@@ -114,11 +120,12 @@ def status_text(operation: Operation) -> str:
     if operation.problem:
         return f"{'failed' if phase is Phase.FAILED else 'waiting'}: {operation.problem}"
     text = _DOING.get((operation.action, phase)) or _PHASES.get(phase) or phase.value
-    if phase is Phase.ONLINE and operation.mode is Mode.STOPPED:
+    if phase is Phase.ONLINE and operation.mode is Mode.STOPPED and not operation.has_archive:
         return "opening the repository"
     if not (done and operation.is_under_way):
         return text
-    whole = f" of {size_text(total)}" if phase is Phase.ONLINE and done <= total else ""
+    is_whole = phase is Phase.ONLINE or operation.has_archive
+    whole = f" of {size_text(total)}" if is_whole and done <= total else ""
     return f"{text} ({size_text(done)}{whole})"
 
 

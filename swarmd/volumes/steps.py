@@ -1,6 +1,6 @@
 """A node's work in one phase of an operation."""
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -11,6 +11,7 @@ from swarmd.model.storage.volumes import DUMP_COVERS
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
+from swarmd.volumes import archives
 from swarmd.volumes.local import LocalVolumes
 from swarmd.volumes.orders import Order, Report
 from swarmd.volumes.repository import (
@@ -29,6 +30,8 @@ from swarmd.volumes.transfer import Ask, Transfers
 #: While a copy takes longer than this, another one follows before the slot stops, up to a limit.
 _SHORT_S: Seconds = 30.0
 _MOST_COPIES = 3
+#: An import checks the room again after so many bytes: its client may not know its size.
+_ROOM_CHECK_BYTES = 8 << 20
 
 
 class Step:
@@ -60,6 +63,10 @@ class Step:
         operation, repository = self._operation, order.repository
         if operation.phase is Phase.SWITCHING:
             self.update(kept=await self._local.switch(operation))
+        elif operation.action is Action.IMPORT:
+            await self._import_archive()
+        elif operation.action is Action.EXPORT:
+            await self._export_archive()
         elif repository is None:
             await self._move(order.source_address)
         elif operation.action is Action.BACKUP:
@@ -90,6 +97,41 @@ class Step:
                 await self._transfers.receive(move, address, ask, path, self._progress())
             if is_final or self._clock.monotonic() - began < _SHORT_S:
                 return
+
+    async def _import_archive(self) -> None:
+        operation = self._operation
+        await self._local.check_replaceable(operation)
+        may_run = None if operation.is_unmounted else operation.task_prefixes
+        (path,) = await self._local.prepare(operation, operation.total_bytes, may_run=may_run)
+        connection = await self._transfers.archives.wait_for(operation)
+
+        async def receive() -> AsyncIterator[bytes]:
+            async for chunk in archives.receive_chunks(connection):
+                self.update(done_bytes=self.report.done_bytes + len(chunk))
+                if self.report.done_bytes % _ROOM_CHECK_BYTES < len(chunk):
+                    await self._local.check_room(path, _ROOM_CHECK_BYTES)
+                yield chunk
+
+        await self._files.unpack(path, receive())
+        await self._local.check_replaceable(operation)  # a task may have written meanwhile
+
+    async def _export_archive(self) -> None:
+        operation, is_live = self._operation, self._operation.mode is Mode.LIVE
+        may_run = ("",) if is_live else None if operation.holds_slot else operation.task_prefixes
+        (volume,) = await self._local.own(operation, may_run=may_run)
+        # No task stops before the client is there.
+        connection = await self._transfers.archives.wait_for(operation)
+        if operation.phase is Phase.ONLINE:
+            self.update(total_bytes=await self._local.size(operation))
+            if not is_live:
+                return
+
+        async def send(chunk: bytes) -> None:
+            await archives.send_chunk(connection, chunk)
+            self.update(done_bytes=self.report.done_bytes + len(chunk))
+
+        await self._files.pack(volume.path, send, is_live=is_live)
+        await archives.finish(connection)
 
     async def _back_up(self, repository: Repository, order: Order) -> None:
         backup = self._operation

@@ -16,6 +16,7 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Connection, Seconds, Timestamp
 from swarmd.ports.bundle import Ports
 from swarmd.ports.volumes import Progress
+from swarmd.volumes.archives import ArchiveConnections
 from swarmd.volumes.local import LocalVolumes
 from swarmd.wire.packed import pack, unpack
 
@@ -50,6 +51,7 @@ class Transfers:
     ) -> None:
         self._files, self._clock, self._local = ports.volume_files, ports.clock, LocalVolumes(ports)
         self._peers, self._operations = peers, operations
+        self.archives = ArchiveConnections(operations)
 
     async def serve(self, connection: Connection) -> None:
         """Answer one receiver."""

@@ -42,7 +42,7 @@ IO = {
     "cli.bundle": "archive gist",
     "cli.commands": (
         "background backup completion console_run docker_cli doctor front importing node_logs pipe project rebuild "
-        "stats status token user user_context volume_operations"
+        "stats status token user user_context volume_copy volume_operations"
     ),
     "cli.commands.daily": "execute target terminal",
     "cli.commands.hosts": "checkout installed remote rolling",
@@ -55,7 +55,7 @@ IO = {
     "daemon": "daemon main metrics_server node_runner preflight systemd task_api",
     "daemon.lifecycle": "init join leave recover restore transfer_leadership",
     "dataplane": "loop nameservers standalone stream withdrawal_delivery withdrawals",
-    "deploy": "down files project revision",
+    "deploy": "tar_streams volume_copies volume_targets down files project revision",
     "dispatcher": "down_checks logs server wakeups",
     "dispatcher.control": "loop",
     "dispatcher.feed": "digest_loop",
@@ -73,7 +73,7 @@ IO = {
     "linux": (
         "background clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
         "netlink nft_batch nft_sockets nftables port_users programs restic rtnetlink thread "
-        "task_probes volume_files"
+        "tar task_probes volume_files"
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "
@@ -98,7 +98,7 @@ IO = {
     "sim.workloads": "application client data fleet jobs operators payloads releases rivals tenant workload",
     "store": "store",
     "usage": "collector",
-    "volumes": "catalog local loop report runner transfer",
+    "volumes": "archives catalog local loop report runner transfer",
 }
 
 

@@ -18,7 +18,7 @@ from swarmd.api.access import admission, placement
 from swarmd.api.access.admission import Need
 from swarmd.api.access.grants import MANAGERS, covers
 from swarmd.api.access.known_fields import without_empty
-from swarmd.api.access.ownership import Spec, stack_of
+from swarmd.api.access.ownership import Spec, stack_of, stack_of_name
 from swarmd.api.writes import swarm_secrets
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.versions import last_good
@@ -31,7 +31,15 @@ from swarmd.model.payload import Payload, payload_ids, with_ids
 from swarmd.model.sameness import in_one_order
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import BACKUP, home_service
-from swarmd.model.spec import EndpointSpec, Replicated, ServiceMode, ServiceSpec
+from swarmd.model.spec import (
+    ContainerSpec,
+    EndpointSpec,
+    Mount,
+    Replicated,
+    ServiceMode,
+    ServiceSpec,
+    TaskSpec,
+)
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Action, Operation
 from swarmd.model.task import Task
@@ -334,11 +342,14 @@ class _Check:
 
     def _operation(self, operation: Operation) -> None:
         service = self._before.service_named(operation.service)
-        if service is None:
+        if service is not None:
+            self._deploys(Kind.SERVICE, self._before.spec(service))
+        if operation.is_unmounted:
+            self._check_unmounted_volume(operation)
+        elif service is None:
             self._refuse(f"change the {operation.title}", UserRole.ADMINISTER)
-        self._deploys(Kind.SERVICE, self._before.spec(service))
         if not operation.has_ended:
-            homes = homes_of(self._before, service.name, operation.slot)
+            homes = homes_of(self._before, operation.service, operation.slot)
             # The data of a manager may be moved away, but nothing may run there.
             nodes = [
                 operation.node_id,
@@ -346,6 +357,23 @@ class _Check:
             ]
             needs = [need for node_id in nodes for need in self._node_needs(node_id)]
             self._require(f"the {operation.title}", needs)
+
+    def _check_unmounted_volume(self, operation: Operation) -> None:
+        """The caller must be able to deploy a service of that name which mounts the volume."""
+        view, name, volume = self._before, operation.service, operation.volumes[0].name
+        stack = stack_of_name(view, name, self._rights.stacks) or name.rpartition("_")[0]
+        container = ContainerSpec(mounts=(Mount(type="volume", source=volume, target="/data"),))
+        spec = ServiceSpec(
+            name=name,
+            labels={NAMESPACE_LABEL: stack},
+            mode=ServiceMode(replicated=Replicated()),
+            task_template=TaskSpec(force_update=0, container_spec=container),
+        )
+        self._deploys(Kind.SERVICE, spec)
+        needs = admission.service_needs(view, self._rights, spec)
+        self._require(
+            f"the {operation.title}", (Need(f"volume {volume}", need.grant) for need in needs)
+        )
 
     def _loss(self, loss: Loss) -> None:
         service = self._before.service_named(loss.service)

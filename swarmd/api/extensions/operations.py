@@ -7,7 +7,9 @@ from typing import Any
 import msgspec
 
 from swarmd.api import respond
+from swarmd.api.access.grants import MANAGERS, covers
 from swarmd.api.access.ownership import check_slot, sees_named
+from swarmd.api.access.placement import ON_WORKERS
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
@@ -20,7 +22,7 @@ from swarmd.dispatcher.scheduler.lost_data import (
     is_lost,
 )
 from swarmd.errors import BadRequestError, NotFoundError, PreconditionError
-from swarmd.model.features import OPERATIONS_LEVEL
+from swarmd.model.features import ARCHIVES_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.settings import home_label
 from swarmd.model.storage.loss import Loss
@@ -119,6 +121,8 @@ async def create(call: Call) -> Response:
         raise BadRequestError("the request has no body: name an Action and a Slot")
     run = id_from("operation", call.request_id)
     check_slot(call.view, call.rights, request.slot)
+    if not (call.rights.is_root or covers(call.rights.grants, MANAGERS)):
+        request = msgspec.structs.replace(request, constraints=(*request.constraints, ON_WORKERS))
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         return [PutOperation(record=_requested(view, request, run, now))]
@@ -135,6 +139,8 @@ async def create(call: Call) -> Response:
 
 def _requested(view: View, request: Request, run: str, now: Timestamp) -> Operation:
     check_level(view, OPERATIONS_LEVEL, "moves and backups of volumes")
+    if request.action in (Action.IMPORT, Action.EXPORT):
+        check_level(view, ARCHIVES_LEVEL, "imports and exports of volumes")
     return requested(view, request, run, now)
 
 
@@ -146,6 +152,8 @@ def _as_planned(view: View, operation: Operation) -> Operation:
 
 
 def _warnings(view: View, operation: Operation) -> list[str]:
+    if operation.has_archive:
+        return []
     service, _ = find_slot(view, operation.subject)
     if operation.action is Action.BACKUP:
         return list(describe_unsaved_data(view, service))

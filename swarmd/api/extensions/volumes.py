@@ -1,30 +1,38 @@
 """`/swarmd/volumes` and `/swarmd/backups`.  The manager that is asked asks the nodes, or restic."""
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import msgspec
 
 from swarmd.api import respond
 from swarmd.api.access.ownership import check_slot, sees_named, sees_task, sees_volume, stack_of
-from swarmd.api.message import Handler, Request, Response
+from swarmd.api.access.writes import check_changes
+from swarmd.api.message import Handler, Request, Response, Upload
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
-from swarmd.errors import ConflictError
+from swarmd.errors import BadRequestError, ConflictError, NotFoundError
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.node import Node, NodeState
+from swarmd.model.storage.operation import Action, Operation, Phase
 from swarmd.model.storage.writers import build_stop_command, find_shared_source
 from swarmd.model.user import Rights
-from swarmd.ports import Volume
+from swarmd.ports import Connection, Volume
 from swarmd.ports.engine import Writer
+from swarmd.store.entry import PutOperation
 from swarmd.store.find import find_node
 from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.losses import find_last_backup
 from swarmd.store.view import View
+from swarmd.volumes import archives
 from swarmd.volumes.catalog import Catalog
 from swarmd.volumes.report import VolumeReports
 from swarmd.volumes.states import NodeVolume, State, node_volumes
 from swarmd.volumes.status import shown_backup
+
+#: This manager may learn of an operation later than its client.
+_CATCH_UP_TIMEOUT_S = 2.0
 
 
 class _Repository(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
@@ -45,6 +53,8 @@ class VolumeHandlers:
         return {
             "swarm_volumes": self.of_nodes,
             "swarm_volume_remove": self.remove,
+            "archive_download": self.download,
+            "archive_upload": self.upload,
             "backup_list": self.backups,
             "backup_repository": self.create_repository,
         }
@@ -103,6 +113,44 @@ class VolumeHandlers:
             await self._reports().release(node, name)
         await self._reports().remove(node, name)
         return respond.empty()
+
+    async def download(self, request: Request) -> Response:
+        """Respond with the archive of an export.  The response breaks off unless that is complete."""
+        chunks = archives.receive_chunks(await self._connect(request, Action.EXPORT))
+        return Response(headers={"Content-Type": "application/x-tar"}, body=chunks)
+
+    async def upload(self, request: Request) -> Response:
+        """Pass the archive of an import on to its node (204).  The operation has the outcome."""
+        if not isinstance(request, Upload):
+            raise BadRequestError("send the archive to a manager's own API")
+        with contextlib.closing(await self._connect(request, Action.IMPORT)) as connection:
+            async for chunk in request.chunks:
+                await archives.send_chunk(connection, chunk)
+            await archives.finish(connection)
+        return respond.empty()
+
+    async def _connect(self, request: Request, action: Action) -> Connection:
+        """Connect to the operation's node, if the caller could have asked for that operation."""
+        run = request.params["id"]
+
+        def find() -> Operation | None:
+            view = self._view()
+            for operation in view.operations().values():
+                is_named = (operation.run, operation.action) == (run, action)
+                if is_named and sees_named(view, request.rights, "service", operation.service):
+                    return operation
+            return None
+
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_CATCH_UP_TIMEOUT_S):
+                await archives.poll(lambda: find() is not None)
+        view, operation = self._view(), find()
+        if operation is None:
+            raise NotFoundError(action, run)
+        check_changes(view, [PutOperation(record=operation)], view.time, request.caller)
+        if operation.phase not in (Phase.QUEUED, Phase.ONLINE):
+            raise ConflictError(f"the {operation.title} is {operation.phase}: begin a new one")
+        return await self._reports().connect_archive(find_node(view, operation.node_id), run)
 
     async def backups(self, request: Request) -> Response:
         """Respond with the backups of the service or slot in `of`; without it, of the swarm's state."""

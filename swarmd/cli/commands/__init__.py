@@ -11,6 +11,7 @@ registry                         the swarm's logins at registries
 token user_context               credentials of the remote API
 route                            the HTTP routes
 volume volume_operations         lists of volumes and backups; moves, backups and restores
+volume_copy                      `volume import` and `export`
 volume_remove                    `volume rm`
 rebuild                          `restore --from`: a swarm and its volumes from a repository
 pipe                             runs the command of a dump, for the daemon

@@ -235,7 +235,11 @@ def _follow(client: Client, begun: Sequence[Json]) -> None:
         shown = (one for one in operations if one["Phase"] != "failed")
         display.show([Line(one_line(one["Title"]), one_line(one["Text"])) for one in shown])
 
-    ended = [in_values(one) for one in followed(client, begun, show)]
+    report_outcomes(client, [in_values(one) for one in followed(client, begun, show)])
+
+
+def report_outcomes(client: Client, ended: Sequence[Json]) -> None:
+    """Wait for the slots that these operations stopped, and print the results.  Raises SeveralError."""
     problems = [f"the {one['Title']} {one['Text']}" for one in ended if one["Phase"] == "failed"]
     for one in (one for one in ended if one["Phase"] == "done"):
         problem = _start_problem(client, one["Slot"]) if one["StopsTask"] else ""
@@ -259,6 +263,10 @@ def _outcome(one: Json, *, has_started: bool) -> Iterator[str]:
                 yield f"    swarmd volume rm --node {one['Source']} {volumes}"
         case "restore":
             yield f"{slot} has the data of the backup now, on {node}."
+        case "import":
+            yield f"Volume {volumes} on {node} has the imported files now."
+        case "export":
+            yield f"Exported volume {volumes} of {node}."
         case "backup":
             yield f"Saved {slot} as {one['Backup']['ID'][:8]} ({one['Backup']['Mode']})."
         case _:

@@ -106,7 +106,9 @@ def _operation_wait(view: View, service: Service, task: Task) -> str:
     found = (view.open_operations().get(operation_id(*slot, one)) for one in Action)
     for one in filter(None, found):
         # A slot without a home would start empty, and make the restore fail.
-        if one.holds_slot or (one.action is Action.RESTORE and not homes(view, task)):
+        if one.holds_slot or (
+            one.action in (Action.RESTORE, Action.IMPORT) and not homes(view, task)
+        ):
             return f"waiting for the {one.title}"
     return ""
 

@@ -1,4 +1,4 @@
-"""Operations on the data of a sticky slot: moves, backups and restores.
+"""Operations on the data of a sticky slot: moves, backups, restores, imports and exports.
 
 The leader takes an operation through its phases, and one node does the work of each.  The store
 keeps the latest operation of each kind for each slot.
@@ -30,6 +30,9 @@ class Action(StrEnum):
     #: a restore whose result is thrown away
     TRIAL = "trial"
     PRUNE = "prune"
+    #: of one volume, from or to a client's archive; from `features.ARCHIVES_LEVEL` on
+    IMPORT = "import"
+    EXPORT = "export"
 
 
 class Phase(StrEnum):
@@ -110,7 +113,7 @@ class Operation(Record, frozen=True, kw_only=True):
     #: does the work, and is the home afterwards; the leader chooses one if it is empty
     node_id: NodeID = NO_NODE
     volumes: tuple[SlotVolume, ...] = ()
-    #: of a backup
+    #: of a backup or an export
     mode: Mode | None = None
     #: what is restored; for a backup, the slot's last good one
     backup: Backup | None = None
@@ -138,6 +141,15 @@ class Operation(Record, frozen=True, kw_only=True):
     sharers: tuple[str, ...] = ()
     #: what a restore or a trial did not bring back; from `features.DUMP_FILES_LEVEL` on
     warnings: tuple[str, ...] = ()
+    #: an import: the volume may have files
+    may_replace: bool = False
+    #: an import or export: no service mounts its volume, and `service` need not exist
+    is_unmounted: bool = False
+
+    @property
+    def has_archive(self) -> bool:
+        """Whether a client sends or receives its data."""
+        return self.action in (Action.IMPORT, Action.EXPORT)
 
     @property
     def task_prefixes(self) -> tuple[str, ...]:

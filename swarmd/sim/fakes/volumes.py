@@ -6,7 +6,7 @@ by write, so one that is interrupted leaves a part.
 
 import asyncio
 import hashlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 
 import msgspec
 
@@ -93,6 +93,21 @@ class SimVolumeFiles(_Programs):
         if (writes := msgspec.json.decode(await connection.receive())) is None:
             raise ProgramError("the sender's directory is gone")
         await self._fill(path, writes, progress)
+
+    async def pack(
+        self, path: str, write: Callable[[bytes], Awaitable[None]], *, is_live: bool
+    ) -> None:
+        """See `VolumeFiles`.  Each write is one chunk."""
+        del is_live
+        for entry in (await self._work(self._state.copy_s)).get(path, ()):
+            await write(entry.encode())
+
+    async def unpack(self, path: str, chunks: AsyncIterator[bytes]) -> None:
+        """See `VolumeFiles`."""
+        writes = []
+        async for chunk in chunks:
+            writes.append(chunk.decode(errors="replace"))
+            await self._fill(path, writes, lambda _: None)
 
     async def rename(self, renames: Sequence[tuple[str, str]]) -> None:
         """See `VolumeFiles`.  The process may die between two of them."""

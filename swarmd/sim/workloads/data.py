@@ -5,11 +5,15 @@ backup.  The loss of its home lets it start empty, but never on an old copy; if 
 and a backup exists, only after a user has accepted that.  Until then no new backup is made.
 """
 
+import asyncio
 import base64
 import json
+from collections.abc import AsyncIterator
 from random import Random
 
-from swarmd.api.message import Request
+from swarmd.api.message import Request, Upload
+from swarmd.daemon.daemon import Daemon
+from swarmd.errors import UnavailableError
 from swarmd.model import settings
 from swarmd.model.labels import NODE_ID_LABEL
 from swarmd.model.node import Node
@@ -35,6 +39,7 @@ MODES: tuple[dict[str, str], ...] = (
 UPLOADS = "uploads"
 #: A host that was in trouble this recently may not have stopped a slot in time.
 _RECENT_S = 10.0
+_IMPORTED = "imported"
 
 
 async def set_up_backups(client: Client, manager: Machine) -> None:
@@ -55,6 +60,38 @@ async def set_up_backups(client: Client, manager: Machine) -> None:
     }
     version = await client.version("swarm_inspect", "")
     await client.write("swarm_update", "POST", "", json.dumps(spec).encode(), version=version)
+
+
+async def upload_archive(manager: Machine, run: str, *, is_complete: bool = True) -> None:
+    """Send the archive of an import.  Raises SwarmError or UnansweredError."""
+
+    async def generate() -> AsyncIterator[bytes]:
+        for write in list_imported_writes(run):
+            yield write.encode()
+            await asyncio.sleep(0.2)
+            if not is_complete:
+                raise UnavailableError("the client is gone")
+
+    request = Upload(method="POST", target="/", version=API, params={"id": run}, chunks=generate())
+    await at(manager, lambda daemon: daemon.volumes.upload(request))
+
+
+async def download_archive(manager: Machine, run: str) -> tuple[str, ...]:
+    """The writes in the archive of an export.  Raises SwarmError or UnansweredError."""
+    request, writes = Request(method="GET", target="/", version=API, params={"id": run}), []
+
+    async def download(daemon: Daemon) -> None:
+        body = (await daemon.volumes.download(request)).body
+        assert not isinstance(body, bytes)
+        writes.extend([chunk.decode() async for chunk in body])
+
+    await at(manager, download)
+    return tuple(writes)
+
+
+def list_imported_writes(run: str) -> tuple[str, ...]:
+    """What `upload_archive` sends."""
+    return tuple(f"{_IMPORTED} {run} {part}" for part in range(3))
 
 
 def _list_homes(view: View, service: str) -> list[tuple[Node, str, int]]:
@@ -109,10 +146,26 @@ class DataClient:
             await self._client.write("operation_cancel", "DELETE", chance.choice(found))
         elif roll > 0.9:
             self._start_foreign_writer()
+        elif roll > 0.75:
+            await self._copy_archive(manager)
         else:
             await self._client.write(
                 "operation_create", "POST", "", json.dumps(self._request(view)).encode()
             )
+
+    async def _copy_archive(self, manager: Machine) -> None:
+        """An import, of which some break off, or an export."""
+        action, slot = self._chance.choice((Action.IMPORT, Action.EXPORT)), f"{self._service}.1"
+        request = {"Action": action, "Slot": slot, "Volume": "/d", "Replace": True}
+        await self._client.write("operation_create", "POST", "", json.dumps(request).encode())
+        await asyncio.sleep(0.2)
+        view = manager.manager.store.view() if manager.manager else View()
+        if (operation := view.open_operations().get(f"{slot}/{action}")) is None:
+            return
+        if action is Action.IMPORT:
+            await upload_archive(manager, operation.run, is_complete=self._chance.random() < 0.7)
+        else:
+            await download_archive(manager, operation.run)
 
     def _list_absent_homes(self, view: View) -> list[tuple[Node, str]]:
         """Those that no lease releases, each with its label."""
@@ -218,6 +271,11 @@ class DataChecks:
                     self._newest[one.slot] = self._own(saved), ""
                     self._restored[one.slot] = one.backup.id
                 self._given_up.discard((one.slot, one.node_id))
+            if is_new and one.phase is Phase.DONE and one.action is Action.IMPORT:
+                ended.append(one)
+                self.forget(one.slot)
+                self._lost.pop(one.slot, None)
+                self._newest[one.slot] = list_imported_writes(one.run), ""
         return ended
 
     def _follow_homes(self, before: View, view: View) -> None:
@@ -251,7 +309,9 @@ class DataChecks:
 
     def _own(self, writes: tuple[str, ...]) -> tuple[str, ...]:
         """Without those of a scratch service."""
-        return tuple(one for one in writes if f" {self._service}." in one)
+        return tuple(
+            one for one in writes if f" {self._service}." in one or one.startswith(_IMPORTED)
+        )
 
     def acted(self, machine: Machine, what: str, container: Container) -> None:
         """A container of the service was started, or has ended."""

@@ -3,6 +3,7 @@
 The tests are the steps of one story, in this order.
 """
 
+import json
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -96,6 +97,8 @@ def test_a_drain_takes_the_data_along_and_keeps_the_old_copy_that_it_meets(
     (kept,) = [name for name in volumes(swarm, 2) if "-before-" in name]
     assert kept in drained
     assert within(swarm, 2, "cat link", kept) == "one\n"
+    said(swarm, "volume", "rm", "moved-1")  # an ended task's container still has the old copy
+    assert (volumes(swarm, 3), within(swarm, 2, SHOW)) == ([], before)
 
 
 def test_a_wrong_place_or_password_is_refused(swarm: RealSwarm, store: Path) -> None:
@@ -192,3 +195,49 @@ def test_a_dump_that_covers_no_volume_is_loaded_over_the_saved_files(swarm: Real
     said(swarm, "service", "update", "-d", "--dump-covers=none", "db")
     assert "WARNING" not in said(swarm, "volume", "restore", "db")
     assert within(swarm, 2, "cat upload") == "kept\n"
+
+
+def test_a_token_imports_a_folder_before_the_first_up_and_exports_it(
+    swarm: RealSwarm, tmp_path: Path
+) -> None:
+    """On a host outside the swarm, where no `docker` is in the command's path."""
+    said(swarm, "swarm", "update", "--api-listen", ":2376")
+    token = said(swarm, "token", "create", "--role=deploy", "--stack=moved-in", "ci").split()[0]
+    remote = f"SWARMD_HOST=https://{swarm.ip(1)}:2376 SWARMD_TOKEN={token} PATH=/nowhere"
+
+    def laptop(script: str) -> str:
+        script = f'swarmd() {{ {remote} {sys.executable} -m swarmd "$@"; }}; exec 2>&1; {script}'
+        return swarm.lab.run(swarm.host(4), ["env", "-C", str(tmp_path), "sh", "-ec", script])
+
+    service = {"image": SLEEP[0], "command": SLEEP[1:], "volumes": ["./pg:/data"]}
+    (tmp_path / "compose.yaml").write_text(
+        json.dumps({"name": "moved-in", "services": {"db": service}})
+    )
+    show, volume = SHOW.replace("-lt 9000", "-ge 0"), "moved-in_dir.pg"  # holes are filled
+    before = laptop(f'mkdir pg; cd pg; {FILL}python3 -c "{XATTR}" .; {show}')
+    swarm.eventually("the API listens", lambda: "Ready" in laptop("swarmd node ls || true"))
+    assert f"Volume {volume} on" in laptop("swarmd volume import db ./pg")
+    laptop("swarmd up -d --pull never")
+    (task,) = swarm.running("moved-in_db")
+    assert within(swarm, task.place, show, volume) == before
+
+    within(swarm, task.place, "echo newer >link", volume)
+    assert "add --replace" in laptop("! swarmd volume import db ./pg")
+    cut = "! { tar -C pg -c . | head -c 999999 | swarmd volume import --replace db -; }"
+    assert "make it again" in laptop(cut)
+    assert swarm.running("moved-in_db") == (task,)
+
+    laptop("swarmd volume export db - 2>/dev/null | head -c 1")  # its reader goes away
+    laptop("swarmd volume export db db.tar")
+    assert laptop("ls db*; mkdir db; tar -C db -xf db.tar; cat db/link") == "db.tar\nnewer\n"
+    assert "exists already" in laptop("! swarmd volume export db db.tar")
+    kept = laptop("swarmd volume import --replace db ./pg").split()[-1].removesuffix(".")
+    assert within(swarm, task.place, show, volume) == before
+    assert within(swarm, task.place, "cat link", kept) == "newer\n"
+    said(swarm, "volume", "rm", kept)
+    assert kept not in volumes(swarm, task.place)
+
+    laptop("swarmd down; swarmd volume export db down.tar")
+    own = ("-f", str(tmp_path / "compose.yaml"), "-p", "moved-2", "--node", swarm.host(1))
+    said(swarm, "volume", "import", *own, "db", str(tmp_path / "down.tar"))
+    assert within(swarm, 1, show, "moved-2_dir.pg") == before

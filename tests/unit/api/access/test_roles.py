@@ -26,7 +26,7 @@ OPEN = {
         stack_progress state_index* whatif*""",
     "deploy": """backup_list config_create config_inspect config_list config_remove config_update
         distribution exec_create exec_inspect exec_resize exec_start network_create network_remove
-        loss_accept
+        loss_accept archive_download archive_upload
         operation_cancel operation_create secret_create secret_inspect secret_list secret_remove
         secret_update service_create service_remove stack_apply stack_diff stack_plan stack_report
         stack_revision stack_rollback stack_rollback_plan task_terminal
@@ -76,6 +76,7 @@ def _reads(root: Client, stack: str) -> list[tuple[str, dict[str, str]]]:
     needs_a_daemon = (
         "service_usage",
         "backup_list",
+        "archive_download",
         "swarm_volumes",
         "stack_layers",
         "stack_image_nodes",

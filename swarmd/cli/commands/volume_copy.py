@@ -1,0 +1,133 @@
+"""`swarmd volume import` and `export`: their flags and output.  The steps are in `swarmd.deploy`."""
+
+import contextlib
+import os
+import sys
+import tempfile
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+
+from swarmd.cli.command import Session, command, switch
+from swarmd.cli.commands.daily.target import warn
+from swarmd.cli.commands.volume_operations import report_outcomes
+from swarmd.cli.flags.project import OPTIONS
+from swarmd.cli.format.progress import Line
+from swarmd.cli.wait import Display
+from swarmd.client.http import Client
+from swarmd.deploy.project import Asked, NoProjectError, find
+from swarmd.deploy.tar_streams import open_source
+from swarmd.deploy.volume_copies import OnProgress, Target, export_volume, import_volume
+from swarmd.deploy.volume_targets import resolve_target
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.printable import one_line
+
+_STDOUT = "-"
+
+
+def _add_project_flags(verb: click.Command) -> click.Command:
+    verb.params += [option for option in OPTIONS if option.name != "profile"]
+    return verb
+
+
+@_add_project_flags
+@command("import", "SERVICE[:PATH]|VOLUME FOLDER|ARCHIVE|-", count=(2, 2))
+@click.option("--node", default="", help="The home, if the service has none yet")
+@switch("--replace", text="Accept a volume that has files, and keep those in NAME-before-TIME")
+def import_(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Fill a volume from a folder or a tar archive of this machine, with owners and modes.
+
+    The files go into a new volume.  Then the tasks that have the volume stop, and start on that one.
+    Beside a Compose file it takes the file's names, and works before the first `swarmd up`.
+    """
+    client, (reference, name) = session.client, args
+    with open_source(name) as source:
+        target = _find_target(client, reference, flags, name)
+        if source.first_name != ".":
+            warning = (
+                f'WARNING: the archive begins with {source.first_name}, and not with ".". That becomes '
+                "an entry of the volume, whose top directory belongs to root. For a folder's "
+                "content, make the archive with `tar -C FOLDER -cf FILE .`"
+            )
+            click.echo(one_line(warning), err=True)
+        ended = import_volume(client, target, source, _make_display(), replace=flags["replace"])
+    report_outcomes(client, [ended])
+    if target.is_undeployed:
+        click.echo("No service mounts it yet: the next `swarmd up` will.")
+
+
+@_add_project_flags
+@command("export", "SERVICE[:PATH]|VOLUME FILE|-", count=(2, 2))
+@switch("--live", text="Keep the tasks running. A database's files are then not consistent")
+def export(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Write a volume into a new tar archive on this machine, with owners and modes.
+
+    The tasks that share the volume's home stop until it is copied, unless you give --live.
+    Beside a Compose file it takes the file's names, and also works after `swarmd down`.
+    """
+    client, (reference, name) = session.client, args
+    target = _find_target(client, reference, flags)
+    messages = sys.stderr if name == _STDOUT else sys.stdout
+    with _create_archive(name) as write, contextlib.redirect_stdout(messages):
+        ended = export_volume(client, target, write, _make_display(), is_live=flags["live"])
+    with contextlib.redirect_stdout(messages):
+        report_outcomes(client, [ended])
+
+
+def _find_target(
+    client: Client, reference: str, flags: Mapping[str, Any], source: str = ""
+) -> Target:
+    slot, _, volume = reference.partition(":")
+    asked = Target(slot=slot, volume=volume, node=flags.get("node", ""))
+    named = Asked(
+        files=flags["file"],
+        name=flags["project_name"] or "",
+        env_files=flags["env_file"],
+        directory=flags["project_directory"] or "",
+    )
+    try:
+        project = find(named, os.environ, warn, needs_files=False)
+    except NoProjectError:
+        return asked
+    return resolve_target(client, project, asked, source)
+
+
+def _make_display() -> OnProgress:
+    display = Display(is_quiet=False)
+    return lambda operation: display.show([Line(operation["Title"], operation["Text"])])
+
+
+@contextlib.contextmanager
+def _create_archive(name: str) -> Iterator[Callable[[bytes], object]]:
+    """The file gets its name only when it is complete.  Only its owner can read it."""
+    if name == _STDOUT:
+        if sys.stdout.isatty():
+            raise InvalidArgumentError(
+                "an archive is not for a terminal: name a file, or use a pipe"
+            )
+        yield sys.stdout.buffer.write
+        sys.stdout.buffer.flush()
+        return
+    path = Path(name)
+    if os.path.lexists(path):
+        raise InvalidArgumentError(f"{name} exists already: name a new file")
+    if path.suffix in (".gz", ".tgz", ".bz2", ".xz", ".zst", ".zip"):
+        raise InvalidArgumentError(
+            'an export is not compressed: name a .tar file, or pipe "-" to gzip'
+        )
+    try:
+        descriptor, partial = tempfile.mkstemp(".partial", f"{path.name}.", path.parent)
+        try:
+            with os.fdopen(descriptor, "wb") as file:
+                yield file.write
+                file.flush()
+                os.fsync(file)
+            Path(partial).rename(path)
+        finally:
+            Path(partial).unlink(missing_ok=True)
+    except OSError as error:
+        raise InvalidArgumentError(
+            f"cannot write {name} ({error.strerror}): name a file in a writable folder with room"
+        ) from error

@@ -1,0 +1,196 @@
+"""Reads a folder, or an archive that may be compressed, as a stream in tar's format."""
+
+import bz2
+import contextlib
+import errno
+import gzip
+import hashlib
+import lzma
+import os
+import stat
+import sys
+import tarfile
+import zlib
+from collections.abc import Callable, Iterator, Mapping
+from io import BufferedIOBase, BufferedReader, BytesIO
+from pathlib import Path
+from typing import NamedTuple, cast
+
+from swarmd.client.files import STDIN, explained
+from swarmd.errors import InvalidArgumentError
+from swarmd.ports.volumes import ARCHIVED_ATTRIBUTES
+
+_CHUNK_BYTES = 256 << 10
+_DECOMPRESSORS: Mapping[bytes, Callable[[BufferedReader], BufferedIOBase]] = {
+    b"\x1f\x8b": lambda file: gzip.GzipFile(fileobj=file),
+    b"BZh": bz2.BZ2File,
+    b"\xfd7zXZ": lzma.LZMAFile,
+}
+#: An archive cannot hold a socket.
+_TYPES = {
+    stat.S_IFREG: tarfile.REGTYPE,
+    stat.S_IFDIR: tarfile.DIRTYPE,
+    stat.S_IFLNK: tarfile.SYMTYPE,
+    stat.S_IFIFO: tarfile.FIFOTYPE,
+    stat.S_IFCHR: tarfile.CHRTYPE,
+    stat.S_IFBLK: tarfile.BLKTYPE,
+}
+
+
+class TarStream(NamedTuple):
+    """An archive that is read once."""
+
+    #: raises InvalidArgumentError before its end, if it would not be complete
+    chunks: Iterator[bytes]
+    #: an estimate, for the check of room; 0 if there is none
+    size_bytes: int = 0
+    #: `.` if it begins with the folder itself, and so has that folder's owner
+    first_name: str = "."
+
+
+def read_folder(folder: Path) -> TarStream:
+    """With owners, modes, times, links and attributes.  Raises InvalidArgumentError."""
+    with _explain_errors(str(folder)):
+        size, fingerprint = _scan(folder)
+
+    def generate() -> Iterator[bytes]:
+        buffer = bytearray()
+        with _explain_errors(str(folder)):
+            for piece in _pack(folder):
+                buffer += piece
+                if len(buffer) >= _CHUNK_BYTES:
+                    yield bytes(buffer)
+                    buffer.clear()
+            if _scan(folder) != (size, fingerprint):
+                raise _describe_change(folder)
+        yield bytes(buffer) + bytes(2 * tarfile.BLOCKSIZE)
+
+    return TarStream(generate(), size)
+
+
+@contextlib.contextmanager
+def open_source(name: str) -> Iterator[TarStream]:
+    """A folder, an archive, or "-" for standard input.  Raises InvalidArgumentError."""
+    if name != STDIN and Path(name).is_dir():
+        yield read_folder(Path(name))
+        return
+    with contextlib.ExitStack() as stack:
+        with _explain_errors(name):
+            if name == STDIN:
+                raw = cast("BufferedReader", sys.stdin.buffer)
+            else:
+                raw = stack.enter_context(Path(name).open("rb"))
+            magic = next(filter(raw.peek().startswith, _DECOMPRESSORS), None)
+            file = stack.enter_context(_DECOMPRESSORS[magic](raw)) if magic else raw
+            head = file.read(_CHUNK_BYTES)
+            with tarfile.open(fileobj=BytesIO(head), mode="r:") as beginning:
+                first = beginning.next()
+
+        def generate() -> Iterator[bytes]:
+            yield head
+            with _explain_errors(name):
+                yield from iter(lambda: file.read(_CHUNK_BYTES), b"")
+
+        yield TarStream(generate(), os.fstat(raw.fileno()).st_size, first.name if first else ".")
+
+
+@contextlib.contextmanager
+def _explain_errors(name: str) -> Iterator[None]:
+    try:
+        yield
+    except PermissionError as error:
+        raise InvalidArgumentError(
+            f'{explained(error)}. Run this as root, or pipe `sudo tar -C FOLDER -c .` to the source "-"'
+        ) from error
+    except (tarfile.TarError, EOFError, zlib.error, lzma.LZMAError, gzip.BadGzipFile) as error:
+        raise InvalidArgumentError(
+            f"{name} is damaged, or no tar archive ({error}): name a folder, or an archive that is "
+            "plain or compressed with gzip, bzip2 or xz"
+        ) from error
+    except OSError as error:
+        raise InvalidArgumentError(f"cannot read {name}: {explained(error)}") from error
+
+
+def _describe_change(path: Path) -> InvalidArgumentError:
+    return InvalidArgumentError(
+        f"{path} changed while it was read: stop what writes to it, and try again"
+    )
+
+
+def _walk(folder: Path) -> Iterator[tuple[str, Path, os.stat_result]]:
+    """Each directory comes before its entries.  No link below the folder is followed."""
+    pending = [(".", folder.resolve())]
+    while pending:
+        name, path = pending.pop()
+        info = path.lstat()
+        if stat.S_IFMT(info.st_mode) in _TYPES:
+            yield name, path, info
+        if stat.S_ISDIR(info.st_mode):
+            pending += sorted(
+                ((f"{name}/{entry.name}", entry) for entry in path.iterdir()), reverse=True
+            )
+
+
+def _scan(folder: Path) -> tuple[int, bytes]:
+    """About the size of its archive, and a digest that changes with any of its files."""
+    size, digest = 0, hashlib.sha256()
+    for name, _, info in _walk(folder):
+        size += 4 * tarfile.BLOCKSIZE
+        size += info.st_size // max(info.st_nlink, 1) if stat.S_ISREG(info.st_mode) else 0
+        digest.update(repr((name, info.st_size, info.st_ctime_ns)).encode())
+    return size, digest.digest()
+
+
+def _pack(folder: Path) -> Iterator[bytes]:
+    first_names: dict[tuple[int, int], str] = {}
+    for name, path, info in _walk(folder):
+        header = _make_header(name, path, info)
+        if header.isreg() and info.st_nlink > 1:
+            first = first_names.setdefault((info.st_dev, info.st_ino), name)
+            if first != name:
+                header.type, header.linkname, header.size = tarfile.LNKTYPE, first, 0
+        yield header.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape")
+        if header.size:
+            yield from _read_file(path, info)
+
+
+def _read_file(path: Path, info: os.stat_result) -> Iterator[bytes]:
+    with os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
+        if not os.path.samestat(info, os.fstat(file.fileno())):
+            raise _describe_change(path)
+        left = info.st_size
+        while left:
+            if not (piece := file.read(min(left, _CHUNK_BYTES))):
+                raise _describe_change(path)
+            left -= len(piece)
+            yield piece
+    yield bytes(-info.st_size % tarfile.BLOCKSIZE)
+
+
+def _make_header(name: str, path: Path, info: os.stat_result) -> tarfile.TarInfo:
+    header = tarfile.TarInfo(name)
+    header.type, header.mode = _TYPES[stat.S_IFMT(info.st_mode)], stat.S_IMODE(info.st_mode)
+    header.uid, header.gid = info.st_uid, info.st_gid
+    header.size = info.st_size if header.isreg() else 0
+    header.devmajor, header.devminor = os.major(info.st_rdev), os.minor(info.st_rdev)
+    if header.issym():
+        header.linkname = os.readlink(path)  # noqa: PTH115 - a Path would normalize it
+    seconds, nanoseconds = divmod(info.st_mtime_ns, 10**9)
+    header.pax_headers = {"mtime": f"{seconds}.{nanoseconds:09}", **_read_attributes(path)}
+    return header
+
+
+def _read_attributes(path: Path) -> dict[str, str]:
+    try:
+        names = os.listxattr(path, follow_symlinks=False) if sys.platform == "linux" else []
+    except OSError as error:
+        if error.errno != errno.ENOTSUP:
+            raise
+        return {}
+    return {
+        f"SCHILY.xattr.{name}": os.getxattr(path, name, follow_symlinks=False).decode(
+            errors="surrogateescape"
+        )
+        for name in names
+        if name.startswith(ARCHIVED_ATTRIBUTES)
+    }

@@ -1,0 +1,149 @@
+"""Imports an archive into a volume of any node, and exports one, through a manager's API."""
+
+import contextlib
+import json
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+
+from swarmd.client.http import ApiError, Client, Json
+from swarmd.client.operations import OPERATIONS, followed
+from swarmd.deploy.tar_streams import TarStream
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.lib.printable import in_values
+
+_POLL_INTERVAL_S, _PROGRESS_INTERVAL_S = 0.1, 1.0
+
+#: Called with the operation, as the API lists it, while it is open.
+OnProgress = Callable[[Json], None]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Target:
+    """A volume, as `POST /swarmd/operations` names it (docs/api.md)."""
+
+    #: a slot, a service or a volume
+    slot: str
+    #: a name, or a mount's target; may be empty if the service has one volume
+    volume: str = ""
+    node: str = ""
+    #: no service mounts the volume.  `slot` is the one whose home will have it
+    is_undeployed: bool = False
+    #: of the services that will mount it
+    constraints: Sequence[str] = ()
+
+
+def import_volume(
+    client: Client,
+    target: Target,
+    source: TarStream,
+    on_progress: OnProgress,
+    *,
+    replace: bool = False,
+) -> Json:
+    """Give the volume the archive's files, all or none, and return the ended operation.
+
+    With `replace`, a volume that has files is accepted, and they stay in another one.  Tasks that
+    mount it stop for the switch.  Raises SwarmError.
+    """
+    request = {"Action": "import", "Replace": replace, "SizeBytes": source.size_bytes}
+    copy = _Copy(client, target, request, on_progress)
+    return copy.run(lambda url: client.post(url, copy.watch(source.chunks)))
+
+
+def export_volume(
+    client: Client,
+    target: Target,
+    write: Callable[[bytes], object],
+    on_progress: OnProgress,
+    *,
+    is_live: bool = False,
+) -> Json:
+    """Write the volume as a tar archive, and return the ended operation.
+
+    Tasks that mount it stop meanwhile, unless `is_live`.  Raises SwarmError, or what `write` raises.
+    """
+    request = {"Action": "export", "Mode": "live" if is_live else "stopped"}
+    copy = _Copy(client, target, request, on_progress)
+
+    def download(url: str) -> None:
+        for chunk in copy.watch(client.call("GET", url).chunks()):
+            write(chunk)
+
+    return copy.run(download)
+
+
+class _Copy:
+    """Queues one operation, and accompanies its transfer."""
+
+    def __init__(
+        self, client: Client, target: Target, request: Json, on_progress: OnProgress
+    ) -> None:
+        self._client, self._on_progress = client, on_progress
+        request = request | {
+            "Slot": target.slot,
+            "Volume": target.volume,
+            "Node": target.node,
+            "Undeployed": target.is_undeployed,
+            "Constraints": list(target.constraints),
+        }
+        try:
+            self._id = json.loads(client.call("POST", OPERATIONS, body=request).read())["ID"]
+        except ApiError as error:
+            if "Invalid enum value" not in error.message:
+                raise
+            raise PreconditionError(
+                f"this swarm cannot {request['Action']} volumes: upgrade swarmd on all managers"
+            ) from error
+
+    def run(self, transfer: Callable[[str], object]) -> Json:
+        """Call `transfer` with the archive's URL when the operation has begun, and wait for its end."""
+        try:
+            while (operation := self._poll())["Phase"] == "queued":
+                time.sleep(_POLL_INTERVAL_S)
+            try:
+                transfer(f"{OPERATIONS}/{self._id}/archive")
+            except (ApiError, UnavailableError, ConnectionResetError) as error:
+                time.sleep(_PROGRESS_INTERVAL_S)  # the node may be about to report the cause
+                self._check_failure()
+                raise UnavailableError(
+                    f"the {operation['Title']} was interrupted ({error}): run the command again"
+                ) from error
+        except BaseException:
+            with contextlib.suppress(SwarmError):  # else the node gives up by itself
+                self._client.delete(f"{OPERATIONS}/{self._id}")
+            raise
+        (ended,) = followed(self._client, [operation], lambda found: self._show(found[0]))
+        printable: Json = in_values(ended)
+        return printable
+
+    def watch(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
+        """The chunks, until the operation fails."""
+        polled_at = time.perf_counter()
+        for chunk in chunks:
+            yield chunk
+            if time.perf_counter() - polled_at >= _PROGRESS_INTERVAL_S:
+                self._check_failure()
+                polled_at = time.perf_counter()
+
+    def _check_failure(self) -> None:
+        with contextlib.suppress(ApiError, UnavailableError):  # a copy outlasts an election
+            self._poll()
+
+    def _poll(self) -> Json:
+        operations: list[Json] = self._client.get(OPERATIONS)["Operations"]
+        for operation in operations:
+            if operation["ID"] == self._id:
+                self._show(operation)
+                return operation
+        raise PreconditionError(
+            "a later operation took the place of this one: see `swarmd history`"
+        )
+
+    def _show(self, operation: Json) -> None:
+        """Raises PreconditionError if it has failed."""
+        operation = in_values(operation)
+        if operation["Phase"] == "failed":
+            raise PreconditionError(f"the {operation['Title']} {operation['Text']}")
+        if operation["Phase"] != "done":
+            self._on_progress(operation)

@@ -1,0 +1,130 @@
+"""Finds the volume that a project's short name means, also before the project is deployed."""
+
+import posixpath
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from swarmd.client.http import Client, Json
+from swarmd.compose.project_data import Swarm, groups
+from swarmd.compose.project_mounts import LocalFile, carried
+from swarmd.compose.relations import name_in
+from swarmd.deploy.project import Project, local_files
+from swarmd.deploy.up import DataPlan, look_at, unbuilt
+from swarmd.deploy.volume_copies import Target
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.settings import is_sticky
+from swarmd.model.storage.volumes import Spec, expand_slot, home_slot, volumes
+from swarmd.model.storage.writers import is_system_path
+
+
+def resolve_target(client: Client, project: Project, asked: Target, source: str = "") -> Target:
+    """The target in the swarm's names; unchanged unless it names a service or volume of the project.
+
+    Of several mounts, the one of the folder `source` is meant.  Raises SwarmError.
+    """
+    if not project.texts:
+        return replace(
+            asked, slot=name_in(project.name, asked.slot.removeprefix(f"{project.name}_"))
+        )
+    services: Mapping[str, Any] = project.load(["*"])[0].model["services"]
+    name, _, number = asked.slot.rpartition(".")
+    if not (name and number.isdecimal()):
+        name, number = asked.slot, ""
+    wanted = asked.volume
+    if name not in services:
+        users = (key for key, service in services.items() if _match_mounts(service, name))
+        if wanted or (user := next(users, None)) is None:
+            return asked
+        name, wanted = user, name
+    mounts = _select_mounts(services[name], wanted, source)
+    swarm, full_name = look_at(client, project.name), name_in(project.name, name)
+    if deployed := swarm.services.get(full_name):
+        path = mounts[0]["target"] if len(mounts) == 1 else wanted
+        if len(mounts) != 1 or _find_volume(deployed, path):
+            return replace(asked, slot=full_name + f".{number}" * bool(number), volume=path)
+    if len(mounts) != 1:
+        choices = (f"{name}:{mount['target']}" for mount in _select_mounts(services[name], "", ""))
+        remedy = " or ".join(choices) or "one into the Compose file"
+        raise InvalidArgumentError(f"name one volume of {name}: write {remedy}")
+    target = _plan_target(project, swarm, name, int(number or 1), mounts[0])
+    if target.node and asked.node not in ("", target.node, home := swarm.names({target.node})):
+        raise InvalidArgumentError(f"{name} has data on {home} already: leave out --node")
+    return replace(target, node=target.node or asked.node)
+
+
+def _match_mounts(service: Json, wanted: str) -> list[Json]:
+    return [
+        mount
+        for mount in service.get("volumes", ())
+        if posixpath.normpath(wanted)
+        in (posixpath.normpath(mount.get(key, "")) for key in ("source", "target"))
+    ]
+
+
+def _select_mounts(service: Json, wanted: str, source: str) -> list[Json]:
+    if wanted:
+        return _match_mounts(service, wanted)
+    if source and (bound := _match_mounts(service, str(Path(source).absolute()))):
+        return bound
+    return [
+        mount
+        for mount in service.get("volumes", ())
+        if mount["type"] == "volume"
+        or (
+            mount["type"] == "bind"
+            and not mount.get("read_only")
+            and _may_hold_data(mount["source"])
+        )
+    ]
+
+
+def _may_hold_data(path: str) -> bool:
+    return not (is_system_path(path) or Path(path).is_file())
+
+
+def _find_volume(spec: Spec, path: str) -> str:
+    """The name of the plain local volume at that path; empty if there is none."""
+    for volume in volumes(spec):
+        is_there = posixpath.normpath(volume.target) == posixpath.normpath(path)
+        if is_there and volume.is_local and not volume.device:
+            return volume.name
+    return ""
+
+
+def _plan_target(project: Project, swarm: Swarm, name: str, slot: int, mount: Json) -> Target:
+    """Plan as `up` will once this mount, and the folders that cannot be uploaded, are imported."""
+
+    def look(path: str) -> Sequence[LocalFile] | None:
+        if path == posixpath.normpath(mount.get("source", "")):
+            return None
+        try:
+            return local_files(project.folder, path)
+        except InvalidArgumentError:
+            return None
+
+    loaded = unbuilt(project, project.load((), [name])[0], swarm)
+    plan = DataPlan(project.name, swarm, carried(loaded, project.name, look, swarm.has_volume))
+    specs, full_name = plan.specs(plan.files.loaded), name_in(project.name, name)
+    services: Mapping[str, Spec] = specs.services
+    labels, volume = (
+        services[full_name]["Labels"],
+        _find_volume(services[full_name], mount["target"]),
+    )
+    group = next((g for g in groups(specs, swarm, services) if full_name in g.services), None)
+    if not volume or not (group or is_sticky(labels)):
+        raise InvalidArgumentError(
+            f"{name} does not stay with a local volume at {mount['target']}: mount a named, writable "
+            "volume without driver options there"
+        )
+    owner, slot = (group.owner, 1) if group else home_slot(labels, full_name, slot)
+    members = (services[member] for member in (group.services if group else [full_name]))
+    placements = (spec["TaskTemplate"]["Placement"] for spec in members)
+    return Target(
+        slot=f"{owner}.{slot}",
+        volume=expand_slot(volume, slot),
+        node=group.node_id if group else "",
+        is_undeployed=True,
+        constraints=sorted({text for found in placements for text in found.get("Constraints", ())}),
+    )

@@ -1,0 +1,92 @@
+"""Packs and unpacks a volume with GNU tar, which is confined to the volume."""
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import AsyncIterator, Awaitable, Callable
+
+from swarmd.errors import ProgramError
+from swarmd.linux import programs
+from swarmd.ports.volumes import ARCHIVED_ATTRIBUTES
+
+_COMMON = (
+    *("tar", "--file=-", "--numeric-owner", "--blocking-factor=128", "--xattrs"),
+    *(f"--xattrs-include={prefix}*" for prefix in ARCHIVED_ATTRIBUTES),
+)
+_PACK = (
+    *(*_COMMON, "--create", "--format=posix", "--sparse"),
+    *("--pax-option=delete=atime,delete=ctime", "--warning=no-file-ignored", "."),
+)
+_UNPACK = (
+    *(*_COMMON, "--extract", "--same-owner", "--same-permissions", "--read-full-records"),
+    # It reads to the end of its input, and not just to the first end of an archive.
+    *("--ignore-zeros", "--warning=no-timestamp", "--warning=no-unknown-keyword"),
+)
+#: tar does not miss these blocks, so it accepts an archive that is cut off between two files.
+_END_OF_ARCHIVE = bytes(1024)
+_FILES_CHANGED = 1
+_CHUNK_BYTES = 256 << 10
+#: How tar complains of `..`, of an absolute path, and of a path through a link.
+_ESCAPES = ("contains '..'", "Removing leading", "Not a directory", "symbolic links")
+
+
+async def pack(path: str, write: Callable[[bytes], Awaitable[None]], *, is_live: bool) -> None:
+    """See `VolumeFiles.pack`."""
+    async with _start(path, _PACK) as (pipe, running):
+        while chunk := await asyncio.get_running_loop().sock_recv(pipe, _CHUNK_BYTES):
+            await write(chunk)
+        ended = await running
+    if ended.status and not (is_live and ended.status == _FILES_CHANGED):
+        raise ProgramError(f"the volume could not be read ({_get_cause(ended)}): try again")
+
+
+async def unpack(path: str, chunks: AsyncIterator[bytes]) -> None:
+    """See `VolumeFiles.unpack`."""
+    tail = b""
+    async with _start(path, _UNPACK) as (pipe, running):
+        with contextlib.suppress(ConnectionError):  # tar has ended, and says why
+            async for chunk in chunks:
+                await asyncio.get_running_loop().sock_sendall(pipe, chunk)
+                tail = (tail + chunk[-len(_END_OF_ARCHIVE) :])[-len(_END_OF_ARCHIVE) :]
+            pipe.shutdown(socket.SHUT_WR)
+        ended = await running
+    if ended.status or ended.errors:
+        raise ProgramError(_explain(_get_cause(ended)))
+    if tail != _END_OF_ARCHIVE:
+        raise ProgramError(_explain("its end is missing"))
+
+
+def _get_cause(ended: programs.Ended) -> str:
+    return next(iter(ended.errors), f"tar {ended.how}").rpartition("/tar: ")[2]
+
+
+def _explain(cause: str) -> str:
+    if any(text in cause for text in _ESCAPES):
+        return (
+            f"the archive has a path that could leave the volume ({cause}): make it with "
+            "`tar -C FOLDER -cf FILE .`"
+        )
+    if "No space left" in cause:
+        return f"the engine's disk is full ({cause}): make room, and try again"
+    return f"the archive could not be unpacked ({cause}): make it again, or import the folder"
+
+
+@contextlib.asynccontextmanager
+async def _start(
+    path: str, argv: tuple[str, ...]
+) -> AsyncIterator[tuple[socket.socket, Awaitable[programs.Ended]]]:
+    """A socket to tar's input and output, and its outcome.  It has ended when the block is left."""
+    ours, theirs = socket.socketpair()
+
+    async def run() -> programs.Ended:
+        with theirs:
+            end = theirs.fileno()
+            return await programs.run(argv, cwd=path, stdin=end, stdout=end, volumes=[path])
+
+    with ours, theirs:
+        ours.setblocking(False)
+        try:
+            async with asyncio.TaskGroup() as group:
+                yield ours, group.create_task(run())
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None

@@ -1,0 +1,175 @@
+"""Finds the volume and the node of an import or export.  Pure.
+
+The volume is one that a sticky service mounts, or it is *unmounted*: its service is not deployed
+yet or any more, or it has the data from before a switch.  No task stops for an unmounted volume.
+"""
+
+import posixpath
+from collections.abc import Sequence
+
+from swarmd.dispatcher.control.draft import Draft
+from swarmd.dispatcher.control.versions import untried
+from swarmd.dispatcher.scheduler.lost_data import describe_loss
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.model.constraints import check_placement
+from swarmd.model.features import ARCHIVES_LEVEL
+from swarmd.model.ids import ServiceID, Version, id_from
+from swarmd.model.names import dns_name_problem
+from swarmd.model.node import Node
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label, home_service
+from swarmd.model.spec import (
+    ContainerSpec,
+    Placement,
+    Replicated,
+    ServiceMode,
+    ServiceSpec,
+    TaskSpec,
+)
+from swarmd.model.storage.operation import INCOMING_INFIX, Action, Operation, SlotVolume
+from swarmd.store.entry import PutService, PutSpec
+from swarmd.store.homes import whereabouts
+from swarmd.store.losses import find_old_copies
+from swarmd.store.view import View
+from swarmd.volumes.slots import (
+    VOLUME_NAME,
+    absence,
+    best_node,
+    expanded,
+    find_slot,
+    name_of,
+    refusal,
+    slot_volumes,
+    split_slot,
+    volume_mounts,
+)
+from swarmd.volumes.states import is_mounted
+
+
+def parse_undeployed(reference: str, volume: str) -> tuple[str, int]:
+    """The service and slot that are to get a volume.  Raises InvalidArgumentError."""
+    name, slot = split_slot(reference)
+    if not name or dns_name_problem(name):
+        raise InvalidArgumentError("name the slot that will mount the volume, such as shop_db.1")
+    if not VOLUME_NAME.fullmatch(volume) or INCOMING_INFIX in volume:
+        raise InvalidArgumentError("name the volume in full and without templates")
+    return name, slot or 1
+
+
+def select_volume(view: View, reference: str, wanted: str, node: Node) -> SlotVolume:
+    """The volume that a slot's reference names, or that its service mounts.  Raises SwarmError.
+
+    `wanted` is a name or a mount's target, and may be empty if the service has one volume.
+    """
+    owner, slot = find_slot(view, reference)
+    local = slot_volumes(view, owner, slot, node, writable_only=False, skip_binds=True)
+    by_name = {volume.name: volume for volume in local}
+    if service := view.service_named(split_slot(reference)[0]):
+        spec = view.spec(service)
+        mounts = {
+            posixpath.normpath(mount.target): expanded(mount.source, spec, service, slot, node)
+            for mount, _ in volume_mounts(spec)
+        }
+    else:
+        mounts = {reference: reference}
+    mounts = {target: name for target, name in mounts.items() if name in by_name}
+    if not mounts:
+        raise PreconditionError(f"{reference} has no named local volume: mount one")
+    names = {
+        name
+        for target, name in mounts.items()
+        if not wanted or posixpath.normpath(wanted) in (target, name)
+    }
+    if len(names) != 1:
+        choices = " or ".join(f"{reference}:{target}" for target in mounts)
+        raise InvalidArgumentError(f"name one volume of {reference}: write {choices}")
+    return by_name[names.pop()]
+
+
+def select_node(view: View, operation: Operation, constraints: Sequence[str]) -> Node:
+    """The node that was named, the home, or a first home.  Raises SwarmError.
+
+    `constraints` are those of a service that is not deployed.
+    """
+    if node := view.node(operation.node_id) or _find_home(view, operation):
+        return node
+    if operation.action is Action.EXPORT:
+        raise PreconditionError(f"{operation.subject} has never run, so it has no data")
+    if operation.is_unmounted:
+        node = _place_undeployed(view, operation, constraints)
+    else:
+        node = best_node(view, *find_slot(view, operation.subject), None)
+    if node is None:
+        raise PreconditionError(f"no node can run {operation.subject} now: name one with --node")
+    return node
+
+
+def _place_undeployed(view: View, operation: Operation, constraints: Sequence[str]) -> Node | None:
+    """Ask the scheduler about a stand-in.  Nodes with other data of the stack come first."""
+    identity, version = ServiceID(id_from("stand-in", operation.run)), Version(1)
+    placement = Placement(constraints=tuple(constraints))
+    spec = ServiceSpec(
+        name=identity,
+        labels={},
+        task_template=TaskSpec(force_update=0, container_spec=ContainerSpec(), placement=placement),
+        mode=ServiceMode(replicated=Replicated(replicas=1)),
+    )
+    check_placement(spec)
+    service, draft = (
+        Service(id=identity, name=identity, spec_version=version),
+        Draft(view, view.time),
+    )
+    draft.add([PutSpec(record=untried(view, identity, version, spec)), PutService(record=service)])
+    prefix = operation.service.partition("_")[0] + "_"
+    for node in draft.after.nodes().values():
+        is_near = any(home_service(label).startswith(prefix) for label in node.spec.labels)
+        if is_near and not (absence(node) or refusal(draft.after, service, 1, node)):
+            return node
+    return best_node(draft.after, service, 1, None)
+
+
+def _find_home(view: View, operation: Operation) -> Node | None:
+    """Raises PreconditionError unless it is certain where the slot's data is, or that it has none."""
+    label = home_label(operation.service, operation.slot)
+    found, loss = whereabouts(view, label), view.losses().get(label)
+    if len(found.homes) > 1 or found.is_in_doubt:
+        raise PreconditionError(
+            f"it is not certain which node has the data of {operation.subject}: see "
+            f"`swarmd service explain {operation.service}`"
+        )
+    if loss and not found.homes and not loss.is_accepted:
+        raise PreconditionError(describe_loss(view, loss, None))
+    return found.homes[0] if found.homes else None
+
+
+def check_node(view: View, operation: Operation) -> Node | None:
+    """The slot's home, if the operation's node can begin the work.  Raises PreconditionError."""
+    node, home = view.node(operation.node_id), _find_home(view, operation)
+    if node is None:
+        raise PreconditionError("its node was removed from the swarm")
+    subject, name = operation.subject, name_of(node)
+    if home and home.id != node.id:
+        raise PreconditionError(
+            f"{subject} has its home on {name_of(home)}, not on {name}: try again without --node"
+        )
+    if node.feature_level < ARCHIVES_LEVEL:
+        raise PreconditionError(f"{name} runs an older swarmd: upgrade it")
+    if why := absence(node):
+        raise PreconditionError(f"{name} {why}: try again when it is back")
+    if operation.is_unmounted:
+        check_unmounted(view, operation)
+    elif home is None:
+        service, slot = find_slot(view, subject)
+        is_outdated = node in find_old_copies(view, view.spec(service), slot)
+        if why := refusal(view, service, slot, node) or "may have an old copy" * is_outdated:
+            raise PreconditionError(
+                f"{subject} cannot run on {name}, which {why}: name another one with --node"
+            )
+    return home
+
+
+def check_unmounted(view: View, operation: Operation) -> None:
+    """Raises PreconditionError if a service has the volume after all."""
+    name = operation.volumes[0].name
+    if is_mounted(view, view.nodes()[operation.node_id], name):
+        raise PreconditionError(f"a service mounts volume {name} now: try again with that service")

@@ -1,0 +1,40 @@
+"""A token imports and exports only what a service of its stack could mount."""
+
+import pytest
+from msgspec.structs import replace
+
+from swarmd.model.features import ARCHIVES_LEVEL
+from swarmd.store.entry import PutNode
+from tests.unit.api.access.parts import Client
+
+CREATE = "POST /swarmd/operations"
+
+
+@pytest.mark.parametrize("action", ["import", "export"])
+async def test_only_own_and_granted_volumes_on_workers_are_copied(
+    root: Client, action: str
+) -> None:
+    for node in root.api.cluster.view().nodes().values():
+        description = replace(node.description, feature_level=ARCHIVES_LEVEL)
+        await root.api.cluster.commit(PutNode(record=replace(node, description=description)))
+    shop = root.of()
+    new = {
+        "Action": action,
+        "Slot": "shop_new",
+        "Volume": "shop_x",
+        "Undeployed": True,
+        "Node": "n2",
+    }
+    for slot in ("bank_db", "bank_data", "bank_data-before-20260101T000000Z"):
+        assert (await shop.ask(CREATE, {"Action": action, "Slot": slot})).status == 404
+    assert (await shop.ask(CREATE, new | {"Slot": "bank_new"})).status == 404
+    assert "grant volume=bank_old" in await shop.refused(CREATE, new | {"Volume": "bank_old"})
+    assert "grant managers" in await shop.refused(CREATE, new | {"Node": "n1"})
+    await shop.ok(CREATE, new)
+    await shop.ok(CREATE, {"Action": action, "Slot": "shop_db"})
+
+    granted = new | {"Slot": "shop_pg", "Volume": "pgdata"}
+    run = (await root.of(grants="volume=pgdata").ok(CREATE, granted))["ID"]
+    if action == "export":
+        line = f"GET /swarmd/operations/{run}/archive"
+        assert "grant volume=pgdata" in await shop.refused(line)
