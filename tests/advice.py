@@ -61,16 +61,25 @@ def find_commands(text: str, **placeholders: str) -> list[str]:
     ]
 
 
+def load_images(swarm: Swarm, body: object) -> None:
+    """Give all nodes the images that a request names, as a user of `--pull never` has done."""
+    if isinstance(body, dict):
+        for machine in swarm.world.machines:
+            machine.engine.images.update(re.findall(r'"Image": "([^"]+)"', json.dumps(body)))
+
+
 class Terminal:
     """The real command line on any host of a simulated swarm, in virtual time."""
 
     def __init__(self, swarm: Swarm) -> None:
         self.swarm = swarm
         self._machine, self._deadline = swarm.first, 0.0
+        self._loads_images = False
 
     def run(self, machine: Machine, command: str, typed: str = "") -> Ran:
         """Run one command on a host; `typed` is its standard input."""
         program, *args = shlex.split(command)
+        self._loads_images = "--pull never" in command
         assert program == "swarmd", f"only swarmd runs on a simulated host: {command}"
         self._machine, self._deadline = machine, self.swarm.loop.now + _MAX_WAIT_S
         out, err, stdin = (
@@ -124,6 +133,8 @@ class Terminal:
         if self._machine.daemon is None:
             raise UnavailableError(f"swarmd does not run on {self._machine.name}")
         match = routes.find(method, path)
+        if self._loads_images:
+            load_images(self.swarm, body)
         given = {name.lower(): value for name, value in (headers or {}).items()}
         request = Request(
             method=method,
@@ -173,7 +184,14 @@ async def _handle(machine: Machine, route: str, request: Request) -> Response:
     if route == "network_remove":
         return await networks.remove(request.params["id"], request)
     handlers = {"network_create": networks.create}
-    for part in (Backups(daemon), daemon.usage, daemon.volumes, daemon.routes, daemon.nouns):
+    for part in (
+        Backups(daemon),
+        daemon.usage,
+        daemon.volumes,
+        daemon.routes,
+        daemon.images,
+        daemon.nouns,
+    ):
         handlers.update(part.handlers())
     if route not in handlers:  # such as the doctor's, which would examine the real host
         return respond.error(501, f"{route} is not simulated")

@@ -153,6 +153,7 @@ _OURS = """
     POST   /swarmd/stacks/{id}/apply               stack_apply          deploy      stack
     GET    /swarmd/stacks/{id}/quota               stack_quota          read        stack
     POST   /swarmd/stacks/{id}/quota               stack_quota_update   administer  swarm
+    POST   /swarmd/stacks/{id}/pull                stack_pull           deploy      stack
     GET    /swarmd/stacks/{id}/layers              stack_layers         deploy      stack
     GET    /swarmd/stacks/{id}/images              stack_image_nodes    deploy      stack
     POST   /swarmd/stacks/{id}/images              stack_image          deploy      stack

@@ -35,6 +35,7 @@ _GROUPS = {
     "user": ("swarmd.cli.main:user", "Manage users"),
     "token": ("swarmd.cli.main:token", "Manage tokens of the remote API"),
     "up": ("swarmd.cli.commands.project:up", "Deploy a Compose project, with its files and data"),
+    "pull": ("swarmd.cli.commands.project:pull", "Pull the images of a Compose project"),
     "down": ("swarmd.cli.commands.project:down", "Remove a Compose project"),
     "ps": ("swarmd.cli.commands.daily.ps:ps", "List the tasks of a Compose project"),
     "logs": ("swarmd.cli.commands.daily.logs:logs", "Show the output of a Compose project"),

@@ -70,7 +70,9 @@ def _refused(why: str) -> shapes.Shape:
 
 
 def _pull_policy(value: Json, at: Place) -> Json:
-    if value not in (("missing", "if_not_present", "build") if at.is_compose else ("always",)):
+    if value not in (
+        ("missing", "if_not_present", "build", "always", "never") if at.is_compose else ("always",)
+    ):
         flag = "--pull always" if at.is_compose else "--resolve-image"
         at.note(Severity.IGNORED, f"nodes pull the images that they lack; see {flag}")
     return plain(value)

@@ -6,6 +6,9 @@
     revision  makes the requests one revision; applies a saved plan
     project   finds the files, variables and name of a project, and reads what it mounts
     up down   what `swarmd up` and `down` add to a deployment and a removal
+    rollout   the safeguards of `swarmd up`
+    pulls     which image a tag stands for; fetches images before anything changes
+    builds    which services with `build` are not built
     writers   refuses `swarmd up` while another container writes to the project's data
     messages  where progress and warnings go
 

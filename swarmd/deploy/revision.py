@@ -11,6 +11,7 @@ from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
 from swarmd.deploy.messages import Messages
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
+from swarmd.model.features import ROLLOUT_LEVEL
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,6 +33,11 @@ def has_progress(client: Client, stack: str) -> bool:
         if "too old for" not in error.message:
             raise
         return False
+
+
+def has_safeguards(client: Client) -> bool:
+    """Whether the swarm knows guarded deployments and pull policies."""
+    return bool((client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) >= ROLLOUT_LEVEL)
 
 
 class DeploymentClient(Client):

@@ -3,7 +3,7 @@
 import contextlib
 import json
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import groupby
 from typing import Any
@@ -42,6 +42,8 @@ class Options:
     is_awaited: bool = False
     #: services that get new tasks even if nothing else changes
     restarted: frozenset[str] = frozenset()
+    #: service → the reference whose digest it gets, whatever `resolve_image` says
+    lookups: Mapping[str, str] = field(default_factory=dict)
 
 
 def prepare(
@@ -156,7 +158,7 @@ class _Deployer:
     ) -> None:
         self._client = client
         self._specs = specs
-        self._logins = options.logins
+        self._logins, self._lookups = options.logins, options.lookups
         self._restarted = options.restarted
         self._messages = messages
         self._digests = Digests(client)
@@ -303,7 +305,9 @@ class _Deployer:
     ) -> tuple[Json, str]:
         """The spec as it is posted, and a warning or ""."""
         spec = self._with_payloads(dict(operation.spec))
-        if not operation.resolves_image:
+        if operation.name in self._lookups:
+            spec["TaskTemplate"]["ContainerSpec"]["Image"] = self._lookups[operation.name]
+        elif not operation.resolves_image:
             return tagged(spec), ""
         return self._digests.pinned(spec, headers)
 

@@ -421,6 +421,7 @@ class _Image(msgspec.Struct, frozen=True, rename="pascal"):
     repo_tags: tuple[str, ...] | None = None
     architecture: str = ""
     root_fs: _RootFS = msgspec.field(default=_RootFS(), name="RootFS")
+    repo_digests: tuple[str, ...] | None = None
 
 
 def image_names(data: bytes) -> list[str]:
@@ -434,7 +435,13 @@ def image(data: bytes) -> EngineImage:
     # The containerd store also lists here each digest by which the image was pulled.
     tags = tuple(name for name in found.repo_tags or () if "@" not in name)
     layers = found.root_fs.layers or ()
-    return EngineImage(id=found.id, tags=tags, architecture=found.architecture, layers=layers)
+    return EngineImage(
+        id=found.id,
+        tags=tags,
+        architecture=found.architecture,
+        layers=layers,
+        repo_digests=found.repo_digests or (),
+    )
 
 
 def pull_progress(line: bytes) -> tuple[str, str]:

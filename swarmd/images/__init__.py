@@ -4,6 +4,7 @@ fetch     pulls an image, or copies it from another node
 copies    verified copies between any two nodes
 sources   a manager's answers about where images are
 pre_pull  the leader has nodes pull an image before an update
+on_nodes  a client's request to pull an image on a service's nodes
 built     the images that clients have built: loads missing layers, and removes unneeded ones
 arrivals  the archives in which they have lately arrived, to pass on without an export
 keeping   a manager keeps each of them on several nodes

@@ -6,8 +6,10 @@ import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+import msgspec
+
 from swarmd.agent.actions import Pull, Pulled
-from swarmd.dispatcher.swarm_logins import fallback_in
+from swarmd.dispatcher.swarm_logins import fallback_in, header
 from swarmd.engine.archive import pinned_digest
 from swarmd.errors import (
     EngineError,
@@ -19,8 +21,11 @@ from swarmd.errors import (
 from swarmd.images.built import BuiltImages
 from swarmd.images.copies import Copies, Offer
 from swarmd.images.keeping import Keeping
+from swarmd.images.on_nodes import NodeImage, list_digests
 from swarmd.images.prune import Pruner
 from swarmd.images.sources import Search, Source
+from swarmd.model.features import ROLLOUT_LEVEL
+from swarmd.model.login import Login
 from swarmd.model.names import BUILT, is_mutable, is_refused_login
 from swarmd.model.node import Node
 from swarmd.model.rollout import PullPolicy
@@ -40,6 +45,7 @@ _LAG_S: Seconds = 1.0
 #: Time limits: for a node to say whether it has an image, and for a manager to ask all nodes.
 _OFFER_S: Seconds = 5.0
 _SEARCH_S: Seconds = 60.0
+_PULL_TIMEOUT_S: Seconds = 1800.0
 _PROBLEM_CHARS = 200
 _UNPINNED = (
     "no manager sent the image, and a worker's copy of a tag cannot be verified: "
@@ -61,7 +67,7 @@ class Images:
         peers: ConnectionPool,
         ask_leader: Callable[[str, bytes], Awaitable[bytes]],
     ) -> None:
-        self._engine, self._identity = ports.engine, identity
+        self._engine, self._crypto, self._identity = ports.engine, ports.crypto, identity
         self._managers, self._peers, self.copies = managers, peers, Copies(ports)
         needed = partial(ask_leader, methods.NEEDED_IMAGES)
         self._pruner = Pruner(ports.engine, ports.disk, ports.meters, needed)
@@ -70,6 +76,7 @@ class Images:
         #: the calls of other nodes
         self.handlers: dict[str, Handler] = {
             methods.PRE_PULL: self.answer,
+            methods.ENSURE_IMAGE: self._answer_ensure,
             methods.OFFER_IMAGE: self.copies.answer_offer,
             methods.SEND_IMAGE: self.copies.send,
             methods.SEND_LAYERS: self.copies.send_layers,
@@ -266,3 +273,44 @@ class Images:
         except EngineError as error:
             return "" if is_here else error.message  # a task would use the local image too
         return ""
+
+    async def ensure_on(self, node: Node, pull: Pull) -> NodeImage:
+        """Have a node pull an image as its policy says, and return what it has then."""
+        try:
+            async with asyncio.timeout(
+                _OFFER_S if pull.policy is PullPolicy.NEVER else _PULL_TIMEOUT_S
+            ):
+                found = await self._ask_to_ensure(node, pull)
+        except (SwarmError, TimeoutError) as error:
+            found = NodeImage(error=str(error) or "no answer in time", is_silent=True)
+        return msgspec.structs.replace(found, hostname=node.hostname or node.id)
+
+    async def _ask_to_ensure(self, node: Node, pull: Pull) -> NodeImage:
+        own = self._identity()
+        if node.id == own.node_id:
+            return await self._ensure(pull)
+        if node.feature_level < ROLLOUT_LEVEL:
+            raise PreconditionError("its swarmd is too old, and needs an upgrade")
+        link = await self._peers.to_node(node, own.advertise_address)
+        return unpack(await link.call(methods.ENSURE_IMAGE, pack(pull), timeout_s=None), NodeImage)
+
+    async def _answer_ensure(self, _peer: Peer, payload: bytes) -> bytes:
+        return pack(await self._ensure(unpack(payload, Pull)))
+
+    async def _ensure(self, pull: Pull) -> NodeImage:
+        image = await self._engine.inspect_image(pull.image)
+        if pull.policy is PullPolicy.ALWAYS or (
+            image is None and pull.policy is PullPolicy.MISSING
+        ):
+            try:
+                await self.fetch(pull, lambda: None)
+            except EngineError as error:
+                return NodeImage(error=error.message)
+            image = await self._engine.inspect_image(pull.image)
+        if image is None:
+            return NodeImage()
+        return NodeImage(image_id=image.id, digests=list_digests(image, pull.image))
+
+    def make_auth(self, login: Login | None, own: str) -> str:
+        """The credentials of a pull: the swarm's login, and behind it the caller's own."""
+        return header(self._crypto, login, own)

@@ -159,7 +159,9 @@ def invented_name(seed: str, attempt: int) -> str:
 
 
 def short_image(image: str) -> str:
-    """An image without its registry, path and digest: `shop:4`."""
+    """An image without its registry, path and digest: `shop:4`.  A built one keeps twelve digits."""
+    if built := _BUILT_NAME.fullmatch(image):
+        return f"{image.removeprefix(built[1]).partition(':')[0]}:{built[3][:12]}"
     return image.partition("@")[0].rpartition("/")[2]
 
 

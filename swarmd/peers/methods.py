@@ -37,6 +37,8 @@ OFFER_IMAGE = "images.offer"
 SEND_IMAGE = "images.send"
 NEEDED_IMAGES = "images.needed"
 LIST_BUILT = "images.built"
+#: Pull → NodeImage.  Pulls an image as its policy says, and tells what the node has then.
+ENSURE_IMAGE = "images.ensure"
 KEEP_BUILT = "images.keep"
 SEND_LAYERS = "images.layers"
 ORDER = "volumes.order"
@@ -99,6 +101,7 @@ RULES: Mapping[str, Access] = {
     SEND_IMAGE: Access.NODES,
     NEEDED_IMAGES: Access.NODES,
     LIST_BUILT: Access.MANAGERS,
+    ENSURE_IMAGE: Access.MANAGERS,
     KEEP_BUILT: Access.MANAGERS,
     SEND_LAYERS: Access.NODES,
     ORDER: Access.NODES,

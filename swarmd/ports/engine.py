@@ -150,6 +150,8 @@ class EngineImage(msgspec.Struct, frozen=True, kw_only=True):
     architecture: str = ""
     #: the digests of its uncompressed layers, the lowest first
     layers: tuple[str, ...] = ()
+    #: `repository@digest`
+    repo_digests: tuple[str, ...] = ()
 
 
 class Volume(msgspec.Struct, frozen=True, kw_only=True):

@@ -50,6 +50,10 @@ class Docker:
         )
         return None if ended.returncode else dict(json.loads(_output("image", "inspect", tag))[0])
 
+    def tag(self, image_id: str, name: str) -> None:
+        """Give an image another name."""
+        _output("tag", "--", image_id, name)
+
     def save(self, image_id: str, file: Path) -> None:
         """Write the image's archive.  By a pipe: Ubuntu's snap of docker has a /tmp of its own."""
         argv, pipe = ["docker", "save", image_id], subprocess.PIPE

@@ -10,11 +10,12 @@ from typing import Any, cast
 from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.compose import Loaded
 from swarmd.compose.model import Model
+from swarmd.compose.relations import in_start_order
 from swarmd.engine.archive import digest_of, layers_of
 from swarmd.engine.built import count_known
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
-from swarmd.model.names import BUILT, built_name
+from swarmd.model.names import BUILT, built_name, is_image, is_mutable
 from swarmd.ship.archives import config_of, write_archive
 from swarmd.ship.docker import Docker
 from swarmd.ship.platforms import architecture_of, node_platforms
@@ -46,9 +47,22 @@ def build_and_ship(
     shipper = _Shipper(client, stack, Docker(), say)
     for recipe in wanted:
         shipper.docker.check(recipe)
-    built = {one.service: shipper.build(one, is_quiet=is_quiet) for one in wanted}
+    if loaded.is_compose:
+        order = in_start_order(loaded.model["services"])
+        wanted.sort(key=lambda recipe: order.index(recipe.service))
+    built = {}
+    for recipe in wanted:
+        built[recipe.service] = shipper.build(recipe, is_quiet=is_quiet)
+        if loaded.is_compose and (local_name := _name_as_compose(loaded, stack, recipe.service)):
+            shipper.docker.tag(built[recipe.service]["Id"], local_name)
     names = {service: shipper.ship(service, image) for service, image in built.items()}
     return with_images(loaded, names, [name for one in wanted for name in one.secrets])
+
+
+def _name_as_compose(loaded: Loaded, stack: str, service: str) -> str:
+    """The tag by which a later build finds the service's image; empty if it can have none."""
+    name = loaded.written["services"][service].get("image") or f"{stack}-{service}".lower()
+    return name if is_image(name) and is_mutable(name) else ""
 
 
 def with_images(loaded: Loaded, names: Mapping[str, str], build_secrets: Sequence[str]) -> Loaded:
@@ -128,6 +142,8 @@ class _Shipper:
         layers = layers_of(config)
         try:
             known = count_known(layers, _known(self._client, self._stack))
+            if layers[known:]:
+                self._progress(f"Shipping {service}: {len(layers) - known} of {len(layers)} layers")
             size, kept = self._upload(name, config, image["Id"] if layers[known:] else "", known)
         except (SwarmError, OSError) as error:
             raise PreconditionError(

@@ -15,6 +15,7 @@ from swarmd.errors import WireError
 from swarmd.gossip import wire as gossip
 from swarmd.gossip.keyring import keyring
 from swarmd.images.copies import Offer, Wanted
+from swarmd.images.on_nodes import NodeImage
 from swarmd.images.sources import Search, Source
 from swarmd.kept_logs.query import Batch, Query
 from swarmd.manager.ca_server import Issued, JoinCall, RenewCall
@@ -84,7 +85,7 @@ PAYLOADS: tuple[Any, ...] = (
     *(Pull, bool, str, list[str], frozenset[str]),  # the `images.*` calls
     *(PutCertificate, PutLogin, PutLoss, PutOperation, PutReceiver, Order, Report, Ask, Answer),
     *(Notice, list[Notice], frozenset[Notice], list[Writer]),
-    *(Offer, Wanted, Source, Search, list[bytes], _Listing),
+    *(NodeImage, Offer, Wanted, Source, Search, list[bytes], _Listing),
     *(
         standalone.AttachRequest,
         standalone.Attached,

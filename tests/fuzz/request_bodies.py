@@ -10,6 +10,7 @@ import msgspec
 
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.extensions import job_runs, stacks, users
+from swarmd.api.extensions.images import _read_pull
 from swarmd.api.extensions.offline import Offline
 from swarmd.api.extensions.plan import Planning
 from swarmd.api.extensions.saved_plans import SavedPlans
@@ -99,7 +100,12 @@ def _console(name: str, kind: Any, *bodies: object) -> Decoder:
     )
 
 
+async def _pull(call: Call) -> None:
+    _read_pull(call.view, call.request)
+
+
 DECODERS = (
+    _route("pull", _pull, {"Image": "a:1", "Constraints": ["node.id==a"], "Policy": "never"}),
     _route("plan", _HANDLERS["plan"], _PLAN),
     _route("whatif", _HANDLERS["whatif"], _PLAN),
     _route("saved plan", SavedPlans(Planning(_HANDLERS), X509Crypto())._save, _PLAN),

@@ -1,4 +1,4 @@
-"""Takes the images that a client has built.  The manager that is asked loads them, and passes them on."""
+"""Takes the images that a client has built and passes them on, and has nodes pull others."""
 
 import asyncio
 import contextlib
@@ -6,15 +6,26 @@ import logging
 import zlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 
+import msgspec
+
+from swarmd.agent.actions import Pull
 from swarmd.api import respond
 from swarmd.api.access.grants import BUILD, covers
+from swarmd.api.access.images import image_grant, is_alias, may_be_id
 from swarmd.api.access.ownership import scoped
 from swarmd.api.message import Handler, Request, Response, Upload
+from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
+from swarmd.dispatcher.control.logins import login_for
+from swarmd.dispatcher.swarm_logins import login_of
 from swarmd.errors import BadRequestError, NotPermittedError, WireError
 from swarmd.images.fetch import Images
+from swarmd.images.on_nodes import PullRequest, select_nodes
+from swarmd.model.constraints import parse, placement_excess
 from swarmd.model.features import BUILT_IMAGES_LEVEL
-from swarmd.model.names import built_parts, built_prefix
+from swarmd.model.ids import ServiceID, Version
+from swarmd.model.names import BUILT, built_parts, built_prefix, is_image, registry_of
+from swarmd.model.rollout import PullPolicy
 from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
@@ -35,6 +46,7 @@ class ImageHandlers:
             "stack_layers": self.layers,
             "stack_image": self.upload,
             "stack_image_nodes": self.nodes,
+            "stack_pull": self.pull,
         }
 
     def _prefix(self, route: str, request: Request) -> str:
@@ -56,6 +68,27 @@ class ImageHandlers:
         name = self._name("stack_image_nodes", request)
         return respond.json({"Nodes": await self._images().keeping.holders(self._view(), name)})
 
+    async def pull(self, request: Request) -> Response:
+        """Pull an image on the nodes of a service, and respond with what each has then."""
+        view, images = self._view(), self._images()
+        stack = scoped(view, "stack_pull", request).params["id"]
+        asked = _read_pull(view, request)
+        service = next((s for s in view.services_in(stack) if s.name == asked.service), None)
+        stored = login_for(view, service, registry_of(asked.image)) if service else ""
+        auth = images.make_auth(
+            login_of(view, asked.image), request.header("X-Registry-Auth") or stored
+        )
+        pull = Pull(
+            image=asked.image,
+            version=(ServiceID(""), Version(0)),
+            registry_auth="" if asked.policy is PullPolicy.NEVER else auth,
+            policy=asked.policy,
+        )
+        async with asyncio.TaskGroup() as group:
+            nodes = select_nodes(view, service, asked)
+            calls = [group.create_task(images.ensure_on(node, pull)) for node in nodes]
+        return respond.json({"Nodes": [call.result() for call in calls]})
+
     async def layers(self, request: Request) -> Response:
         """Respond with the layers of the stack's images that this manager has."""
         prefix = self._prefix("stack_layers", request)
@@ -76,6 +109,26 @@ class ImageHandlers:
             raise BadRequestError(str(error)) from error
         log.info("a client shipped an image", extra={"image": name, "by": request.principal})
         return respond.json((await images.keeping.spread(self._view(), [name]))[name])
+
+
+def _read_pull(view: View, request: Request) -> PullRequest:
+    """A caller may pull what it may deploy."""
+    asked = read_json(request, msgspec.json.Decoder(PullRequest).decode, PullRequest())
+    image, rights = asked.image, request.rights
+    has_version = ":" in image.rpartition("/")[2]  # else an engine pulls all tags
+    if not (is_image(image) and has_version) or image.startswith(BUILT) or may_be_id(image):
+        raise BadRequestError("name an image of a registry, with its tag or digest")
+    if excess := placement_excess(asked.constraints):
+        raise BadRequestError(excess)
+    for constraint in asked.constraints:
+        parse(constraint)
+    if rights.is_root:
+        return asked
+    if is_alias(image):
+        raise NotPermittedError(f"{image} names two registries: name one")
+    if (grant := image_grant(view, image)) and not covers(rights.grants, grant):
+        raise NotPermittedError(f"you may not pull {image}: ask for the grant {grant}")
+    return asked
 
 
 def _check_grant(request: Request) -> None:

@@ -1,4 +1,4 @@
-"""`swarmd up` and `down`: their flags and output.  The steps are in `swarmd.deploy`."""
+"""`swarmd up`, `pull` and `down`: their flags and output.  The steps are in `swarmd.deploy`."""
 
 import dataclasses
 import functools
@@ -16,14 +16,18 @@ from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.plan.run import show
 from swarmd.cli.registry import auth_header
+from swarmd.client.http import Client
 from swarmd.client.planned import PlannedClient
 from swarmd.compose.project_tasks import check_data_nodes
 from swarmd.compose.relations import name_in
-from swarmd.compose.selection import chosen
+from swarmd.compose.selection import chosen, only
+from swarmd.deploy.builds import prefer_pulls, skip_builds
 from swarmd.deploy.down import external_objects, forget_homes, own_volumes, remove_volumes
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.project import Asked, Project, find
-from swarmd.deploy.revision import Deployment, DeploymentClient, terms_of
+from swarmd.deploy.pulls import ProjectImages, look_up_digest, read_policies
+from swarmd.deploy.revision import Deployment, DeploymentClient, has_safeguards, terms_of
+from swarmd.deploy.rollout import plan_rollout
 from swarmd.deploy.steps import Options, send
 from swarmd.deploy.tasks import TaskPlan, plan_tasks
 from swarmd.deploy.up import (
@@ -36,13 +40,11 @@ from swarmd.deploy.up import (
     unnamed_volumes,
 )
 from swarmd.deploy.writers import check_writers
-from swarmd.errors import InvalidArgumentError
+from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.names import registry_of
+from swarmd.model.rollout import PullPolicy
 from swarmd.ship import build_and_ship
-
-#: `--pull` → `Options.resolve_image`
-_PULL = {"missing": "changed", "always": "always", "never": "never"}
 
 
 def _project_flags(function: Function) -> Function:
@@ -81,8 +83,8 @@ def _warn(text: str) -> None:
 @switch("--remove-orphans", text="Remove the services that the files no longer have")
 @click.option(
     "--pull",
-    default="missing",
-    help='When to look for a newer image of a tag ("missing", "always", "never") (default "missing")',
+    default="",
+    help='When to pull images ("missing", "always", "never"); by default as `pull_policy` says',
 )
 @click.option(
     "--timeout", type=Parsed("duration", positive_duration), help='Wait at most this long ("10m")'
@@ -93,7 +95,8 @@ def _warn(text: str) -> None:
     default=True,
     text="Store your logins for the images' registries with the services (default true)",
 )
-@switch("--build", text="Has no effect: images are always built")
+@switch("--build", text="Build images even if their `pull_policy` asks for a pull")
+@switch("--no-build", text="Build nothing: run the deployed build, or else the `image`")
 @switch("-d", "--detach", text="End when the new tasks run, and not after their monitor period")
 @switch("--wait", text="Wait for the monitor period, even with --detach")
 def up(session: Session, names: list[str], /, **flags: Any) -> int:
@@ -103,13 +106,18 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
     With names, it deploys those services and their dependencies, and leaves the others as they are.
     With --dry-run, the exit status is 0 if nothing would change, and 2 if something would.
     """
-    if flags["pull"] not in _PULL:
-        raise InvalidArgumentError(f"--pull must be one of {', '.join(_PULL)}")
+    _check_image_flags(flags)
     terms = terms_of(flags["message"], is_atomic=False, timeout=0)
     project, client = _project(flags), session.client
     loaded, files = project.load(flags["profile"], names)
     wanted = chosen(loaded, names, with_dependencies=not flags["no_deps"])
     swarm = look_at(client, project.name, flags["ignore_node"])
+    logins = functools.cache(auth_header) if flags["with_registry_auth"] else None
+    if flags["no_build"]:
+        loaded = skip_builds(loaded, project.name, swarm.services, wanted)
+    elif not flags["build"] and flags["pull"] != PullPolicy.NEVER:
+        is_published = functools.partial(look_up_digest, client, logins)
+        loaded = prefer_pulls(loaded, project.name, swarm.services, is_published)
     tasks = plan_tasks(
         client, project.name, loaded, swarm, wanted, scales=flags["scale"], node=flags["node"]
     )
@@ -117,11 +125,18 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
     specs = plan.specs(plan.files.loaded)
     check_data_nodes(specs.services, plan.groups, swarm)
     check_writers(client, plan, specs, _warn)
-    logins = functools.cache(auth_header) if flags["with_registry_auth"] else None
-    _tell(plan, tasks, specs, flags, _login_lines(specs, logins) if logins else ())
+    rollout = plan_rollout(client, plan, specs, flags["pull"], logins, _warn)
+    _tell(
+        plan,
+        tasks,
+        specs,
+        flags,
+        (*rollout.lines, *(_login_lines(specs, logins) if logins else ())),
+    )
     options = Options(
         prune=flags["remove_orphans"],
-        resolve_image=_PULL[flags["pull"]],
+        resolve_image=rollout.resolve_image,
+        lookups=rollout.lookups,
         logins=logins,
         is_awaited=True,
         restarted=tasks.restarted,
@@ -129,7 +144,7 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
 
     def rehearse(messages: Messages, how: Options) -> None:
         plan.set_homes(planned)
-        send(planned, specs, how, messages)
+        send(planned, rollout.guard(specs), how, messages)
 
     planned = PlannedClient(client.host)
     if flags["dry_run"]:
@@ -137,22 +152,34 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
         rehearse(SILENT._replace(warn=PRINTED.warn), options)
         return show(planned.outcome(), is_json=False)
     # What the leader would refuse must not stop it half way.
-    rehearse(SILENT, dataclasses.replace(options, resolve_image="never"))
+    rehearse(SILENT, dataclasses.replace(options, resolve_image="never", lookups={}))
     built = build_and_ship(client, project.name, plan.files.loaded, project.folder, PRINTED)
-    specs = plan.specs(built)
-    sender = DeploymentClient(client.host, terms, PRINTED.warn)
+    rollout.fetch_images(PRINTED)
+    specs = rollout.guard(plan.specs(built))
+    sender = DeploymentClient(client.host, [*terms, *rollout.terms], PRINTED.warn)
     plan.set_homes(client)
     with sender.reporting(project.name, files):
         service_ids = send(sender, specs, options, PRINTED)
     sent = Deployment(stack=project.name, service_ids=service_ids, revision=sender.revision)
     timeout, is_detached = flags["timeout"] or 0, flags["detach"] and not flags["wait"]
     wait_for(client, sent, is_quiet=False, timeout=timeout, is_start_enough=is_detached)
+    _tell_result(client, sent, specs)
+    return 0
+
+
+def _check_image_flags(flags: Mapping[str, Any]) -> None:
+    if flags["pull"] not in ("", *PullPolicy):
+        raise InvalidArgumentError("--pull must be one of missing, always, never")
+    if flags["build"] and flags["no_build"]:
+        raise InvalidArgumentError("--build and --no-build exclude each other: leave one out")
+
+
+def _tell_result(client: Client, sent: Deployment, specs: compose.StackSpecs) -> None:
     for warning in unnamed_volumes(client, specs) if sent.revision else ():
         _warn(warning)
-    found = list(addresses(client, project.name))
+    found = list(addresses(client, sent.stack))
     for name, address in found:
         click.echo(one_line(f"{name:<{max(len(one) for one, _ in found)}}  {address}"))
-    return 0
 
 
 def _login_lines(specs: compose.StackSpecs, logins: Callable[[str], object]) -> Iterator[str]:
@@ -177,6 +204,48 @@ def _tell(
     click.echo(f"Project {plan.stack}")
     for line in (*plan.lines(), *tasks.lines(specs), *more):
         click.echo(one_line(f"  {line}"))
+
+
+@command("pull", "[SERVICE...]", count=(0, None))
+@_project_flags
+@repeated("--profile", text='Include the services of a profile, or "*" for all')
+@repeated("--ignore-node", text="Assume that this unreachable node has none of the volumes")
+@switch("--include-deps", text="Also pull for the services that the named ones depend on")
+@switch("--ignore-buildable", text="Leave out all services that have `build`")
+@switch("--ignore-pull-failures", text="Only warn of images that cannot be pulled")
+@click.option(
+    "--policy",
+    default="always",
+    help='Which images to pull ("missing", "always") (default "always")',
+)
+@switch("-q", "--quiet", text="Print no progress")
+def pull(session: Session, names: list[str], /, **flags: Any) -> None:
+    """Pull the images of a Compose project on the nodes of its services.
+
+    No service changes until the next `swarmd up`.
+    """
+    if flags["policy"] not in (PullPolicy.MISSING, PullPolicy.ALWAYS):
+        raise InvalidArgumentError("--policy must be missing or always")
+    project, client = _project(flags), session.client
+    loaded, _ = project.load(flags["profile"], names)
+    wanted = chosen(loaded, names, with_dependencies=flags["include_deps"])
+    swarm = look_at(client, project.name, flags["ignore_node"])
+    if not has_safeguards(client):
+        raise PreconditionError("the managers are too old for this: use `swarmd up --pull always`")
+    loaded = plan_tasks(client, project.name, loaded, swarm, ()).loaded
+    if not flags["ignore_buildable"]:
+        is_published = functools.partial(look_up_digest, client, auth_header)
+        loaded = prefer_pulls(loaded, project.name, swarm.services, is_published)
+    plan = plan_data(project, unbuilt(project, loaded, swarm), swarm)
+    specs = plan.specs(only(plan.files.loaded, wanted))
+    images = ProjectImages(
+        client, plan, specs, read_policies(loaded, project.name, ""), auth_header
+    )
+    problems = images.pull(SILENT if flags["quiet"] else PRINTED, PullPolicy(flags["policy"]))
+    if problems and not flags["ignore_pull_failures"]:
+        raise SeveralError(problems)
+    for problem in problems:
+        _warn(problem)
 
 
 @command("down")

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from swarmd.lib.printable import in_json
-from swarmd.model.names import familiar_image
+from swarmd.model.names import built_parts, familiar_image, short_image
 
 #: What the API says of one object.
 Json = dict[str, Any]
@@ -135,6 +135,8 @@ def utc_now() -> float:
 
 def image_name(image: str) -> str:
     """The image's short name.  A digest after a tag is dropped."""
+    if built_parts(image):
+        return short_image(image)
     image = familiar_image(image)
     name, _, digest = image.partition("@")
     is_tagged = ":" in name.rpartition("/")[2]

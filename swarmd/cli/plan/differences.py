@@ -10,7 +10,7 @@ from typing import TypeAlias
 from swarmd.cli.format.tables import Json
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
-from swarmd.model.names import BUILT, NOT_BUILT
+from swarmd.model.names import BUILT, NOT_BUILT, built_parts, short_image
 
 #: A line and its colour, or none.
 Line: TypeAlias = tuple[str, str]
@@ -110,6 +110,8 @@ def _field(change: Json) -> Iterator[Line]:
 
 
 def _with_short_digests(text: str) -> str:
+    if built_parts(text) and not text.endswith(NOT_BUILT):
+        return short_image(text)
     return _NOT_BUILT.sub(r"\1 (not built yet)", _DIGEST.sub(r"\1…", text))
 
 

@@ -262,6 +262,7 @@ class SimEngine:
         digest = state.registry.digest(reference)
         await self._call(0.1, 4.0)
         state.images |= {reference, f"{reference.partition('@')[0]}@{digest}"}
+        state.digests[reference] = digest
         return digest
 
     async def list_images(self) -> Sequence[str]:
@@ -279,7 +280,9 @@ class SimEngine:
             return None
         if blobs := state.built.get(reference):
             return EngineImage(id=digest_of(blobs[0]), layers=layers_of(blobs[0]))
-        return EngineImage(id=reference)
+        digest = state.digests.get(reference)
+        names = (f"{reference.partition('@')[0]}@{digest}",) if digest else ()
+        return EngineImage(id=reference, repo_digests=names)
 
     async def keep_image(self, reference: str) -> str:
         """As `Engine.keep_image`.  No simulated tag moves."""

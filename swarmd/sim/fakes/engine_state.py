@@ -134,6 +134,8 @@ class EngineState:
         self.killed_at: dict[str, float] = {}
         #: pulled so far, by name and by digest
         self.images: set[str] = set()
+        #: the reference by which an image was pulled → its digest then
+        self.digests: dict[str, str] = {}
         #: of those in `images` that were built: the config, and then the layers
         self.built: dict[str, tuple[bytes, ...]] = {}
         #: the size of each archive of a built image that it has loaded

@@ -387,6 +387,7 @@ class Api:
             "usage",
             "service_usage",
             "stack_layers",
+            "stack_pull",
             "stack_image",
             "stack_image_nodes",
             "node_logs",

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from urllib.parse import unquote
 
 import pytest
 
@@ -24,6 +25,7 @@ from swarmd.sim.workloads.client import answer
 from swarmd.sim.workloads.payloads import data_of
 from swarmd.sim.world import Machine
 from swarmd.store.view import View
+from tests.advice import load_images
 from tests.unit.cli.conftest import Ran
 from tests.unit.daemon.swarm import API, Swarm
 
@@ -41,11 +43,15 @@ class Shop:
         self.is_docker = False
         #: whether `stack deploy` learns of a refusal beforehand; it cannot if another client causes it
         self.rehearses = True
+        #: whether the nodes have the images of `up --pull never`
+        self.has_images = True
+        self.loads_images = False
         #: called while a command waits
         self.meanwhile: Callable[[], object] = lambda: None
         self.wait(2)
 
     def __call__(self, line: str) -> Ran:
+        self.loads_images = self.has_images and "--pull never" in line
         out, err = (io.TextIOWrapper(io.BytesIO(), "utf-8", newline="") for _ in range(2))
         with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
             code = run(["-H", f"unix://{self.folder}/unused", *line.split()])
@@ -123,6 +129,8 @@ class Shop:
     ) -> Response:
         """In place of `Client.call`."""
         match = routes.find(method, path)
+        if self.loads_images:
+            load_images(self.swarm, body)
         given = {} if self.is_docker else {k.lower(): v for k, v in (headers or {}).items()}
         request = message.Request(
             method=method,
@@ -155,12 +163,15 @@ class Shop:
         handlers = {
             **nouns.handlers(),
             **machine.daemon.routes.handlers(),
+            **machine.daemon.images.handlers(),
             "swarm_volumes": _no_volumes,
         }
         match name:
             case "" | "distribution":  # the lookup of an image
                 is_missing = any(image in request.target for image in self.missing)
-                return respond.error(404, "manifest unknown") if is_missing else respond.json({})
+                digest = machine.engine.registry.digest(unquote(request.params.get("id", "")))
+                answered = respond.json({"Descriptor": {"digest": digest}} if name else {})
+                return respond.error(404, "manifest unknown") if is_missing else answered
             case "info":
                 swarm = {"ControlAvailable": True, "LocalNodeState": "active"}
                 return respond.json({"Swarm": {**swarm, "NodeID": machine.node_id}})

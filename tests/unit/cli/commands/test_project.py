@@ -28,6 +28,7 @@ def project(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     empty = {f"GET /{kind}s": [] for kind in ("service", "secret", "config", "network", "task")}
     cli.answers({**empty, "GET /nodes": [node()]})
     cli.answers({"GET /swarmd/volumes": {"Volumes": [], "Missing": []}})
+    cli.answers({"POST /swarmd/stacks/shop/pull": {"Nodes": []}})
 
 
 def deleted(cli: Cli) -> list[str]:

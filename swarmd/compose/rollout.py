@@ -1,0 +1,72 @@
+"""The labels with which `swarmd up` makes a project's updates safe.  They replace no task."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from swarmd.compose.convert import StackSpecs
+from swarmd.model.container_options import NETWORK_OF, READY
+from swarmd.model.rollout import AUTO_ROLLBACK, PORT_WAIT, PULL_POLICY, PullPolicy
+from swarmd.model.routes import ROUTE
+from swarmd.model.settings import ONE_SHOT, PRE_PULL
+from swarmd.model.storage.volumes import Spec
+
+_PRE_PULL_TIMEOUT, _PORT_TIMEOUT = "30m", "1m"
+_PLAN_TEXTS = {
+    PRE_PULL: "an update waits up to {} for the image",
+    PORT_WAIT: "without a health check, a new task waits up to {} for its port",
+    PULL_POLICY: 'nodes pull by the policy "{}"',
+    AUTO_ROLLBACK: "a failed update is taken back, unless a new image has run on its data",
+}
+
+
+def add_safeguards(specs: StackSpecs, policies: Mapping[str, PullPolicy]) -> StackSpecs:
+    """The specs with those of the labels that the files do not set."""
+    services: Mapping[str, Spec] = specs.services
+    # The server behind such a service's port may be a partner that waits for it.
+    shared = {_get_container_labels(spec).get(NETWORK_OF) for spec in services.values()}
+    guarded = {}
+    for name, spec in services.items():
+        # With `always`, the deployment itself pulls, and pins the digest.
+        policy = PullPolicy.NEVER if policies[name] is PullPolicy.NEVER else PullPolicy.MISSING
+        labels = {PULL_POLICY: policy.value}
+        if "FailureAction" not in spec.get("UpdateConfig", {}):
+            labels[AUTO_ROLLBACK] = "yes"
+        if "Replicated" in spec["Mode"] or "Global" in spec["Mode"]:
+            labels[PRE_PULL] = _PRE_PULL_TIMEOUT
+            if _has_unchecked_port(spec) and name not in shared:
+                labels[PORT_WAIT] = _PORT_TIMEOUT
+        guarded[name] = {**spec, "Labels": labels | spec["Labels"]}
+    return replace(specs, services=guarded)
+
+
+def _get_container_labels(spec: Spec) -> Mapping[str, str]:
+    return dict(spec["TaskTemplate"]["ContainerSpec"].get("Labels", {}))
+
+
+def _has_unchecked_port(spec: Spec) -> bool:
+    """Only a node knows whether the image has a check."""
+    test = spec["TaskTemplate"]["ContainerSpec"].get("Healthcheck", {}).get("Test") or ["NONE"]
+    if (
+        test[0] != "NONE"
+        or READY in _get_container_labels(spec)
+        or spec["Labels"].get(ONE_SHOT) == "yes"
+    ):
+        return False
+    ports = spec.get("EndpointSpec", {}).get("Ports", ())
+    return ROUTE in spec["Labels"] or any(port.get("Protocol", "tcp") == "tcp" for port in ports)
+
+
+def describe_safeguards(specs: StackSpecs, deployed: Mapping[str, Spec]) -> Iterator[str]:
+    """A line of the plan for each of these labels that is new to some services."""
+    services: Mapping[str, Spec] = specs.services
+    names: dict[str, list[str]] = {}
+    for label, text in _PLAN_TEXTS.items():
+        for name, spec in services.items():
+            wanted = spec["Labels"].get(label)
+            if wanted and wanted not in ("no", deployed.get(name, {}).get("Labels", {}).get(label)):
+                names.setdefault(text.format(wanted), []).append(
+                    name.removeprefix(f"{specs.stack}_")
+                )
+    for text, found in names.items():
+        is_all = len(found) == len(services) and not specs.left_out
+        yield text if is_all else f"{', '.join(found)}: {text}"

@@ -1,0 +1,72 @@
+"""Decides which services with `build` run an image that exists already."""
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
+from typing import cast
+
+from swarmd import compose
+from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.model import Model
+from swarmd.compose.relations import name_in
+from swarmd.model.names import BUILT
+from swarmd.model.storage.volumes import Spec
+from swarmd.ship.steps import with_images
+
+
+def skip_builds(
+    loaded: compose.Loaded, stack: str, deployed: Mapping[str, Spec], wanted: Collection[str]
+) -> compose.Loaded:
+    """The project with the last build of each service, or else its `image`.  Raises ComposeError."""
+    images = {}
+    for name, service in _find_builds(loaded).items():
+        running = _get_deployed_image(deployed, stack, name)
+        if image := running if running.startswith(BUILT) else service.get("image"):
+            images[name] = image
+        elif name in wanted or not wanted:
+            raise loaded.place("services", name, "build").refusal(
+                "no build of it is deployed, and it names no image: leave --no-build out"
+            )
+    return _replace_builds(loaded, images)
+
+
+def prefer_pulls(
+    loaded: compose.Loaded,
+    stack: str,
+    deployed: Mapping[str, Spec],
+    is_published: Callable[[str], object],
+) -> compose.Loaded:
+    """The project without the builds of published images whose `pull_policy` asks for a pull."""
+    images = {}
+    for name, service in _find_builds(loaded).items():
+        image = service.get("image")
+        is_pulled = service.get("pull_policy", "build") not in ("build", "never")
+        if (
+            image
+            and is_pulled
+            and (image == _get_deployed_image(deployed, stack, name) or is_published(image))
+        ):
+            images[name] = image
+    return _replace_builds(loaded, images)
+
+
+def _find_builds(loaded: compose.Loaded) -> dict[str, Spec]:
+    return {name: keys for name, keys in loaded.written["services"].items() if "build" in keys}
+
+
+def _get_deployed_image(deployed: Mapping[str, Spec], stack: str, name: str) -> str:
+    return str(deployed.get(name_in(stack, name), {}).get("Labels", {}).get(IMAGE_LABEL, ""))
+
+
+def _replace_builds(loaded: compose.Loaded, images: Mapping[str, str]) -> compose.Loaded:
+    services: dict[str, Spec] = dict(loaded.written["services"])
+    secrets: list[str] = []
+    for name in images:
+        keys = dict(services[name])
+        build = keys.pop("build")
+        if isinstance(build, dict) and isinstance(read := build.get("secrets"), list):
+            secrets += [
+                str(item.get("source") if isinstance(item, dict) else item) for item in read
+            ]
+        services[name] = keys
+    written = cast("Model", {**loaded.written, "services": services})
+    return replace(with_images(loaded, images, secrets), written=written)

@@ -1,0 +1,207 @@
+"""Gives `--pull` and `pull_policy` Compose's meaning, and fetches images before anything changes.
+
+Compose runs the image that its host has under a tag.  Here the service's nodes stand for that host,
+and their image is pinned by its digest, so that it stays the same on any other node.
+"""
+
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from swarmd import compose
+from swarmd.client.digests import tagged
+from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.relations import name_in
+from swarmd.deploy.messages import Messages
+from swarmd.deploy.up import DataPlan
+from swarmd.errors import PreconditionError
+from swarmd.lib.printable import one_line
+from swarmd.model.names import BUILT, is_mutable
+from swarmd.model.rollout import PullPolicy
+from swarmd.model.settings import prune_threshold, shares_image
+from swarmd.model.storage.volumes import Spec
+
+#: image → the headers with the login for its registry
+Logins = Callable[[str], dict[str, str]]
+
+
+def read_policies(loaded: compose.Loaded, stack: str, flag: str) -> dict[str, PullPolicy]:
+    """The policy of each service, by its full name.  The flag overrides the files."""
+    known = {policy.value: policy for policy in PullPolicy}
+    services: Mapping[str, Spec] = loaded.written["services"]
+    return {
+        name_in(stack, name): known.get(flag or str(service.get("pull_policy")), PullPolicy.MISSING)
+        for name, service in services.items()
+    }
+
+
+def look_up_digest(client: Client, logins: Logins | None, image: str) -> str:
+    """The image's digest in its registry; empty if that does not tell."""
+    try:
+        headers = logins(image) if logins else None
+        answer = client.call("GET", path("distribution", image, "json"), headers=headers)
+    except ApiError:
+        return ""
+    return str(json.loads(answer.read())["Descriptor"]["digest"])
+
+
+class ProjectImages:
+    """The images of a project that come from registries.
+
+    Attributes:
+        lookups: see `Options.lookups`; `choose` fills it.
+    """
+
+    def __init__(
+        self,
+        client: Client,
+        plan: DataPlan,
+        specs: compose.StackSpecs,
+        policies: Mapping[str, PullPolicy],
+        logins: Logins | None,
+    ) -> None:
+        self._client, self._plan, self._policies, self._logins = client, plan, policies, logins
+        self._specs: Mapping[str, Spec] = specs.services
+        images = {name: _get_image(tagged(dict(spec))) for name, spec in self._specs.items()}
+        self._images = {
+            name: image
+            for name, image in images.items()
+            if not image.startswith((BUILT, "sha256:"))
+        }
+        self.lookups: dict[str, str] = {}
+
+    def choose(self) -> list[str]:
+        """Decide which image each tag stands for, and return the lines of the plan."""
+        lines = []
+        for name, image in self._images.items():
+            policy = self._policies[name]
+            if policy is PullPolicy.ALWAYS:
+                self.lookups[name] = image
+            elif policy is PullPolicy.MISSING:
+                choose = self._choose_first if self._is_new(name) else self._follow_pull
+                answers = self._ask(name, image, PullPolicy.NEVER) if is_mutable(image) else []
+                if line := choose(name, image, [node for node in answers if "ImageID" in node]):
+                    lines.append(f"{self._shorten(name)} {line}")
+        return lines
+
+    def _is_new(self, name: str) -> bool:
+        deployed = self._plan.swarm.services.get(name, {}).get("Labels", {})
+        return bool(deployed.get(IMAGE_LABEL) != self._specs[name]["Labels"][IMAGE_LABEL])
+
+    def _choose_first(self, name: str, image: str, holders: Sequence[Json]) -> str:
+        if not holders:
+            self.lookups[name] = image
+            return ""
+        for digest in holders[0].get("Digests", ()):
+            if self._look_up(f"{image}@{digest}"):
+                self.lookups[name] = f"{image}@{digest}"
+                break
+        return f"runs the {image} that {holders[0]['Hostname']} has"
+
+    def _follow_pull(self, name: str, image: str, holders: Sequence[Json]) -> str:
+        """Only the registry's current image counts: any other may be older than the deployed one."""
+        holders = [node for node in holders if "Digests" in node]
+        if not holders:
+            return ""
+        current = self._client.get(path("swarmd", "services", name, "versions"))["Current"]
+        digest = current["Image"].partition("@")[2] or current["Digest"]
+        running = {digest} if digest else set(current["LocalImages"].values())
+        others = [n for n in holders if running.isdisjoint((n["ImageID"], *n["Digests"]))]
+        if not (running and others) or (newest := self._look_up(image)) in running:
+            return ""
+        for node in others:
+            if newest in node["Digests"]:
+                self.lookups[name] = f"{image}@{newest}"
+                return f"gets the newer {image} that was pulled on {node['Hostname']}"
+        return f"keeps its image, though {others[0]['Hostname']} has another {image}: see --pull always"
+
+    def fetch(self, messages: Messages) -> None:
+        """Bring new images to their nodes.  Raises PreconditionError if none of them gets one.
+
+        The leader's pre-pull covers the other nodes, but comes after other services have changed.
+        """
+        for name, image in self._list_needed():
+            policy = self._policies[name]
+            if policy is not PullPolicy.NEVER:
+                messages.progress(
+                    one_line(f"Pulling {self._images[name]} for {self._shorten(name)}")
+                )
+            answers = [node for node in self._ask(name, image, policy) if "IsSilent" not in node]
+            if answers and all("Error" in node or "ImageID" not in node for node in answers):
+                why = answers[0].get("Error", "the pull policy is never")
+                raise PreconditionError(
+                    one_line(
+                        f"{self._shorten(name)} cannot get {self._images[name]} on {answers[0]['Hostname']}, so "
+                        f"nothing was changed ({why}). Correct the name, log in, or load the image there"
+                    )
+                )
+
+    def _list_needed(self) -> Iterator[tuple[str, str]]:
+        for name, image in self._images.items():
+            labels, policy = self._specs[name]["Labels"], self._policies[name]
+            is_idle = self._specs[name]["Mode"].get("Replicated", {}).get("Replicas") == 0
+            if is_idle or shares_image(labels) or prune_threshold(labels):
+                continue  # only the pre-pull copies an image, or records it for pruning
+            is_changed = name in self.lookups or (policy is PullPolicy.NEVER and self._is_new(name))
+            if policy is PullPolicy.ALWAYS or (is_changed and self._plan.swarm.services):
+                yield name, self.lookups.get(name, image)
+
+    def pull(self, messages: Messages, policy: PullPolicy) -> list[str]:
+        """Pull each image on its service's nodes, and return what has failed."""
+        problems = []
+        for name in self._specs:
+            image, short = self._images.get(name), self._shorten(name)
+            if image is None or self._policies[name] is PullPolicy.NEVER:
+                why = "its pull policy is never" if image else "no registry has its image"
+                messages.progress(f"Skipping {short}: {why}")
+                continue
+            messages.progress(one_line(f"Pulling {image} for {short}"))
+            answers = self._ask(name, image, policy)
+            if not answers:
+                problems.append(f"{short}: no node can run it now: see `swarmd node ls`")
+            for node in answers:
+                if "Error" in node:
+                    problems.append(
+                        one_line(f"{short}: not pulled on {node['Hostname']}: {node['Error']}")
+                    )
+                else:
+                    messages.progress(one_line(f"Pulled {image} on {node['Hostname']}"))
+        return problems
+
+    def _ask(self, name: str, image: str, policy: PullPolicy) -> list[Json]:
+        """Raises PreconditionError if the image that has run on the service's data is unknown."""
+        homes = [g.node_id for g in self._plan.groups if name in g.services and g.node_id]
+        own = self._specs[name]["TaskTemplate"].get("Placement", {}).get("Constraints", ())
+        body = {
+            "Image": image,
+            "Service": name,
+            "Constraints": [f"node.id=={home}" for home in homes] or own,
+            "Policy": policy,
+        }
+        target = path("swarmd", "stacks", self._plan.stack, "pull")
+        answer = self._client.post(
+            target, body, None, self._logins(image) if self._logins else None
+        )
+        assert isinstance(answer, dict)
+        nodes: list[Json] = answer["Nodes"]
+        is_first = (
+            name not in self._plan.swarm.services and self._policies[name] is PullPolicy.MISSING
+        )
+        if homes and is_first and policy is PullPolicy.NEVER and nodes and "IsSilent" in nodes[0]:
+            raise PreconditionError(
+                one_line(
+                    f"{nodes[0]['Hostname']} has the data of {self._shorten(name)}, and did not say which {image} it "
+                    f"has ({nodes[0]['Error']}): try again, or name the image by its digest"
+                )
+            )
+        return nodes
+
+    def _look_up(self, image: str) -> str:
+        return look_up_digest(self._client, self._logins, image)
+
+    def _shorten(self, name: str) -> str:
+        return name.removeprefix(f"{self._plan.stack}_")
+
+
+def _get_image(spec: Spec) -> str:
+    return str(spec["TaskTemplate"]["ContainerSpec"]["Image"])

@@ -1,0 +1,67 @@
+"""What `swarmd up` does so that a bad deployment leaves the site up, as far as the swarm can."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from swarmd import compose
+from swarmd.client.http import Client
+from swarmd.compose.rollout import add_safeguards, describe_safeguards
+from swarmd.deploy.messages import Messages
+from swarmd.deploy.pulls import Logins, ProjectImages, read_policies
+from swarmd.deploy.revision import has_safeguards
+from swarmd.deploy.up import DataPlan
+from swarmd.model.rollout import PullPolicy
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rollout:
+    """How a project is rolled out."""
+
+    #: None if the managers are too old
+    images: ProjectImages | None = None
+    policies: Mapping[str, PullPolicy] = field(default_factory=dict)
+    #: of the plan, for people
+    lines: Sequence[str] = ()
+    #: for `DeploymentClient`
+    terms: Sequence[str] = ()
+    #: for `Options`
+    resolve_image: str = "never"
+
+    @property
+    def lookups(self) -> Mapping[str, str]:
+        """For `Options`."""
+        return self.images.lookups if self.images else {}
+
+    def guard(self, specs: compose.StackSpecs) -> compose.StackSpecs:
+        """The specs as they are sent."""
+        return add_safeguards(specs, self.policies) if self.images else specs
+
+    def fetch_images(self, messages: Messages) -> None:
+        """See `ProjectImages.fetch`."""
+        if self.images:
+            self.images.fetch(messages)
+
+
+def plan_rollout(
+    client: Client,
+    plan: DataPlan,
+    specs: compose.StackSpecs,
+    pull: str,
+    logins: Logins | None,
+    warn: Callable[[str], None],
+) -> Rollout:
+    """Look at the nodes' images, and change nothing.  `pull` is the flag, or empty."""
+    if not has_safeguards(client):
+        warn(
+            "The managers are too old to take a failed deployment back, or to follow pull "
+            "policies: upgrade swarmd on all of them"
+        )
+        return Rollout(resolve_image="changed" if pull in ("", PullPolicy.MISSING) else pull)
+    policies = read_policies(plan.files.loaded, plan.stack, pull)
+    images = ProjectImages(client, plan, specs, policies, logins)
+    safeguards = describe_safeguards(add_safeguards(specs, policies), plan.swarm.services)
+    # Taking a first deployment back would only remove its logs.
+    terms = ("atomic", "guarded") if plan.swarm.services else ()
+    return Rollout(
+        images=images, policies=policies, lines=(*images.choose(), *safeguards), terms=terms
+    )

@@ -1,0 +1,57 @@
+"""A client's request to pull an image on the nodes of a service, or to look for it there."""
+
+import re
+
+from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.dispatcher.swarm_logins import repository_of
+from swarmd.model.base import Record
+from swarmd.model.node import Node
+from swarmd.model.rollout import PullPolicy
+from swarmd.model.service import Service
+from swarmd.ports.engine import EngineImage
+from swarmd.store.view import View
+
+_MAX_NODES = 32
+#: Of a service without tasks, whose nodes are a guess.
+_MAX_GUESSED_PULLS = 3
+_DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
+
+
+class PullRequest(Record, frozen=True, kw_only=True):
+    """The body of the request."""
+
+    image: str = ""
+    #: its full name; it need not exist
+    service: str = ""
+    constraints: tuple[str, ...] = ()
+    #: with NEVER, the nodes only say what they have
+    policy: PullPolicy = PullPolicy.ALWAYS
+
+
+class NodeImage(Record, frozen=True, kw_only=True):
+    """What one node has under the image's name."""
+
+    hostname: str = ""
+    #: empty if it has none
+    image_id: str = ""
+    digests: tuple[str, ...] = ()
+    #: why its pull has failed, or why it gave no answer
+    error: str = ""
+    is_silent: bool = False
+
+
+def select_nodes(view: View, service: Service | None, request: PullRequest) -> list[Node]:
+    """The eligible nodes that have the service's tasks; without those, any eligible ones."""
+    eligible = [n for n in view.nodes().values() if n.is_ready and matches(request.constraints, n)]
+    eligible.sort(key=lambda node: (node.member is None, node.hostname))
+    tasks = view.tasks_of(service.id).values() if service else ()
+    used = {task.node_id for task in tasks if task.is_active}
+    if running := [node for node in eligible if node.id in used]:
+        return running[:_MAX_NODES]
+    return eligible[: _MAX_NODES if request.policy is PullPolicy.NEVER else _MAX_GUESSED_PULLS]
+
+
+def list_digests(image: EngineImage, reference: str) -> tuple[str, ...]:
+    """The digests that the image has in the repository of `reference`."""
+    own = (name for name in image.repo_digests if repository_of(name) == repository_of(reference))
+    return tuple(filter(_DIGEST.fullmatch, (name.partition("@")[2] for name in own)))

@@ -1,0 +1,224 @@
+"""A bad `swarmd up` leaves the site up, and a tag means what it means in Compose."""
+
+import json
+from typing import Any
+
+import pytest
+
+from swarmd.model.rollout import PORT_WAIT
+from tests.unit.cli.conftest import Ran
+from tests.unit.stacks.simulated import Shop
+from tests.unit.stacks.test_deployments import images
+
+pytestmark = pytest.mark.slow
+
+DATA = {"volumes": ["data:/data"]}
+PORT = {"ports": ["8080:8000"], "deploy": {"labels": {PORT_WAIT: "8s"}}}
+
+
+def run(shop: Shop, command: str = "up", **services: dict[str, Any]) -> Ran:
+    file = shop.folder / "compose.yaml"
+    if services:
+        keys = {name: {"image": "app:1", **more} for name, more in services.items()}
+        file.write_text(json.dumps({"services": keys, "volumes": {"data": {}}}))
+    ran = shop(f"{command} -p shop -f {file}")
+    shop.wait(0.5)
+    return ran
+
+
+def deploy(shop: Shop, command: str = "up", **services: dict[str, Any]) -> Ran:
+    ran = run(shop, command, **services)
+    assert ran.code == 0, ran
+    return ran
+
+
+def list_tags(shop: Shop) -> list[str]:
+    return [image.partition("@")[0] for image in images(shop)]
+
+
+def list_running(shop: Shop) -> set[str]:
+    return {task.id for task in shop.view.tasks() if task.is_wanted and task.is_running}
+
+
+def set_registry(shop: Shop, behaviour: str) -> None:
+    for machine in shop.swarm.world.machines:
+        machine.engine.pulling = behaviour
+
+
+def test_a_failure_takes_back_the_whole_deployment_but_no_first_one(shop: Shop) -> None:
+    for image in ("broken:1", "broken:2"):
+        assert run(shop, web={"image": image, "restart": "no"}).code == 1
+        assert shop.specs()["shop_web"].image.startswith(image)
+    deploy(shop, web={}, worker={})
+    ran = run(shop, web={"image": "broken:3"}, worker={"image": "app:2"}, new={})
+    assert (ran.code, "Stack shop is back at revision 3" in ran.err) == (1, True), ran
+    assert list_tags(shop) == ["app:1"] * 2
+
+
+def test_the_leader_takes_back_a_detached_deployment(shop: Shop) -> None:
+    deploy(shop, web={})
+    assert "still watches" in deploy(shop, "up -d", web={"image": "app:2"}).out
+    [task] = map(shop.view.task, list_running(shop))
+    [host] = (host for host in shop.swarm.world.machines if host.node_id == task.node_id)
+    host.engine.missed_events = 0
+    host.engine.exited(task.status.container.container_id, 1)
+    shop.wait(15)
+    assert list_tags(shop) == ["app:1"]
+
+
+def test_the_files_own_failure_action_and_canary_are_left_alone(shop: Shop) -> None:
+    deploy(shop, web={})
+    canary = {"image": "app:2", "deploy": {"labels": {"swarmd.canary": "50%"}}}
+    assert "waits for your decision" in deploy(shop, web=canary).out
+    own = {"update_config": {"failure_action": "pause"}}
+    assert "update paused" in run(shop, web={"image": "broken:2", "deploy": own}).err
+    shop.wait(5)
+    assert shop.specs()["shop_web"].image.startswith("broken:2")
+
+
+def test_an_image_that_cannot_be_pulled_changes_no_service(shop: Shop) -> None:
+    deploy(shop, db={}, web={})
+    before = (shop.specs(), list_running(shop))
+    set_registry(shop, "refuses")
+    ran = run(shop, db={"command": "new"}, web={"image": "app:typo"})
+    assert (ran.code, "web cannot get app:typo" in ran.err) == (1, True), ran
+    assert (shop.specs(), list_running(shop)) == before
+
+
+def test_the_old_image_never_returns_to_data_that_a_new_one_has_had(shop: Shop) -> None:
+    deploy(shop, db=DATA)
+    began = shop.view.time
+    for change in ({}, {"command": "again"}, {"image": "broken:3"}):
+        ran = run(shop, db={**DATA, "image": "broken:2", **change})
+        assert (ran.code, "on shop_data, and may have migrated" in ran.err) == (1, True), ran
+        new = (task for task in shop.view.tasks() if task.created_at > began)
+        assert all(shop.view.spec_of(task).image.startswith("broken") for task in new)
+    deploy(shop, db={**DATA, "image": "app:2"})
+    assert (
+        "may have migrated"
+        in run(
+            shop,
+            db={**DATA, "image": "app:3"},
+            web={"image": "broken", "restart": "no", "depends_on": ["db"]},
+        ).err
+    )
+    assert list_tags(shop) == ["app:3"]
+
+
+def test_the_same_image_or_a_reader_is_taken_back_in_spite_of_data(shop: Shop) -> None:
+    reader = {"volumes": ["data:/data:ro"]}
+    deploy(shop, db=DATA, web=reader)
+    before = shop.specs()
+    ran = run(shop, db={**DATA, "command": "new"}, web={**reader, "image": "broken:2"})
+    assert (ran.code, shop.specs(), list_tags(shop)) == (1, before, ["app:1"] * 2), ran
+
+
+def test_a_closed_port_is_a_warning_until_a_version_has_answered(shop: Shop) -> None:
+    for image in ("deaf:1", "deaf:2"):
+        assert (
+            "did not answer on port 8000 within 8s. Check"
+            in deploy(shop, web={**PORT, "image": image}).err
+        )
+    assert "did not answer" not in deploy(shop, web=PORT).err
+    for image in ("deaf:3", "deaf:4"):
+        ran = run(shop, web={**PORT, "image": image})
+        assert "within 8s, unlike the last good version" in ran.err
+        assert (ran.code, list_tags(shop)) == (1, ["app:1"])
+
+
+def test_a_migration_that_outlasts_the_wait_is_not_interrupted(shop: Shop) -> None:
+    deploy(shop, db=DATA | PORT)
+    assert "may have migrated" in run(shop, db={**DATA, **PORT, "image": "deaf:2"}).err
+    [task_id] = list_running(shop)
+    assert run(shop).code == 1
+    shop.swarm.world.servers.deaf_images.clear()
+    shop.wait(7)
+    assert shop.view.task(task_id).is_ready
+    deploy(shop)
+    assert list_running(shop) == {task_id}
+
+
+def test_replicas_that_share_a_volume_may_start_first(shop: Shop) -> None:
+    def make_web(replicas: int, image: str) -> dict[str, Any]:
+        config = {"replicas": replicas, "update_config": {"order": "start-first"}}
+        return {**DATA, "image": image, "deploy": config}
+
+    assert "would use the same data" in run(shop, web=make_web(1, "app:1")).err
+    assert "damages" not in deploy(shop, web=make_web(2, "app:1")).err
+    counts = []
+    shop.meanwhile = lambda: counts.append(len(list_running(shop)))
+    deploy(shop, web=make_web(2, "app:2"))
+    assert (min(counts), list_tags(shop)) == (2, ["app:2"] * 2)
+    shop.ok("service scale -d shop_web=0")
+
+
+def test_the_safeguards_replace_no_task_of_an_earlier_deployment(shop: Shop) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("swarmd.deploy.revision.ROLLOUT_LEVEL", 1000)
+        assert "too old" in deploy(shop, db=DATA, web={"ports": ["8080:8000"]}).err
+    before = list_running(shop)
+    shop.swarm.first.engine.registry.pushes += 1
+    plan = deploy(shop).out
+    assert all(
+        text in plan
+        for text in ("30m for the image", "1m for its port", "is taken back", '"missing"')
+    )
+    assert list_running(shop) == before
+    assert "Nothing had to change" in deploy(shop).out
+
+
+def test_a_tag_moves_only_when_it_is_pulled(shop: Shop) -> None:
+    registry = shop.swarm.first.engine.registry
+
+    def push() -> list[str]:
+        registry.pushes += 1
+        return [f"app:1@{registry.digest('app:1')}"]
+
+    first = push()
+    deploy(shop, "pull", db=DATA)
+    second = push()
+    assert "db runs the app:1 that h1 has" in deploy(shop).out
+    assert images(shop) == first
+    assert deploy(shop, "pull").out.count("Pulled app:1") == 1
+    assert images(shop) == first
+    assert "gets the newer app:1" in deploy(shop).out
+    assert images(shop) == second
+    third = push()
+    deploy(shop, "up --pull missing", db={**DATA, "pull_policy": "always"})
+    assert images(shop) == second
+    deploy(shop)
+    assert images(shop) == third
+    set_registry(shop, "refuses")
+    assert (run(shop).code, run(shop, "pull").code, images(shop)) == (1, 1, third)
+    assert "not pulled" in deploy(shop, "pull --ignore-pull-failures").err
+
+
+def test_with_the_policy_never_no_node_asks_a_registry(shop: Shop) -> None:
+    engines = [machine.engine for machine in shop.swarm.world.machines]
+    web = {"pull_policy": "never", "restart": "no"}
+    assert "the pull policy is never" in run(shop, web=web).err
+    for engine in engines:
+        engine.images.add("app:2")
+    deploy(shop, web={**web, "image": "app:2"})
+    assert "Skipping web" in deploy(shop, "pull").out
+    assert [engine.digests for engine in engines] == [{}] * 3
+
+
+def test_a_published_image_can_stand_in_for_a_build(shop: Shop) -> None:
+    (shop.folder / "Dockerfile").write_text("FROM busybox")
+    shop.missing.add("private")
+    for flags, keys, is_built in (
+        ("", {}, True),
+        ("--no-build", {}, False),
+        ("", {"pull_policy": "missing"}, False),
+        ("", {"pull_policy": "missing", "image": "private"}, True),
+        ("--build", {"pull_policy": "always"}, True),
+    ):
+        ran = run(shop, f"up --dry-run {flags}", web={"build": ".", **keys})
+        assert (ran.code, "web is built here" in ran.out, "+ image: app:1" in ran.out) == (
+            2,
+            is_built,
+            not is_built,
+        ), ran
+    (shop.folder / "compose.yaml").write_text("services: {web: {build: .}}")
+    assert "leave --no-build out" in run(shop, "up --no-build").err
