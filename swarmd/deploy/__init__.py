@@ -9,6 +9,7 @@
     rollout   the safeguards of `swarmd up`
     pulls     which image a tag stands for; fetches images before anything changes
     builds    which services with `build` are not built
+    tasks     how `swarmd up` runs tasks, and which stopped servers it starts
     writers   refuses `swarmd up` while another container writes to the project's data
     messages  where progress and warnings go
 
