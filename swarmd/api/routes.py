@@ -130,6 +130,9 @@ _OURS = """
     POST   /swarmd/services/{id}/resume            service_resume       operate     service
     POST   /swarmd/services/{id}/promote           service_promote      operate     service
     POST   /swarmd/services/{id}/abort             service_abort        operate     service
+    POST   /swarmd/services/{id}/stop              service_stop         operate     service
+    POST   /swarmd/services/{id}/start             service_start        operate     service
+    POST   /swarmd/services/{id}/restart           service_restart      operate     service
     GET    /swarmd/services/{id}/versions          service_versions     read        service
     POST   /swarmd/services/{id}/rollback          service_rollback     operate     service
     GET    /swarmd/rebalance                       rebalance            operate     swarm
@@ -205,6 +208,9 @@ _HIJACKED = """
     POST   /containers/{id}/attach                 container_attach     administer  swarm
     GET    /containers/{id}/attach/ws              container_attach     administer  swarm
     POST   /exec/{id}/start                        exec_start           deploy      exec
+    POST   /swarmd/tasks/{id}/attach               task_attach          deploy      task
+    POST   /swarmd/tasks/{id}/forward              task_forward         deploy      task
+    POST   /swarmd/containers/{id}/forward         container_forward    administer  swarm
     POST   /session                                session              administer  swarm
     POST   /grpc                                   session              administer  swarm
 """
@@ -214,6 +220,7 @@ _PASSED = """
     GET    /containers/{id}/stats                  container_stats      read        container
     POST   /containers/{id}/exec                   exec_create          deploy      container
     POST   /exec/{id}/resize                       exec_resize          deploy      exec
+    POST   /swarmd/tasks/{id}/resize               task_resize          deploy      task
     GET    /exec/{id}/json                         exec_inspect         deploy      exec
     GET    /distribution/{id}/json                 distribution         deploy      own
 """

@@ -18,13 +18,14 @@ from aiohttp import HttpVersion11, web
 from msgspec.structs import asdict, replace
 
 from swarmd.api import listen, respond, routes
-from swarmd.api.access.containers import STREAMS, CallerContainers
+from swarmd.api.access.containers import STREAMS, TASK_STREAMS, CallerContainers
 from swarmd.api.access.gate import Gate
 from swarmd.api.access.roles import check_role
 from swarmd.api.audit import Trace, container_access, planned_refusal
 from swarmd.api.connections import Client, Protocols, client_of, foreign
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.message import Request, Response, Upload
+from swarmd.api.proxy.forward import forward_port
 from swarmd.api.proxy.hijack import Spent, cut, splice
 from swarmd.api.proxy.passthrough import relay
 from swarmd.api.proxy.remote_containers import RemoteContainers, Target
@@ -189,11 +190,19 @@ class Server:
             early = await self._guards.containers.look_up(call)
         if early is not None:
             return await self._send(request, early)
+        return await self._route(request, match, asked, call)
+
+    async def _route(
+        self, request: web.BaseRequest, match: routes.Match, asked: ApiVersion | None, call: Request
+    ) -> web.StreamResponse:
+        """Hand on a request that the caller's role allows."""
+        if match.name in TASK_STREAMS or match.name == "container_forward":
+            return await self._enter_task(request, match, call)
         if match.kind is routes.Kind.OURS or not (call.rights.is_root or _is_of_engine(match)):
             return await self._answer(request, match.name, _for(match, asked, call))
         if not call.rights.is_root:
             return await self._in_task(request, match, call)
-        return await self._as_root(_without_credentials(request, caller), match, asked, call)
+        return await self._as_root(_without_credentials(request, call.caller), match, asked, call)
 
     async def _refusal(self, route: str, call: Request) -> Response | None:
         try:
@@ -202,6 +211,25 @@ class Server:
             await self._guards.trace.refused(call, refusal := respond.refusal(error))
             return refusal
         return await self._guards.gate.refusal_of_leader(route, call)
+
+    async def _enter_task(
+        self, request: web.BaseRequest, match: routes.Match, call: Request
+    ) -> web.StreamResponse:
+        """Connect the client to a task's terminal, or to one of its ports."""
+        if request.body_exists:
+            raise BadRequestError("this request takes no body")
+        upstream, target = None, call.params["id"]
+        try:
+            if match.name in TASK_STREAMS:
+                upstream, target = await self._guards.containers.enter_task(match.name, call)
+        except NotPermittedError as error:
+            await self._guards.trace.refused(call, respond.refusal(error))
+            raise
+        if upstream is None:
+            with _counted(self._long):
+                return await forward_port(request, self._upstream, target)
+        headers = {"Host": "swarmd", "Upgrade": "tcp"} if match.kind is routes.Kind.HIJACKED else {}
+        return await self._pass(request.clone(headers=headers), match.kind, target, upstream)
 
     async def _in_task(
         self, request: web.BaseRequest, match: routes.Match, call: Request

@@ -31,7 +31,7 @@ _COMMANDS: Mapping[str, Sequence[str]] = {
 #: Of the docker CLI, about one engine: swarmd passes them on, and has no commands for them.
 _OF_ENGINES = (
     "attach build commit container diff events export history image images import info kill "
-    "load login logout pause plugin port pull push rename restart run save search start stop "
+    "load login logout pause plugin port pull push rename save search "
     "system tag unpause version wait"
 )
 #: As `_COMMANDS`, without dashes; most are of `docker run`.

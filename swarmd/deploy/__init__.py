@@ -11,6 +11,7 @@
     builds    which services with `build` are not built
     tasks     how `swarmd up` runs tasks, and which stopped servers it starts
     writers   refuses `swarmd up` while another container writes to the project's data
+    grants    names all grants that a caller lacks for a deployment
     messages  where progress and warnings go
 
     volume_copies   imports and exports a volume of any node

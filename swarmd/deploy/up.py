@@ -19,7 +19,7 @@ from swarmd.errors import PreconditionError
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name
 from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
-from swarmd.model.settings import home_label, home_service
+from swarmd.model.settings import home_label, home_service, is_one_off
 from swarmd.ship.docker import check_sources
 from swarmd.ship.platforms import architecture_of, node_platforms
 from swarmd.ship.recipes import recipes
@@ -57,7 +57,8 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
             return f"this manager is too old to show you volume {name}: upgrade swarmd"
         return ""
 
-    services = {one["Spec"]["Name"]: one["Spec"] for one in stack_services(client, stack)}
+    specs = (service["Spec"] for service in stack_services(client, stack))
+    services = {spec["Name"]: spec for spec in specs if not is_one_off(spec["Labels"])}
     nodes = {node["ID"]: node for node in client.list("/nodes")}
     return Swarm(
         services=services,
@@ -76,6 +77,11 @@ class DataPlan:
     swarm: Swarm
     files: Carried
     groups: Sequence[Group] = ()
+
+    @property
+    def has_builds(self) -> bool:
+        """Whether one of its services has an image to build."""
+        return any("build" in service for service in self.files.loaded.written["services"].values())
 
     def specs(self, loaded: compose.Loaded) -> compose.StackSpecs:
         """The specs of `files.loaded`, or of that with other images.  Raises ComposeError."""

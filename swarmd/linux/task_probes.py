@@ -45,6 +45,18 @@ class NamespaceProbes:
         return failure
 
 
+async def connect_inside(request: ProbeRequest) -> socket.socket:
+    """A connection from inside the container.  Raises ProcessLookupError, and other OSErrors."""
+    stream = _socket_in(request)
+    try:
+        async with asyncio.timeout(request.timeout_s):
+            await _connected(stream, request)
+    except BaseException:
+        stream.close()
+        raise
+    return stream
+
+
 def _socket_in(request: ProbeRequest) -> socket.socket:
     family = socket.AF_INET6 if ":" in request.address else socket.AF_INET
     try:

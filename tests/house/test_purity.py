@@ -35,7 +35,7 @@ IO = {
         "history images leadership logins node_logs plan rebalance receivers saved_plans volumes "
         "whatif"
     ),
-    "api.proxy": "events hijack remote_containers upstream",
+    "api.proxy": "events forward hijack remote_containers upstream",
     "autoscale": "loop",
     "ca": "acme acme_calls",
     "cli": "main registry wait",
@@ -44,7 +44,7 @@ IO = {
         "background backup completion console_run docker_cli doctor front importing node_logs pipe project rebuild "
         "stats status token user user_context volume_copy volume_operations"
     ),
-    "cli.commands.daily": "execute target terminal",
+    "cli.commands.daily": "attach execute forward run stopping target terminal",
     "cli.commands.hosts": "checkout installed remote rolling",
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files manage wait",

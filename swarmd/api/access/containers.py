@@ -6,7 +6,7 @@ from what they say.  So no name, link or node's lie leads to another container.
 
 from http import HTTPStatus
 from typing import NamedTuple
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 import msgspec
 from msgspec.structs import replace
@@ -25,16 +25,26 @@ from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.read import read_json
 from swarmd.api.routes import BY_NAME, Scope
 from swarmd.dispatcher.swarm_logins import header
-from swarmd.errors import BadRequestError, EngineError, NotPermittedError, SwarmError
+from swarmd.errors import (
+    BadRequestError,
+    EngineError,
+    NotFoundError,
+    NotPermittedError,
+    PreconditionError,
+    SwarmError,
+)
+from swarmd.model.features import FORWARD_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import is_image
-from swarmd.model.task import Task
+from swarmd.model.task import Task, task_name
 from swarmd.model.user import Caller
 from swarmd.ports import Crypto
 from swarmd.store.find import find_container
 
 #: The routes whose answers are passed on as they come.
 STREAMS = frozenset({"container_logs", "container_stats", "exec_start"})
+#: The routes that lead to a task by its id, for root too.
+TASK_STREAMS = frozenset({"task_attach", "task_forward", "task_resize"})
 _MOST_COMMANDS = 4096
 _JSON = ("Content-Type", "application/json")
 
@@ -107,6 +117,33 @@ class CallerContainers:
         _, mark, query = request.target.partition("?")
         path = row.pattern.replace("{id}", name) + mark + query
         return Destination(upstream, f"/v{upstream.facts.nearest(request.version)}{path}", task)
+
+    async def enter_task(self, route: str, request: Request) -> tuple[Upstream | None, str]:
+        """The API and the path for one of TASK_STREAMS, which need the rights of `exec`.
+
+        For a port of a task on this node, they are None and the container's name.  That name is
+        known before the task has started, and its id is not.
+        """
+        view, task_id = self._records.view(), request.params["id"]
+        task = view.task(task_id)
+        if not (task and task.node_id and sees_task(view, request.rights, task)):
+            raise NotFoundError("task", task_id)
+        if request.caller and not request.rights.is_root:
+            check_exec(view, task, request.caller)
+        name = quote(task_name(task, view.spec_of(task).name), safe="")
+        if route != "task_resize":
+            await self._trace.reached(replace(request, target=f"/containers/{name}/exec"), task.id)
+        upstream = await self._elsewhere.api_of(task.node_id)
+        path = f"/containers/{name}/{route.removeprefix('task_')}?{urlencode(request.query)}"
+        if route != "task_forward":
+            return upstream, path
+        if upstream is await self._elsewhere.api_of(None):
+            return None, name
+        if (node := view.node(task.node_id)) and node.feature_level < FORWARD_LEVEL:
+            raise PreconditionError(
+                f"the swarmd of {node.hostname} is too old to forward a port: upgrade it"
+            )
+        return upstream, f"/swarmd{path}"
 
     def _task(self, caller: Caller, reference: str) -> Task:
         view = self._records.view()

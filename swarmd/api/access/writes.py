@@ -276,7 +276,11 @@ class _Check:
             return
         yield from admission.object_needs(self._before, self._rights, kind, spec)
         most = MOST_OBJECTS[kind]
-        if sum(one == kind for one, _ in members(self._after, stack_of(spec))) > most:
+        if kind is Kind.SERVICE:  # with the one-off ones
+            count = len(self._after.services_in(stack_of(spec)))
+        else:
+            count = sum(other == kind for other, _ in members(self._after, stack_of(spec)))
+        if count > most:
             yield Need(f"a stack with over {most} {kind}s", "")
 
     def _network(self, network: Network) -> None:

@@ -1,4 +1,4 @@
-"""`POST /swarmd/services/{id}/pause`, `resume`, `promote` and `abort`."""
+"""`POST /swarmd/services/{id}/pause`, `resume`, `promote`, `abort`, `stop`, `start` and `restart`."""
 
 from collections.abc import Mapping
 from functools import partial

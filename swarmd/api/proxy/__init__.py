@@ -1,6 +1,7 @@
 """Requests that reach an engine.
 
     passthrough hijack  proxy requests and raw streams
+    forward             connects a client to a port of a container
     remote_containers   routes requests to containers on other nodes
     container_lookup    decides which container a name or id means
     secret_guard        keeps secrets out of `docker cp`

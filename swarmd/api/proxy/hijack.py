@@ -13,6 +13,7 @@ an error (no such container), and the client's next request would bypass swarmd.
 """
 
 import asyncio
+import socket
 from typing import cast
 
 from aiohttp import web
@@ -21,6 +22,7 @@ from aiohttp.abc import AbstractStreamWriter
 from swarmd.errors import EngineError
 
 _CONNECT_S = 10.0
+_UPGRADED = b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
 #: What the request head is not copied with; the two framing headers are set anew.
 _REPLACED = frozenset({"connection", "content-length", "expect", "transfer-encoding"})
 
@@ -133,6 +135,30 @@ async def splice(request: web.BaseRequest, body: bytes, socket_path: str, path: 
         await front.lost.wait()
     finally:
         engine.close()
+        client.close()
+    return Spent()
+
+
+async def splice_socket(request: web.BaseRequest, connected: socket.socket) -> Spent:
+    """Accept the client's upgrade, and join its connection to a socket that speaks no HTTP."""
+    client = request.transport
+    if client is None:
+        raise ConnectionResetError("the client is gone")
+    # The server may speak first, so its way to the client is ready before it is read.
+    front, back = _Front(request.protocol, client), _Side()
+    front.peer, back.peer = back, front
+    client.pause_reading()
+    client.write(_UPGRADED)
+    server, _ = await asyncio.get_running_loop().create_connection(lambda: back, sock=connected)
+    try:
+        if not server.is_closing():
+            server.write(_read_ahead(request))
+            client.set_protocol(front)
+            client.resume_reading()
+            await back.lost.wait()
+            await front.lost.wait()
+    finally:
+        server.close()
         client.close()
     return Spent()
 

@@ -1,6 +1,7 @@
-"""Writes that steer an update: pause, resume, promote and abort.  Pure."""
+"""Writes that steer an update (pause, resume, promote, abort), or stop and start a service.  Pure."""
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -9,9 +10,9 @@ from swarmd.api.writes.levels import check_level
 from swarmd.dispatcher.control.rollback import obstacle, rolled_back
 from swarmd.dispatcher.control.versions import canary_share, way_back
 from swarmd.errors import PreconditionError
-from swarmd.model.features import CANARY_LEVEL
+from swarmd.model.features import CANARY_LEVEL, ORDERS_LEVEL
 from swarmd.model.sameness import is_equivalent
-from swarmd.model.service import ABORTED, Awaited, Service, UpdateState, UpdateStatus
+from swarmd.model.service import ABORTED, Awaited, Order, Service, UpdateState, UpdateStatus
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutService, PutSpec
 from swarmd.store.find import find_service
@@ -98,6 +99,18 @@ def aborted(
     return [with_status(back, replace(back.update_status, failure=failure, trial=trial))]
 
 
+def _give_order(order: Order, view: View, service: Service, _now: Timestamp) -> list[Change]:
+    check_level(view, ORDERS_LEVEL, f"`swarmd {order}`")
+    if order is not Order.START and canary_share(view, service) is not None:
+        raise PreconditionError(
+            f"service {service.name} has a canary: first run `swarmd service promote "
+            f"{service.name}` or `swarmd service abort {service.name}`"
+        )
+    if service.order is order or (service.order, order) == (Order.RESTART, Order.START):
+        return []
+    return [PutService(record=replace(service, order=order))]
+
+
 def _going_on(status: UpdateStatus, message: str, now: Timestamp) -> UpdateStatus:
     return replace(status, awaits=None, resumed_at=now, message=message)
 
@@ -112,6 +125,9 @@ VERBS: Mapping[str, Callable[[View, Service, Timestamp], list[Change]]] = {
     "resume": _resume,
     "promote": _promote,
     "abort": _abort,
+    "stop": partial(_give_order, Order.STOP),
+    "start": partial(_give_order, Order.START),
+    "restart": partial(_give_order, Order.RESTART),
 }
 
 

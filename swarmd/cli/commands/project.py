@@ -23,6 +23,7 @@ from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen, only
 from swarmd.deploy.builds import prefer_pulls, skip_builds
 from swarmd.deploy.down import external_objects, forget_homes, own_volumes, remove_volumes
+from swarmd.deploy.grants import name_missing_grants
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.pulls import ProjectImages, look_up_digest, read_policies
@@ -144,7 +145,8 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
 
     def rehearse(messages: Messages, how: Options) -> None:
         plan.set_homes(planned)
-        send(planned, rollout.guard(specs), how, messages)
+        with name_missing_grants(client, builds=plan.has_builds):
+            send(planned, rollout.guard(specs), how, messages)
 
     planned = PlannedClient(client.host)
     if flags["dry_run"]:

@@ -3,5 +3,10 @@
 target     finds the project, its services and their tasks
 ps logs    what runs, and what it prints
 execute    `exec`
+run        its flags, and the creation of a one-off service
+one_off    derives that service's spec
+attach     starts it, and waits for its end
+stopping   `stop`, `start` and `restart`
+forward    ports of a service on this machine
 terminal   joins this process's terminal to a remote one
 """

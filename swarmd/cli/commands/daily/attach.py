@@ -1,0 +1,113 @@
+"""Sees a one-off service through: attach, start, wait, remove.
+
+The leader holds its task until the client has attached, so no byte of the output is missed.
+"""
+
+import contextlib
+import signal
+import time
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import click
+
+from swarmd.cli.commands.daily import terminal
+from swarmd.cli.commands.daily.target import Target, get_container_id, has_ended, warn
+from swarmd.client.http import Json, path
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+
+_POLL_INTERVAL_S = 0.1
+#: From the end of the output until the leader knows of the exit.
+_MAX_EXIT_DELAY_S = 10
+
+
+class OneOff:
+    """One run.  `flags` are those of `swarmd run`."""
+
+    def __init__(self, target: Target, service: Json, name: str, flags: Mapping[str, Any]) -> None:
+        self._target, self._client, self._flags = target, target.client, flags
+        self._service, self._name = service, name
+        self._was_started = self._has_ended = False
+        self._shown_error = ""
+        self._removes: bool = flags["rm"]
+
+    def run(self) -> int:
+        """The command's exit status.  A lost connection does not stop it: it may be a migration."""
+        before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+        try:
+            return self._follow()
+        except (KeyboardInterrupt, BrokenPipeError):
+            self._order("stop")
+            self._has_ended = True
+            raise
+        except (SwarmError, OSError):
+            if self._was_started and not self._has_ended:
+                warn(f"The command may still run: see `swarmd service ps {self._name}`")
+            raise
+        finally:
+            signal.signal(signal.SIGTERM, before)
+            if not self._was_started or (self._has_ended and self._removes):
+                self._remove()
+
+    def _remove(self) -> None:
+        try:
+            self._client.delete(path("services", self._service["ID"]))
+        except SwarmError as error:
+            warn(f"{error}\nTo remove the one-off service: swarmd service rm {self._name}")
+
+    def _follow(self) -> int:
+        task = self._wait(lambda task: task["Status"]["State"] == "ready")
+        if self._flags["detach"]:
+            self._start()
+            click.echo(self._name)
+            return 0
+        base = path("swarmd", "tasks", task["ID"])
+        has_tty, has_input = self._flags["tty"], self._flags["interactive"]
+        query = {"stream": "1", "stdout": "1", "stderr": "1", "stdin": str(int(has_input))}
+        with contextlib.ExitStack() as stack:
+            duplex, output = stack.enter_context(self._client.upgrade(f"{base}/attach", query))
+            self._start()
+            if has_tty:
+                lent = terminal.lend_terminal(self._client, f"{base}/resize", has_input=has_input)
+                stack.enter_context(lent)
+            terminal.relay(duplex, output, has_tty=has_tty, has_input=has_input)
+        ended_at = time.perf_counter()
+        code = int(self._wait(has_ended)["Status"]["ContainerStatus"]["ExitCode"])
+        if time.perf_counter() > ended_at + _MAX_EXIT_DELAY_S:
+            self._removes = False
+            raise UnavailableError(
+                f"the command has exited with {code}, but its output broke off before: "
+                f"see `swarmd service logs {self._name}`"
+            )
+        return code
+
+    def _order(self, verb: str) -> None:
+        self._client.post(path("swarmd", "services", self._service["ID"], verb))
+
+    def _start(self) -> None:
+        self._was_started = True
+        self._order("start")
+        self._wait(get_container_id)
+
+    def _wait(self, is_reached: Callable[[Json], object]) -> Json:
+        """Raises SwarmError if the task ends in any other way than by its command's exit."""
+        while True:
+            for task in self._target.list_tasks([self._service]):
+                self._check(task)
+                if is_reached(task) or self._has_ended:
+                    return task
+            time.sleep(_POLL_INTERVAL_S)
+
+    def _check(self, task: Json) -> None:
+        state, error = task["Status"]["State"], task["Status"].get("Err", "")
+        self._has_ended = has_ended(task)
+        if self._has_ended:
+            if state != "complete" and not error.startswith("task: non-zero exit"):
+                cause = error or "it was stopped, by a user or for a move or backup of its data"
+                raise PreconditionError(f"the command did not run to its end: {cause}")
+        elif task["DesiredState"] == "shutdown" and task.get("NodeID"):
+            if self._client.get(path("nodes", task["NodeID"]))["Status"]["State"] == "down":
+                raise UnavailableError("the command's node is down, and its result is unknown")
+        elif error and error != self._shown_error:
+            self._shown_error = error
+            warn(f"{self._name}: {error}")

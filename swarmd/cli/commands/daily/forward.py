@@ -1,0 +1,96 @@
+"""`swarmd forward`: ports of a service on this machine's loopback, through the daemon's API."""
+
+import contextlib
+import re
+import select
+import socket
+import threading
+
+import click
+
+from swarmd.cli.command import Session, command
+from swarmd.cli.commands.daily.target import Target, warn
+from swarmd.client.duplex import CHUNK_BYTES, Duplex
+from swarmd.client.http import ApiError, path
+from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
+
+_LOOPBACK = "127.0.0.1"
+_MAX_PORT = 65535
+
+
+@command("forward", "SERVICE [LOCAL:]PORT...", count=(2, None))
+@click.option("--index", type=int, default=0, help="The replica of the service")
+def forward(session: Session, args: list[str], *, index: int) -> None:
+    """Forward TCP ports of this machine's loopback to a service, until Ctrl-C.
+
+    The ports need not be published.  With 0 as LOCAL, a free port is chosen.
+    """
+    name, pairs, target = args[0], list(map(_parse_ports, args[1:])), Target(session)
+    with contextlib.ExitStack() as stack:
+        ports = {stack.enter_context(_listen(local, remote)): remote for local, remote in pairs}
+        for listener, port in ports.items():
+            _check(target, name, index, port)
+            click.echo(f"Forwarding {_LOOPBACK}:{listener.getsockname()[1]} to {name}:{port}")
+        while True:
+            for listener in select.select(list(ports), (), ())[0]:
+                arguments = (listener.accept()[0], target, name, index, ports[listener])
+                threading.Thread(target=_serve, args=arguments, daemon=True).start()
+
+
+def _parse_ports(text: str) -> tuple[int, int]:
+    found = re.fullmatch("(?:([0-9]{1,5}):)?([1-9][0-9]{0,4})", text)
+    if not found or max(map(int, found.groups("0"))) > _MAX_PORT:
+        raise InvalidArgumentError(f"invalid TCP port {text}: write 5432, or 15432:5432")
+    return int(found[1] or found[2]), int(found[2])
+
+
+def _listen(local: int, remote: int) -> socket.socket:
+    try:
+        return socket.create_server((_LOOPBACK, local))
+    except OSError as error:
+        raise PreconditionError(
+            f"cannot listen on port {local}: {error.strerror}. Write 0:{remote} for a free one"
+        ) from error
+
+
+def _locate(target: Target, name: str, index: int) -> str:
+    """Each connection asks anew, so the forwarding outlasts a task."""
+    return path("swarmd", "tasks", target.find_running_task(name, index)["ID"], "forward")
+
+
+def _check(target: Target, name: str, index: int, port: int) -> None:
+    """Connect once, so that a missing right or a closed port ends the command at its start."""
+    try:
+        with target.client.upgrade(_locate(target, name, index), {"port": str(port)}):
+            pass
+    except ApiError as error:
+        if error.message != "page not found":
+            raise
+        raise PreconditionError("`swarmd forward` needs swarmd 0.4: upgrade the nodes") from error
+
+
+def _serve(local: socket.socket, target: Target, name: str, index: int, port: int) -> None:
+    try:
+        query = {"port": str(port)}
+        with local, target.client.upgrade(_locate(target, name, index), query) as (remote, output):
+            local.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sender = threading.Thread(target=_send, args=(local, remote), daemon=True)
+            sender.start()
+            try:
+                for data in output:
+                    local.sendall(data)
+                local.shutdown(socket.SHUT_WR)
+                sender.join()
+            finally:
+                Duplex(local).abort()
+    except (SwarmError, OSError) as error:
+        warn(f"A connection to {name}:{port} has failed: {error}")
+
+
+def _send(local: socket.socket, remote: Duplex) -> None:
+    try:
+        while data := local.recv(CHUNK_BYTES):
+            remote.send(data)
+        remote.send_eof()
+    except OSError:
+        remote.abort()

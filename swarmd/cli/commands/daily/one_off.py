@@ -1,0 +1,80 @@
+"""Derives the one-off service of `swarmd run` from a service's spec and Compose's flags.  Pure."""
+
+import copy
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from swarmd.cli.commands.daily.target import ONE_OFF_OF_LABEL
+from swarmd.cli.flags import parse
+from swarmd.client.http import Json
+from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.project_mounts import UNNAMED
+from swarmd.compose.single_host import escape_templates
+from swarmd.errors import PreconditionError
+from swarmd.model import settings
+from swarmd.model.capabilities import capabilities
+from swarmd.model.container_options import LIVE, POST_START, PRE_STOP, READY
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.rollout import PULL_POLICY, PullPolicy
+from swarmd.model.storage.volumes import SHARED_HOME
+
+#: They say where a task may run.  Routes, schedules, backups and scaling stay with the service.
+_KEPT_LABELS = (
+    *(NAMESPACE_LABEL, IMAGE_LABEL, SHARED_HOME),
+    *(settings.STICKY, settings.TOLERATE, settings.SHARE_IMAGE),
+)
+
+
+def derive_spec(
+    spec: Mapping[str, Any], name: str, args: Sequence[str], flags: Mapping[str, Any]
+) -> Json:
+    """`args` are the service's short name and the command.  Raises PreconditionError."""
+    if settings.is_sticky(spec["Labels"]) and not spec["Labels"].get(SHARED_HOME):
+        raise PreconditionError(
+            f"each slot of {args[0]} has a home of its own, which a one-off task cannot share: "
+            f"use `swarmd exec --index 1 {args[0]} COMMAND`"
+        )
+    has_ports = flags["service_ports"] or flags["publish"]
+    kept = (*_KEPT_LABELS, settings.PUBLISH_ON) if has_ports else _KEPT_LABELS
+    labels = {key: value for key, value in spec["Labels"].items() if key in kept}
+    labels[PULL_POLICY] = (
+        flags["pull"] if flags["pull"] in tuple(PullPolicy) else PullPolicy.MISSING
+    )
+    template = copy.deepcopy(spec["TaskTemplate"]) | {"RestartPolicy": {"Condition": "none"}}
+    for network in () if flags["use_aliases"] else template.get("Networks", ()):
+        network.pop("Aliases", None)
+    for mount in template["ContainerSpec"].get("Mounts", ()):
+        source = mount.pop("Source", "").replace("{{.Service.Name}}", spec["Name"])
+        # In Compose, a volume without a name is one container's own.
+        if source and not source.startswith(f"{labels[NAMESPACE_LABEL]}_{UNNAMED}"):
+            mount["Source"] = source
+    _apply_flags(template["ContainerSpec"], args[1:], flags)
+    return {
+        "Name": name,
+        "Labels": labels
+        | {settings.ONE_OFF: "yes", settings.ONE_SHOT: "yes", ONE_OFF_OF_LABEL: args[0]},
+        "TaskTemplate": template,
+        "Mode": {"Replicated": {"Replicas": 1}},
+        "EndpointSpec": spec["EndpointSpec"] if has_ports else {"Mode": "dnsrr"},
+    }
+
+
+def _apply_flags(container: Json, argv: Sequence[str], flags: Mapping[str, Any]) -> None:
+    if flags["entrypoint"] is not None:
+        container["Command"] = parse.words(flags["entrypoint"]) or [""]
+    if argv or flags["entrypoint"] is not None:
+        container["Args"] = list(argv)
+    entries = (*container.get("Env", ()), *map(escape_templates, flags["env"]))
+    container["Env"] = list({entry.partition("=")[0]: entry for entry in entries}.values())
+    # Checks and hooks expect the server, and would fail the command.
+    container["Healthcheck"] = {"Test": ["NONE"]}
+    for label in (READY, LIVE, POST_START, PRE_STOP):
+        container["Labels"].pop(label, None)
+    container["Labels"] |= parse.key_values(flags["label"])
+    container |= {"TTY": flags["tty"], "OpenStdin": flags["interactive"]}
+    container |= {
+        key: flags[flag] for key, flag in (("User", "user"), ("Dir", "workdir")) if flags[flag]
+    }
+    added, dropped = capabilities(flags["cap_add"]), capabilities(flags["cap_drop"])
+    for key, more, fewer in (("CapabilityAdd", added, dropped), ("CapabilityDrop", dropped, added)):
+        container[key] = sorted({*capabilities(container.get(key, ()))} - {*fewer} | {*more})

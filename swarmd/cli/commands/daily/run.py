@@ -1,0 +1,176 @@
+"""`swarmd run`: its flags, and the creation of a one-off service.  `attach` sees that through."""
+
+import contextlib
+import functools
+import io
+import json
+import os
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+import click
+
+from swarmd import compose
+from swarmd.cli.command import Session, command, repeated, switch
+from swarmd.cli.commands.daily import terminal
+from swarmd.cli.commands.daily.attach import OneOff
+from swarmd.cli.commands.daily.one_off import derive_spec
+from swarmd.cli.commands.daily.target import Target, warn
+from swarmd.cli.commands.project import up
+from swarmd.cli.flags import parse
+from swarmd.cli.registry import auth_header
+from swarmd.client.files import text
+from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.envfile import parse_as_compose
+from swarmd.compose.project_tasks import choose_nodes, pin_services
+from swarmd.compose.relations import name_in
+from swarmd.compose.selection import chosen
+from swarmd.deploy.grants import name_missing_grants
+from swarmd.deploy.messages import Messages
+from swarmd.deploy.steps import Options, rehearse, send
+from swarmd.deploy.up import DataPlan, look_at, plan_data, unbuilt
+from swarmd.deploy.writers import check_writers
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.model.features import ONE_OFF_LEVEL
+from swarmd.model.names import MAX_DNS_NAME, NOT_BUILT
+from swarmd.ship import build_and_ship
+
+_PULL = ("policy", "missing", "always", "never")
+
+
+@command("run", "SERVICE [COMMAND] [ARG...]", count=(1, None), is_interspersed=False)
+@switch("--build", text="Build the image, even if the service is deployed")
+@repeated("--cap-add", text="Add Linux capabilities")
+@repeated("--cap-drop", text="Drop Linux capabilities")
+@switch("-d", "--detach", text="Run in the background, and print the one-off service's name")
+@click.option("--entrypoint", help="Override the entry point")
+@repeated("-e", "--env", text="Set environment variables")
+@repeated("--env-from-file", text="Read environment variables from a file")
+@switch("-i", "--interactive", default=True, text="Pass the input on (default true)")
+@repeated("-l", "--label", text="Add or override a label of the container")
+@click.option("--name", default="", help="The one-off service's name within the project")
+@switch("--no-deps", text="Do not deploy the services that it depends on")
+@switch("-T", "--no-tty", "--no-TTY", "no_tty", text="Allocate no terminal")
+@repeated("-p", "--publish", text="Publish a port")
+@click.option("--pull", type=click.Choice(_PULL), metavar="TEXT", help="As for `up`")
+@switch("-q", "--quiet", text="Print no progress")
+@switch("--quiet-build", text="Print no progress of the build")
+@switch("--quiet-pull", text="Has no effect: nodes pull without printing")
+@switch("--rm", text="Remove the one-off service when the command has ended")
+@switch("-P", "--service-ports", text="Publish the service's ports")
+@switch("-t", "--tty", default=None, text="Allocate a terminal (default: if you have one)")
+@switch("--use-aliases", text="Answer to the service's names in its networks")
+@click.option("-u", "--user", default="", help="Run the command as this user")
+@repeated("-v", "--volume", text="Refused: the command does not run on this machine")
+@click.option("-w", "--workdir", default="", help="Run the command in this directory")
+def run(session: Session, args: list[str], /, **flags: Any) -> int:
+    """Run a command once, with a service's image, variables, networks and volumes.
+
+    It runs on the node that has the data, also before the first `up`.  The exit status is the command's.
+    """
+    flags = _resolve_flags(flags)
+    target = Target(session, needs_files=True)
+    if (target.client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) < ONE_OFF_LEVEL:
+        raise PreconditionError("`swarmd run` needs swarmd 0.4: upgrade all managers")
+    if flags["name"] and target.find(flags["name"]):
+        raise PreconditionError(f"the project has a service {flags['name']}: choose another --name")
+    suffix, stack = f"-run-{os.urandom(4).hex()}", target.project.name
+    name = name_in(stack, args[0])[: MAX_DNS_NAME - len(suffix)] + suffix
+    name = name_in(stack, flags["name"]) if flags["name"] else name
+    # Standard output is the command's alone.
+    with contextlib.redirect_stdout(io.StringIO() if flags["quiet"] else sys.stderr):
+        service_id = _create(target, name, args, flags)
+    return OneOff(target, {"ID": service_id}, name, flags).run()
+
+
+def _resolve_flags(flags: Mapping[str, Any]) -> dict[str, Any]:
+    """With the variables and the terminal decided.  Raises InvalidArgumentError."""
+    if flags["volume"]:
+        raise InvalidArgumentError(
+            "--volume cannot mount this machine's files on a node: pipe the data through the "
+            "command, or add the volume to the service in the file"
+        )
+    if flags["publish"] and flags["service_ports"]:
+        raise InvalidArgumentError("--service-ports and --publish are incompatible")
+    if flags["detach"] and flags["rm"]:
+        raise InvalidArgumentError(
+            "--rm has to wait for the command: leave out --detach, or use `swarmd service rm` later"
+        )
+    filed = [
+        f"{key}={value}"
+        for file in flags["env_from_file"]
+        for key, value in parse_as_compose(text(file), os.environ, name=file, warn=warn).items()
+    ]
+    has_input = flags["interactive"] and not flags["detach"]
+    return {
+        **flags,
+        "env": [*filed, *(parse.env(entry, os.environ) for entry in flags["env"])],
+        "tty": terminal.choose_tty(
+            is_asked=flags["tty"], is_refused=flags["no_tty"], has_input=has_input
+        ),
+    }
+
+
+def _load(target: Target, service: str, ports: Sequence[str]) -> compose.Loaded:
+    project = target.project
+    if ports:
+        override = f"services:\n  {json.dumps(service)}:\n    ports: !override {json.dumps(ports)}"
+        project = replace(project, texts={**project.texts, "--publish": override})
+    return project.load(target.profiles, [service])[0]
+
+
+def _deploy_dependencies(loaded: compose.Loaded, service: str, pull: str | None) -> None:
+    if names := sorted(chosen(loaded, [service], with_dependencies=True) - {service}):
+        more = [] if pull in (None, "policy") else [f"--pull={pull}"]
+        root = click.get_current_context().find_root()
+        with up.make_context("up", ["--detach", *more, "--", *names], root) as ctx:
+            up.invoke(ctx)
+
+
+def _plan(target: Target, loaded: compose.Loaded, service: str) -> DataPlan:
+    project, swarm = target.project, look_at(target.client, target.project.name)
+    wanted = chosen(loaded, [service], with_dependencies=False)
+    loaded = pin_services(loaded, swarm, choose_nodes(loaded, project.name, swarm, None))
+    loaded.model["services"][service].pop("waits_for", None)  # that is over, or not wanted
+    return plan_data(project, unbuilt(project, loaded, swarm), swarm, wanted)
+
+
+def _create(target: Target, name: str, args: Sequence[str], flags: Mapping[str, Any]) -> str:
+    """Create the one-off service, after all that it needs; return its id."""
+    client, project = target.client, target.project
+    loaded, origin = _load(target, args[0], flags["publish"]), name_in(project.name, args[0])
+    if not flags["no_deps"]:
+        _deploy_dependencies(loaded, args[0], flags["pull"])
+    plan = _plan(target, loaded, args[0])
+
+    def derive(source: compose.Loaded) -> tuple[compose.StackSpecs, Options]:
+        specs = plan.specs(source)
+        spec = derive_spec(specs.services[origin], name, args, flags)
+        deployed = plan.swarm.services.get(origin, {"Labels": {}})
+        is_same = deployed["Labels"].get(IMAGE_LABEL) == spec["Labels"][IMAGE_LABEL]
+        if is_kept := is_same and flags["pull"] != "always":  # its tag may have moved
+            image = deployed["TaskTemplate"]["ContainerSpec"]["Image"]
+            spec["TaskTemplate"]["ContainerSpec"]["Image"] = image
+        resolve = "never" if is_kept or flags["pull"] == "never" else "always"
+        options = Options(
+            resolve_image=resolve, logins=functools.cache(auth_header), is_awaited=True
+        )
+        declared = {**specs.declared, f"service {name}": specs.declared[f"service {origin}"]}
+        return replace(specs, services={name: spec}, declared=declared), options
+
+    source, messages = plan.files.loaded, Messages(progress=click.echo, warn=warn)
+    is_stale = flags["build"] or NOT_BUILT in source.model["services"][args[0]]["image"]
+    builds = is_stale and plan.has_builds
+    check_writers(client, plan, plan.specs(source), warn)
+    with name_missing_grants(client, builds=builds):
+        rehearse(client, *derive(source))
+    if builds:
+        is_quiet = flags["quiet"] or flags["quiet_build"]
+        source = build_and_ship(
+            client, project.name, source, project.folder, messages, is_quiet=is_quiet
+        )
+    plan.set_homes(client)
+    (service_id,) = send(client, *derive(source), messages)
+    return service_id

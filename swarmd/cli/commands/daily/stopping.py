@@ -1,0 +1,211 @@
+"""`swarmd stop`, `start` and `restart`.  The leader carries them out, and these commands wait."""
+
+import time
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+import click
+
+from swarmd import compose
+from swarmd.cli.command import Function, Session, command, switch
+from swarmd.cli.commands.daily.target import Target, get_container_id, has_ended, warn
+from swarmd.client.http import ApiError, Client, Json, filters, path
+from swarmd.compose.relations import in_start_order
+from swarmd.compose.selection import chosen
+from swarmd.defaults import STOP_GRACE
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.lib.printable import one_line
+
+_POLL_INTERVAL_S = 0.2
+#: How long a stop may take beyond its hooks and its grace period.
+_STOP_MARGIN_S = 60
+_DRY_RUN = switch("--dry-run", text="Only name the services")
+
+
+def _add_stop_flags(function: Function) -> Function:
+    for add in (
+        _DRY_RUN,
+        switch("-V", "--renew-anon-volumes", text="Give up the data of volumes without a name"),
+        click.option(
+            "-t", "--timeout", type=int, help="Seconds that a task gets to stop, at least"
+        ),
+    ):
+        function = add(function)
+    return function
+
+
+@command("stop", "[SERVICE...]", count=(0, None))
+@_add_stop_flags
+def stop(session: Session, names: list[str], /, **flags: Any) -> None:
+    """Stop services of a Compose project, until `swarmd start` or `up`."""
+    target = Target(session)
+    services = _select_in_order(target, target.load(names), names)
+    _check_stop(target, services, flags)
+    for service in reversed(services):
+        if _send(target, service, "stop", flags):
+            _wait_until_stopped(target, service)
+
+
+@command("start", "[SERVICE...]", count=(0, None))
+@_DRY_RUN
+def start(session: Session, names: list[str], /, **flags: Any) -> None:
+    """Start the stopped and exited tasks of services, and of those that they depend on."""
+    target = Target(session)
+    if (loaded := target.load(names)) and (own := loaded.model["services"].keys() & names):
+        needed = chosen(loaded, sorted(own), with_dependencies=True)
+        names = [*names, *filter(target.find, sorted(needed))]
+    services = _select_in_order(target, loaded, names, must_exist=True)
+    sent = [service for service in services if _send(target, service, "start", flags)]
+    _wait_until_started(target, sent)
+
+
+@command("restart", "[SERVICE...]", count=(0, None))
+@_add_stop_flags
+@switch("--no-deps", text="Leave out the services that depend on these with `restart: true`")
+def restart(session: Session, names: list[str], /, **flags: Any) -> None:
+    """Stop all tasks of services, and start them as they are deployed.
+
+    `swarmd service update --force` replaces one task at a time instead.
+    """
+    target = Target(session)
+    if (loaded := target.load(names)) and not flags["no_deps"]:
+        names = [*names, *filter(target.find, _find_followers(loaded, names))]
+    services = _select_in_order(target, loaded, names, must_exist=True)
+    _check_stop(target, services, flags)
+    sent = [service for service in services if _send(target, service, "restart", flags)]
+    _wait_until_started(target, sent)
+
+
+def _find_followers(loaded: compose.Loaded, names: Collection[str]) -> list[str]:
+    """These services, and those that are to restart with them."""
+    found = list(names)
+    for name in in_start_order(loaded.model["services"]):
+        needs: Any = loaded.model["services"][name].get("depends_on")
+        if isinstance(needs, dict) and any(
+            (needs.get(other) or {}).get("restart") for other in found
+        ):
+            found.append(name)
+    return found
+
+
+def _select_in_order(
+    target: Target, loaded: compose.Loaded | None, names: Sequence[str], *, must_exist: bool = False
+) -> list[Json]:
+    """Dependencies first.  Without names, the services of the files' active profiles."""
+    order = in_start_order(loaded.model["services"]) if loaded else []
+    named = [name for name in order if name in names or not names]
+    services = target.select([*named, *names])
+    missing = [name for name in names if not target.find(name)]
+    if must_exist and (missing or not services):
+        what = ", ".join(missing) or f"the project {target.project.name}"
+        raise PreconditionError(f"{what} is not deployed: run `swarmd up`")
+    return services
+
+
+def _get_grace_s(service: Json) -> float:
+    container = service["Spec"]["TaskTemplate"]["ContainerSpec"]
+    return float(container.get("StopGracePeriod", STOP_GRACE) / 1e9)
+
+
+def _check_stop(target: Target, services: Sequence[Json], flags: Mapping[str, Any]) -> None:
+    """Refuse what would kill a task earlier than asked, or lose a volume."""
+    for service in services if flags["timeout"] is not None else ():
+        grace_s = _get_grace_s(service)
+        text = f"{target.shorten(service)} gets {grace_s:g} s to stop, whatever --timeout says"
+        if not 0 <= flags["timeout"] <= grace_s:
+            raise InvalidArgumentError(f"{text}: set its stop_grace_period, or leave out the flag")
+        if flags["timeout"] < grace_s:
+            warn(text)
+    if services and not flags["renew_anon_volumes"]:
+        _check_volumes(target, services)
+    if services:
+        warn("Tasks start again in new containers: only the files in volumes stay.")
+
+
+def _check_volumes(target: Target, services: Sequence[Json]) -> None:
+    listed = target.client.get("/swarmd/volumes")
+    anonymous = (volume for volume in listed["Volumes"] if volume["IsAnonymous"])
+    users = {task.partition(".")[0] for volume in anonymous for task in volume["UsedBy"]}
+    if names := [
+        target.shorten(service) for service in services if service["Spec"]["Name"] in users
+    ]:
+        raise PreconditionError(
+            f"{', '.join(names)} would lose the data of a volume without a name, because new tasks "
+            "get an empty one. Copy out what you need, then add --renew-anon-volumes"
+        )
+    tasks = (task for task in target.list_tasks(services) if task["DesiredState"] == "running")
+    node_ids = {task["NodeID"] for task in tasks if get_container_id(task)}
+    for node in listed["Missing"]:
+        if node["NodeID"] in node_ids:
+            raise PreconditionError(
+                f"{node['Hostname']} does not list its volumes ({node['Error']}), so data without a "
+                "name could be lost there: try again when it answers, or add --renew-anon-volumes"
+            )
+
+
+def _send(target: Target, service: Json, verb: str, flags: Mapping[str, Any]) -> bool:
+    """Whether the order was sent."""
+    if flags["dry_run"]:
+        warn(f"Would {verb} {target.shorten(service)}")
+        return False
+    try:
+        target.client.post(path("swarmd", "services", service["ID"], verb))
+    except ApiError as error:
+        if error.message != "page not found":
+            raise
+        raise PreconditionError(
+            f"`swarmd {verb}` needs swarmd 0.4: upgrade the managers"
+        ) from error
+    return True
+
+
+def _wait_until_stopped(target: Target, service: Json) -> None:
+    name = target.shorten(service)
+    deadline = time.perf_counter() + 2 * _get_grace_s(service) + _STOP_MARGIN_S
+    while left := [task for task in target.list_tasks([service]) if not has_ended(task)]:
+        down = _list_down_nodes(target.client)
+        if all(task.get("NodeID") in down for task in left):
+            warn(f"{name} may still run on a node that is down, and stops when that returns")
+            break
+        if time.perf_counter() > deadline:
+            raise PreconditionError(f"{name} has not stopped yet: see `swarmd ps {name}`")
+        time.sleep(_POLL_INTERVAL_S)
+    warn(f"{name}  stopped")
+
+
+def _list_down_nodes(client: Client) -> set[str]:
+    return {node["ID"] for node in client.list("/nodes") if node["Status"]["State"] == "down"}
+
+
+def _wait_until_started(target: Target, services: Sequence[Json]) -> None:
+    """Print each change of the leader's verdict.  Raises PreconditionError if that is a failure."""
+    waiting, shown = {service["ID"]: target.shorten(service) for service in services}, set()
+    while waiting:
+        time.sleep(_POLL_INTERVAL_S)
+        found = target.client.get(path("swarmd", "stacks", target.project.name, "progress"))
+        verdicts = {verdict["ID"]: verdict for verdict in found["Services"]}
+        for service_id, name in list(waiting.items()):
+            if (verdict := verdicts.get(service_id)) is None:
+                raise PreconditionError(f"{name} was removed meanwhile: run `swarmd up`")
+            if verdict["State"] == "failed" and not _wait_for_replicas(target.client, service_id):
+                advice = f"see `swarmd service explain {verdict['Name']}`"
+                raise PreconditionError(one_line(f"{name} failed: {verdict['Cause']}; {advice}"))
+            if (line := one_line(f"{name}  {verdict['Text']}")) not in shown:
+                shown.add(line)
+                warn(line)
+            if verdict["State"] in ("done", "waiting", "failed") or verdict.get("HasStarted"):
+                del waiting[service_id]
+
+
+def _wait_for_replicas(client: Client, service_id: str) -> bool:
+    """Whether all replicas come up.  The verdict on a failed update outlasts a good restart."""
+    query = {"status": "true", **filters({"id": [service_id]})}
+    deadline = time.perf_counter() + _STOP_MARGIN_S
+    while time.perf_counter() < deadline and (found := client.list("/services", query)):
+        if found[0].get("UpdateStatus", {}).get("State", "completed") == "completed":
+            break
+        counts = found[0]["ServiceStatus"]
+        if counts["RunningTasks"] >= counts["DesiredTasks"]:
+            return True
+        time.sleep(_POLL_INTERVAL_S)
+    return False
