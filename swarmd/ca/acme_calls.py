@@ -120,7 +120,7 @@ def finish(account: Account, host: str, key: str, url: str) -> tuple[str, str]:
     """As `Acme.finish`.  The order's state says what is left to do."""
     request = crypto_util.make_csr(key.encode(), [host])
     with _client(account) as client:
-        waited_s = 0.0
+        waited_s, is_finalized = 0.0, False
         answered: set[str] = set()
         while waited_s < _FINISH_S:
             answer = _read(client, url)
@@ -129,7 +129,9 @@ def finish(account: Account, host: str, key: str, url: str) -> tuple[str, str]:
                 chain = _read(client, body.certificate).text
                 return chain, _issuer(chain)
             if body.status == messages.STATUS_READY:
-                _finalize(client, messages.OrderResource(body=body, csr_pem=request))
+                # A replica that lags still says so, and a second request would fail the order.
+                ready = messages.OrderResource(body=body, csr_pem=request)
+                is_finalized = is_finalized or _finalize(client, ready)
             elif body.status != messages.STATUS_PROCESSING:
                 for authorization in body.authorizations:
                     _authorize(client, authorization, answered)
@@ -153,13 +155,15 @@ def hint(account: Account, chain: str) -> tuple[Seconds | None, Seconds]:
     return (_until(renew_at) if renew_at else None), _until(ask_at)
 
 
-def _finalize(client: ClientV2, ready: messages.OrderResource) -> None:
-    """A replica that lags may still call an order ready that is being issued."""
+def _finalize(client: ClientV2, ready: messages.OrderResource) -> bool:
+    """Whether the CA has accepted it.  Its replicas may disagree on whether the order is ready."""
     try:
         client.begin_finalization(ready)
     except messages.Error as error:
         if error.code != "orderNotReady":
             raise
+        return False
+    return True
 
 
 def _authorize(client: ClientV2, url: str, answered: set[str]) -> None:

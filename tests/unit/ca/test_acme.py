@@ -195,13 +195,13 @@ async def test_an_order_outlasts_a_pending_challenge_and_lagging_replicas(
     }
     missing, states = (
         (404, {"detail": "not found"}),
-        ("pending", "pending", "ready", "ready", "valid"),
+        ("pending", "pending", "ready", "ready", "ready", "valid"),
     )
     server.queued = {
         "/order": [missing, *((200, order | {"status": state}) for state in states)],
         "/authorization": [missing, *[(200, {"status": "pending", "challenges": [challenge]})] * 2],
         "/challenge": [(challenge_status, challenge)],
-        "/finalize": [(200, order), (403, {"type": "urn:ietf:params:acme:error:orderNotReady"})],
+        "/finalize": [(403, {"type": "urn:ietf:params:acme:error:orderNotReady"}), (200, order)],
         "/chain": [missing, missing],
     }
     server.text = crypto.new_site_root("id", now)[0]
@@ -209,6 +209,7 @@ async def test_an_order_outlasts_a_pending_challenge_and_lagging_replicas(
     chain, _ = await AcmeClient().finish(account, "shop.test", account.key, f"{url}order")
     assert chain == server.text
     assert [path for path, _ in server.posted].count("/challenge") == 1
+    assert [path for path, _ in server.posted].count("/finalize") == 2, "none after its success"
 
     server.queued["/order"] = [missing] * 6
     with pytest.raises(AcmeError, match="refuses: not found"):
