@@ -36,7 +36,8 @@ from benchmarks.peers import (
     swarmd_on,
     until,
 )
-from swarmd.haproxy import config, unanswered
+from swarmd.haproxy import config
+from swarmd.haproxy.build import Lua
 from swarmd.model.routes import HTTP, ROUTE
 from swarmd.ports.proxy import ProxyRoute, ProxyTable
 from tools.lab.lab import Lab
@@ -186,10 +187,9 @@ def run_variant(
     """An HAProxy with a variant of swarmd's configuration runs meanwhile."""
     route = ProxyRoute(service_id="web", host=SITE, port=PORT)
     table, servers = ProxyTable(routes=(route,)), {"web": dict.fromkeys(tasks)}
-    files = config.files(table, servers, [port], str(folder), has_ipv6=False)
+    lua = Lua.FILTERS if variant == "rules" else Lua.NONE
+    files = config.files(table, servers, [port], str(folder), has_ipv6=False, lua=lua)
     text = files[config.CONFIG]
-    for rule in unanswered.build_rules(route) if variant != "rules" else ():
-        text = text.replace(rule, "")
     if variant == "hop":
         text = text.replace("    use_backend", f"{_HOP_RULE}    use_backend")
         text += _HOP.format(backend=config.backend_name(route))

@@ -1,5 +1,6 @@
-"""The Proxy port of production: the distribution's HAProxy, 2.4 or later, with Lua.
+"""The Proxy port of production: the distribution's HAProxy, 2.4 or later.
 
+build    what the installed program can do (pure)
 config   its configuration files (pure)
 shares   how a backend shares its requests among old tasks and canaries (pure)
 passwords   how it checks passwords without holding up other routes (pure)

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator
 from hashlib import blake2b
 
 from swarmd.haproxy import passwords, shares, unanswered
+from swarmd.haproxy.build import Lua
 from swarmd.haproxy.shares import Kind
 from swarmd.lib.sites import BEGINS, path_key, stem
 from swarmd.ports.acme import CHALLENGE_PATH
@@ -28,17 +29,17 @@ BEGIN_COMMAND = "swarmd begin"
 #: Tasks may have stopped while the process loaded its files, so the first requests wait for that
 #: command.  They go on after five seconds, in case swarmd has ended.
 _BEGIN_LUA = """\
-local has_begun = false
-core.register_cli({"swarmd", "begin"}, "swarmd begin", function() has_begun = true end)
+core.register_cli({"swarmd", "begin"}, "swarmd begin", function(applet)
+    applet:set_var("proc.has_begun", 1)
+end)
 
 core.register_action("await_begin", {"http-req"}, function(txn)
     for _ = 1, 500 do
-        if has_begun then
+        if txn:get_var("proc.has_begun") then
             break
         end
         core.msleep(10)
     end
-    has_begun = true
     txn:set_var("proc.has_begun", 1)
 end)
 """
@@ -50,7 +51,7 @@ global
     gid 65534
     chroot {folder}/empty
     stats socket {folder}/{socket} mode 600 level admin expose-fd listeners
-    lua-load {folder}/swarmd.lua
+    {load_lua}
     noreuseport
     maxconn 20000
     no strict-limits
@@ -101,8 +102,7 @@ if is_odd !{{ path -m sub %00 }}
 regsub('\\x5c',/,g),regsub(/+,/,g),regsub([?],_,g) if is_vague
     http-request deny deny_status 400 if is_vague {{ var(txn.site) -m found }} \
 !{{ var(txn.site),concat(,txn.loose,/?),{route},strcmp(txn.route) eq 0 }}
-    http-request lua.await_begin unless {{ var(proc.has_begun) -m found }}
-    use_backend %[var(txn.route)]
+    {choice}
     default_backend unknown
 
 backend unknown
@@ -121,28 +121,55 @@ def service_of(backend: str) -> str:
     return backend.partition(".")[0]
 
 
+def backend_names(route: ProxyRoute, lua: Lua = Lua.FILTERS) -> tuple[str, ...]:
+    """All backends of a route.  `unanswered` says why there are two."""
+    name = backend_name(route)
+    return (name, name + unanswered.UNSAFE_SUFFIX) if lua is Lua.FILTERS else (name,)
+
+
 def files(
-    table: ProxyTable, servers: Servers, ports: Collection[int], folder: str, *, has_ipv6: bool
+    table: ProxyTable,
+    servers: Servers,
+    ports: Collection[int],
+    folder: str,
+    *,
+    has_ipv6: bool,
+    lua: Lua = Lua.FILTERS,
 ) -> dict[str, str]:
     """The files that must be in `folder`, by name."""
     client_s = max((route.timeout_s for route in table.routes), default=0)
+    # With `lua-load` the threads share one state, whose lock was faulty in releases before 2024.
+    load_lua = "" if lua is Lua.NONE else f"lua-load-per-thread {folder}/swarmd.lua"
     lines = [
-        _START.format(folder=folder, socket=WORKER_SOCKET, client_s=max(60, client_s)),
+        _START.format(
+            folder=folder, socket=WORKER_SOCKET, client_s=max(60, client_s), load_lua=load_lua
+        ),
         f"frontend {FRONTEND}",
         *_indented(_binds(ports, folder, has_ipv6=has_ipv6)),
         *_indented(_challenges(table, folder)),
         *_indented(_client(table.trusted, folder)),
-        _FINDING.format(folder=folder, dots=_DOTS, route=f"map_beg({folder}/routes.map,unknown)"),
+        _FINDING.format(
+            folder=folder,
+            dots=_DOTS,
+            route=f"map_beg({folder}/routes.map,unknown)",
+            choice="\n    ".join(_choose_backend(lua)),
+        ),
         *passwords.build_sections(table.routes),
     ]
     for route in table.routes:
-        lines += _backend(route, servers.get(route.service_id, {}), folder)
+        for name in backend_names(route, lua):
+            lines += _backend(name, route, servers.get(route.service_id, {}), folder, lua)
     hosts = dict.fromkeys((*(route.host for route in table.routes), *table.reserved))
     # The first prefix that matches counts.
     routes = sorted(table.routes, key=lambda route: -len(path_key(route.path)))
     found = {
         CONFIG: lines,
-        "swarmd.lua": [_BEGIN_LUA, passwords.LUA, unanswered.LUA],
+        "swarmd.lua": [
+            _BEGIN_LUA,
+            passwords.LUA,
+            unanswered.LUA,
+            unanswered.FILTER_LUA if lua is Lua.FILTERS else "",
+        ],
         **passwords.build_maps(table.routes),
         "hosts.map": [f"{host} {host}" for host in hosts if host[0] != "*"],
         "wildcards.map": [f"{host[2:]} {host}" for host in hosts if host[0] == "*"],
@@ -157,7 +184,8 @@ def files(
     for route in routes:
         if shares.kind_of(route) is Kind.SPLIT:
             entries = _map_entries(route, servers.get(route.service_id, {}))
-            found[f"{backend_name(route)}.map"] = [" ".join(one) for one in entries.items()]
+            for name in backend_names(route, lua):
+                found[f"{name}.map"] = [" ".join(entry) for entry in entries.items()]
     return {name: "".join(f"{line}\n" for line in text) for name, text in found.items()}
 
 
@@ -217,24 +245,34 @@ def _client(trusted: Collection[str], folder: str) -> Iterator[str]:
     yield f"http-request add-header {_FORWARDED}Proto %[var(txn.scheme)]"
 
 
-def _backend(route: ProxyRoute, tasks: Tasks, folder: str) -> Iterator[str]:
-    name = backend_name(route)
+def _choose_backend(lua: Lua) -> Iterator[str]:
+    if lua is not Lua.NONE:
+        yield "http-request lua.await_begin unless { var(proc.has_begun) -m found }"
+    if lua is Lua.FILTERS:
+        yield f"use_backend %[var(txn.route)]{unanswered.UNSAFE_SUFFIX} unless {unanswered.IS_SAFE}"
+    yield "use_backend %[var(txn.route)]"
+
+
+def _backend(name: str, route: ProxyRoute, tasks: Tasks, folder: str, lua: Lua) -> Iterator[str]:
     yield f"backend {name}  # {route.host}{route.path}"
     if not route.is_closed:
-        yield from _indented(_rules(route, folder))
-        yield from _indented(unanswered.build_rules(route))
+        yield from _indented(_rules(route, folder, lua))
+        if name.endswith(unanswered.UNSAFE_SUFFIX):
+            yield from _indented(unanswered.build_filter_rules(route))
+        elif lua is not Lua.NONE:
+            yield from _indented(unanswered.build_rules(route))
         yield from _indented(shares.rules(route, name, folder))
         yield from _indented(_servers(route, tasks))
 
 
-def _rules(route: ProxyRoute, folder: str) -> Iterator[str]:
+def _rules(route: ProxyRoute, folder: str, lua: Lua) -> Iterator[str]:
     name = backend_name(route)
     if route.allowed:
         yield f"http-request deny unless {{ var(txn.client) -m ip -f {folder}/{name}.allowed }}"
     if route.redirects:
         yield "http-request redirect scheme https code 308 if { var(txn.scheme) -m str http }"
     if route.users:
-        yield from passwords.build_rules(route, folder)
+        yield from passwords.build_rules(route, folder, has_lua=lua is not Lua.NONE)
     if route.max_body_bytes:
         # A body streams through, so only its declared length can be judged.
         length = "req.hdr_val(content-length)"

@@ -2,6 +2,7 @@
 
 A thread of HAProxy serves nobody else while it computes a hash.  So the proxy remembers a digest of
 each correct login, and all other checks of a stack take turns, with pauses between them.
+Without Lua a request cannot wait, so those beyond the same rate get 429.
 """
 
 from collections.abc import Iterable, Iterator
@@ -14,15 +15,16 @@ from swarmd.ports.proxy import ProxyRoute
 
 LUA = """\
 local MAX_WAIT_MS = 10000
-local next_turns = {}
 
 core.register_action("await_turn", {"http-req"}, function(txn, stack)
     local now = txn.f:date(0, "ms")
-    local last = next_turns[stack] or {at = now, wait_ms = 0}
+    -- Threads share only variables.  Two that come at the same instant may get the same turn.
+    local variable = "proc.turn_" .. stack
+    local last_at, last_wait_ms = string.match(txn:get_var(variable) or "0 0", "(%d+) (%d+)")
     -- The clock may have been set back.
-    local wait_ms = math.max(0, last.wait_ms - math.abs(now - last.at))
+    local wait_ms = math.max(0, tonumber(last_wait_ms) - math.abs(now - tonumber(last_at)))
     if wait_ms <= MAX_WAIT_MS then
-        next_turns[stack] = {at = now, wait_ms = wait_ms + txn:get_var("txn.turn_ms")}
+        txn:set_var(variable, now .. " " .. wait_ms + txn:get_var("txn.turn_ms"))
         if wait_ms > 0 then
             core.msleep(wait_ms)
         end
@@ -38,6 +40,8 @@ _LONG_HEADER, _LONG_EXTRA_MS = 100, 250
 
 def build_sections(routes: Iterable[ProxyRoute]) -> Iterator[str]:
     """Each list of users once, because HAProxy computes every hash that it reads."""
+    yield "backend password-checks"
+    yield "    stick-table type string len 32 size 16k expire 1m store gpc0_rate(1s)"
     for users in dict.fromkeys(route.users for route in routes if route.users):
         yield f"userlist users-{_digest(users)}"
         yield from (f"    user '{user}' password '{hashed}'" for user, hashed in users)
@@ -55,7 +59,7 @@ def build_maps(routes: Iterable[ProxyRoute]) -> dict[str, list[str]]:
     }
 
 
-def build_rules(route: ProxyRoute, folder: str) -> Iterator[str]:
+def build_rules(route: ProxyRoute, folder: str, *, has_lua: bool) -> Iterator[str]:
     """The rules of a backend that asks for a password.  An unknown user costs no hash or turn."""
     name, header = _digest(route.users), "req.fhdr(authorization,1)"
     ask = f"http-request auth realm {route.host}"
@@ -67,7 +71,14 @@ def build_rules(route: ProxyRoute, folder: str) -> Iterator[str]:
     )
     yield f"http-request set-var(txn.login) {header},sha2"
     yield f"acl is_known var(txn.login),in_table(logins-{name}) -m bool"
-    yield f"http-request lua.await_turn {_digest(route.stack)} unless is_known"
+    stack = _digest(route.stack)
+    if has_lua:
+        yield f"http-request lua.await_turn {stack} unless is_known"
+    else:
+        yield f"http-request track-sc2 str({stack}) table password-checks unless is_known"
+        has_time = "{ sc2_gpc0_rate,mul(txn.turn_ms) -m int lt 1000 }"
+        yield f"http-request set-var(txn.has_turn) int(1) if {has_time}"
+        yield "http-request sc-inc-gpc0(2) if { var(txn.has_turn) -m found }"
     yield (
         "http-request return status 429 content-type text/plain "
         r'string "429 Too many passwords to check: try again later\n" hdr Retry-After 10 '

@@ -19,6 +19,7 @@ import msgspec
 
 from swarmd.errors import ProgramError
 from swarmd.haproxy import config
+from swarmd.haproxy.build import WARNINGS, Lua, parse_build
 from swarmd.haproxy.slots import Slots, counts_in
 from swarmd.lib.printable import one_line
 from swarmd.linux import programs
@@ -27,12 +28,11 @@ from swarmd.linux.memory_files import MountedFiles
 from swarmd.ports import Kernel, MemoryFile, Seconds
 from swarmd.ports.proxy import Counts, ProxyRoute, ProxyTable, RouteKey, Sample, Servers, Serving
 
-_OLDEST = (2, 4)
 _MASTER_SOCKET, _SERVING, _TRIAL = "master.sock", "serving.json", "trial"
 _ANSWER_S: Seconds = 5.0
 _AGAIN_S: Seconds = 0.02
-#: As long as the kernel's port lets a start take.
-_TRIAL_TIMEOUT_S: Seconds = 30.0
+#: Five times what `routes.start_budget` allows, for a slow or busy host.
+_START_TIMEOUT_S: Seconds = 300.0
 #: Commands in one line, which must fit into HAProxy's buffer.
 _BATCH = 50
 #: Long connections keep old generations alive.  Beyond this number, the oldest is ended.
@@ -146,6 +146,8 @@ class HAProxy:
         self._counting, self._following = asyncio.Lock(), asyncio.Lock()
         #: the newest that it was given
         self._servers: Servers = {}
+        #: of the program as it was last found
+        self._lua: Lua | None = None
 
     def close(self) -> None:
         """Leave the proxy running.  Blocks."""
@@ -203,8 +205,9 @@ class HAProxy:
         known = await self._generations()
         new = known[name]
         try:
-            unit = await apart(self._kernel, "Routes of the swarm", STOPS_LAST)
-            await self._kernel.output(*unit, *argv)
+            settings = (*STOPS_LAST, f"TimeoutStartSec={_START_TIMEOUT_S:g}")
+            unit = await apart(self._kernel, "Routes of the swarm", settings)
+            await self._kernel.launch(*unit, *argv, timeout_s=_START_TIMEOUT_S)
         except OSError as error:
             del known[name]
             await self._files.remove(name)
@@ -221,16 +224,21 @@ class HAProxy:
         program = await self._program()
         folder = await self._write(_TRIAL, table, {}, (443,) if table.certificates else (80,))
         try:
-            async with asyncio.timeout(_TRIAL_TIMEOUT_S):
+            async with asyncio.timeout(_START_TIMEOUT_S):
                 ended = await programs.run([program, "-c", "-f", f"{folder}/{config.CONFIG}"])
         except TimeoutError:
             return (
-                f"it takes over {_TRIAL_TIMEOUT_S:g} seconds to load: use fewer users, or cheaper "
+                f"it takes over {_START_TIMEOUT_S:g} seconds to load: use fewer users, or cheaper "
                 "hashes from `htpasswd -nB USER`"
             )
         finally:
             await self._files.remove(_TRIAL)
         return (_cause("\n".join(ended.errors)) or ended.how) if ended.status else ""
+
+    async def list_warnings(self) -> Sequence[str]:
+        """See `Proxy`."""
+        lua = await self._find_lua()
+        return [WARNINGS[lua]] if lua in WARNINGS else []
 
     async def set_servers(self, servers: Servers) -> bool:
         """See `Proxy`."""
@@ -252,8 +260,8 @@ class HAProxy:
 
     async def counts(self, routes: Collection[ProxyRoute]) -> Mapping[RouteKey, Counts]:
         """See `Proxy`."""
-        names = {config.backend_name(route): route.key for route in routes}
-        asked = ["-1"] if len(names) > _BATCH else names
+        names = {name: route.key for route in routes for name in config.backend_names(route)}
+        asked = ["-1"] if len(routes) > _BATCH else names
         async with self._counting:
             for one in list((self._known or {}).values()) if names else ():
                 with contextlib.suppress(ConnectionError):
@@ -262,7 +270,10 @@ class HAProxy:
                         grown = now.plus(one.counts.get(name, Counts()), -1)
                         self._totals[name] = self._totals.get(name, Counts()).plus(grown)
                     one.counts |= read
-        return {key: self._totals.get(name, Counts()) for name, key in names.items()}
+        totals = dict.fromkeys(names.values(), Counts())
+        for name, key in names.items():
+            totals[key] = totals[key].plus(self._totals.get(name, Counts()))
+        return totals
 
     async def samples(self, services: Collection[str]) -> Sequence[Sample]:
         """See `Proxy`."""
@@ -304,23 +315,30 @@ class HAProxy:
         *more: MemoryFile,
     ) -> str:
         folder = self._files.path(name)
-        texts = config.files(table, servers, ports, folder, has_ipv6=self._kernel.has_ipv6())
+        has_ipv6, lua = self._kernel.has_ipv6(), await self._find_lua()
+        texts = config.files(table, servers, ports, folder, has_ipv6=has_ipv6, lua=lua)
         files = [MemoryFile(name=one, data=text.encode()) for one, text in texts.items()]
         await self._files.write(name, [*files, *more])
         await self._files.run(Path(folder, "empty").mkdir)
         return folder
 
     async def _program(self) -> str:
-        found = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
-        if found is None:
-            raise ProgramError("HAProxy is not installed: install the package haproxy")
-        build = await self._kernel.output(found, "-vv")
-        version = re.search(r"version (\d+)\.(\d+)", build)
-        if version and (int(version[1]), int(version[2])) < _OLDEST:
-            raise ProgramError(f"HAProxy has {version[0]}: install 2.4 or later")
-        if "-LUA" in build.split():
-            raise ProgramError(f"{found} was built without Lua: replace it by the package haproxy")
-        return found
+        """It may have been replaced since the last start."""
+        self._lua = None
+        await self._find_lua()
+        return _find_program()
+
+    async def _find_lua(self) -> Lua:
+        if self._lua is None:
+            self._lua = parse_build(await self._kernel.output(_find_program(), "-vv"))
+        return self._lua
+
+
+def _find_program() -> str:
+    found = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
+    if found is None:
+        raise ProgramError("HAProxy is not installed: install the package haproxy")
+    return found
 
 
 def _cause(errors: str) -> str:

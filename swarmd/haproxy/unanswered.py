@@ -4,13 +4,27 @@ On HTTP/2 and on a kept connection, HAProxy would instead signal that it never b
 and the client would send it again.  No option changes that (`abort_keep_alive` in its http_ana.c).
 But `tcp-response` rules run before that code, and from there Lua can answer.  It runs only after
 such a failure.
+
+Those rules miss a close after an interim answer such as 103, and before HAProxy 2.8 one during an
+upload.  A filter sees both, but costs time in each request of its backend.  So a route has a second
+backend for the methods that are not safe to repeat.
 """
 
 from collections.abc import Iterator
 
+from swarmd.haproxy.shares import Kind, kind_of
 from swarmd.ports.proxy import ProxyRoute
 
 LUA = """\
+local function answer(txn, status, reason)
+    local headers = {["content-type"] = {"text/plain"}}
+    local body = status .. " " .. reason .. "\\n"
+    -- `done` ends its caller by raising an error.  Only without a reply does it stop the work on
+    -- the request, for which a stream with a filter would wait for ever.
+    pcall(txn.done, txn)
+    pcall(txn.done, txn, txn:reply({status = status, headers = headers, body = body}))
+end
+
 core.register_action("answer_failure", {"tcp-res"}, function(txn, timeout_ms)
     -- HAProxy 3 also gets here if the client has cancelled.  2.4 lacks `may_recv`.
     local request = txn.req
@@ -18,19 +32,61 @@ core.register_action("answer_failure", {"tcp-res"}, function(txn, timeout_ms)
         return act.CONTINUE
     end
     -- A time-out looks like a closed connection here.
-    local is_late = txn.f:date(0, "ms") - txn:get_var("txn.began") >= tonumber(timeout_ms)
-    local reply = txn:reply({
-        status = is_late and 504 or 502,
-        headers = {["content-type"] = {"text/plain"}},
-        body = is_late and "504 Gateway Timeout\\n" or "502 Bad Gateway\\n",
-    })
-    -- `done` ends the action by raising an error.  DENY counts in the server's `dresp`.
-    pcall(txn.done, txn, reply)
-    return act.DENY
+    if txn.f:date(0, "ms") - txn:get_var("txn.began") >= tonumber(timeout_ms) then
+        answer(txn, 504, "Gateway Timeout")
+    else
+        answer(txn, 502, "Bad Gateway")
+    end
+    return act.DENY -- counts in the server's `dresp`
 end, 1)
 """
+FILTER_LUA = """\
+local Unanswered = {id = "unanswered", flags = filter.FLT_CFG_FL_HTX}
+Unanswered.__index = Unanswered
+
+function Unanswered:new()
+    return setmetatable({}, Unanswered)
+end
+
+-- Then the client has cancelled.  A connection that fails during the first write still looks open.
+local function is_task_listening(txn)
+    return txn:get_var("txn.is_connected") and txn.res:may_recv()
+end
+
+function Unanswered:end_analyze(txn)
+    -- Only the first of the two calls can tell who has closed.  Each costs a new `txn`.
+    self.end_analyze = false
+    if not (txn:get_var("txn.is_answered") or is_task_listening(txn)) then
+        -- An early answer such as 413 may be in the buffer, where no rule has seen it.
+        if txn.res:input() == 0 or (txn.f:status() or 0) < 200 then
+            answer(txn, 502, "Bad Gateway")
+        end
+    end
+    return filter.CONTINUE
+end
+
+core.register_filter("unanswered", Unanswered, function(class) return class end)
+
+-- While a rule waits for its condition, a close would reach the client before the filter runs.
+core.register_action("await_answer", {"tcp-res"}, function(txn)
+    return txn.res:input() == 0 and txn.res:may_recv() and act.YIELD or act.CONTINUE
+end)
+"""
+IS_SAFE = "{ method GET HEAD OPTIONS }"
+#: Ends the name of a route's second backend.
+UNSAFE_SUFFIX = ".unsafe"
 #: HAProxy's timers and its date come from different clocks.
 _CLOCK_MARGIN_MS = 20
+
+
+def build_filter_rules(route: ProxyRoute) -> Iterator[str]:
+    """For the second backend.  Only `build_rules` counts failures by task, as a verdict needs."""
+    yield "filter lua.unanswered"
+    yield "http-after-response set-var(txn.is_answered) int(1) unless { status 100 102:199 }"
+    yield "tcp-response content set-var(txn.is_connected) int(1)"
+    if kind_of(route) is not Kind.PLAIN:
+        yield "tcp-response content lua.await_answer"
+        yield from build_rules(route)
 
 
 def build_rules(route: ProxyRoute) -> Iterator[str]:
@@ -39,7 +95,7 @@ def build_rules(route: ProxyRoute) -> Iterator[str]:
     During a canary `shares` sets it for safe requests too, so the verdict sees each failure.
     """
     is_watched = "{ var(txn.began) -m found }"
-    yield "http-request set-var(txn.began) date(0,ms) unless { method GET HEAD OPTIONS }"
+    yield f"http-request set-var(txn.began) date(0,ms) unless {IS_SAFE}"
     # The task's "100 Continue" would pass for its answer, so the proxy sends that itself.
     yield (
         f"http-request wait-for-body time {max(60, route.timeout_s)}s at-least 1 "

@@ -192,6 +192,10 @@ class LinuxKernel:
         """Run a command and return its output.  Raises OSError with its message if it fails."""
         return await self._checked(*argv)
 
+    async def launch(self, *argv: str, timeout_s: float) -> None:
+        """Run a command that may take this long.  Raises OSError with its message if it fails."""
+        await self._checked(*argv, timeout_s=timeout_s)
+
     async def feed(self, text: str, *argv: str) -> str:
         """Like `output`, with `text` as the command's standard input."""
         return await self._checked(*argv, text=text)
@@ -259,24 +263,24 @@ class LinuxKernel:
         except TimeoutError as error:
             raise TimeoutError(f"rtnetlink: timed out after {self._command_s} s") from error
 
-    async def _checked(self, *argv: str, text: str = "") -> str:
-        status, output, words = await self._process(argv, text)
+    async def _checked(self, *argv: str, text: str = "", timeout_s: float | None = None) -> str:
+        status, output, words = await self._process(argv, text, timeout_s)
         if status:
             raise OSError(f"{' '.join(argv)}: {words.strip() or f'status {status}'}")
         return output
 
-    async def _process(self, argv: Sequence[str], text: str) -> tuple[int, str, str]:
+    async def _process(
+        self, argv: Sequence[str], text: str, timeout_s: float | None = None
+    ) -> tuple[int, str, str]:
         """(exit status, output, error output).  Raises TimeoutError, an OSError, if it takes too long."""
-        command = _Command(argv, text)
+        command, timeout_s = _Command(argv, text), timeout_s or self._command_s
         async with self._slots:
             running = asyncio.get_running_loop().run_in_executor(self._threads, command.run)
             try:
-                async with asyncio.timeout(self._command_s):
+                async with asyncio.timeout(timeout_s):
                     return await asyncio.shield(running)
             except TimeoutError as error:
-                raise TimeoutError(
-                    f"{' '.join(argv)}: timed out after {self._command_s} s"
-                ) from error
+                raise TimeoutError(f"{' '.join(argv)}: timed out after {timeout_s} s") from error
             finally:
                 if not running.done():
                     command.kill()

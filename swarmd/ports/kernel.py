@@ -195,6 +195,10 @@ class Kernel(Protocol):
         """Standard output of a read-only command (`iptables -S`, `nft list ...`)."""
         ...
 
+    async def launch(self, *argv: str, timeout_s: float) -> None:
+        """Run a command that may take this long.  Raises OSError with its message if it fails."""
+        ...
+
     async def feed(self, text: str, *argv: str) -> str:
         """Standard output of a command that gets `text` on stdin, hidden from process lists."""
         ...

@@ -147,6 +147,10 @@ class Proxy(Protocol):
         """Why it would not start with this table; empty if it would."""
         ...
 
+    async def list_warnings(self) -> Sequence[str]:
+        """What the installed program cannot do for the routes, with the remedy."""
+        ...
+
     async def set_servers(self, servers: Servers) -> bool:
         """Send new requests to these tasks only.  False if some have no room before a `start`."""
         ...

@@ -34,6 +34,7 @@ from swarmd.ports.proxy import (
 )
 from swarmd.routes.feed import POLL_S, Published
 from swarmd.routes.report import ProxyReport
+from swarmd.routes.start_budget import describe_slow_passwords
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
@@ -70,6 +71,8 @@ class ProxyLoop:
         self._failed: tuple[Serving, Seconds] | None = None
         self._problem = ""
         self._taken: dict[int, str] = {}
+        self._program_warnings: Sequence[str] = ()
+        self._table_warnings: Sequence[str] = ()
 
     # ---- what the node tells it
 
@@ -118,7 +121,8 @@ class ProxyLoop:
     def warnings(self) -> tuple[str, ...]:
         """For `docker info` and `doctor`."""
         refused = (f"route {host}: {text}" for host, text in self._refusals().items())
-        return tuple(f"WARNING: {text}" for text in (*self.problems, *refused))
+        limits = (*self._program_warnings, *self._table_warnings) if self._serving else ()
+        return tuple(f"WARNING: {text}" for text in (*self.problems, *refused, *limits))
 
     async def answer(self, _peer: Peer, _payload: bytes) -> bytes:
         """Answer a manager with `report`."""
@@ -190,6 +194,7 @@ class ProxyLoop:
                 call = self._links.call(self._leader, methods.ROUTES, digest, timeout_s=2 * POLL_S)
                 if answer := await call:
                     self._published = unpack(answer, Published)
+                    self._table_warnings = describe_slow_passwords(self._routes)
                     self._bell.ring()
             except SwarmError as error:
                 log.debug("could not get the routes, asking again", extra={"reason": str(error)})
@@ -233,6 +238,8 @@ class ProxyLoop:
                 return
             self._failed = wanted, now + RETRY_S
             await self._start_while_following(published.table, wanted)
+        if self._serving:
+            self._program_warnings = await self._proxy.list_warnings()
         self._problem, self._failed = "", None
 
     async def _start_while_following(self, table: ProxyTable, wanted: Serving) -> None:

@@ -13,9 +13,9 @@ from swarmd.routes.room import left_out
 
 Users = tuple[tuple[str, str], ...]
 
-#: A start fails after 30 seconds.
-_TOTAL_US = 20_000_000
-_MAX_STACK_PASSWORDS_US = 10_000_000
+#: Version 0.3.0 gave a start 30 seconds.  All that it could load fits, even on a core twice as fast.
+_TOTAL_US = 60_000_000
+_SLOW_PASSWORDS_US = 10_000_000
 _HOST_US, _ROUTE_US, _SLOT_US = 3500, 400, 100
 
 
@@ -24,19 +24,29 @@ def find_excess(
 ) -> tuple[set[str], set[tuple[str, Users]]]:
     """The hosts, and each (stack, users), beyond the budget.  Takes (stack, route), oldest first."""
     costs: defaultdict[str, Counter[str | tuple[str, Users]]] = defaultdict(Counter)
-    passwords_us: Counter[str] = Counter()
-    excess: set[str | tuple[str, Users]] = set()
     for stack, route in routes:
         items, user_list = costs[stack], (stack, route.users)
         items.setdefault(route.host, _HOST_US)
         items[route.host] += _ROUTE_US + _SLOT_US * route.canary_room
-        if route.users and user_list not in items and user_list not in excess:
-            cost_us = round(1000 * sum(estimate_hash_ms(hashed) for _, hashed in route.users))
-            if passwords_us[stack] + cost_us > _MAX_STACK_PASSWORDS_US:
-                excess.add(user_list)
-            else:
-                items[user_list] = cost_us
-                passwords_us[stack] += cost_us
-    excess.update(left_out(costs, _TOTAL_US))
+        if route.users and user_list not in items:
+            items[user_list] = _estimate_us(route.users)
+    excess = set(left_out(costs, _TOTAL_US))
     hosts = {item for item in excess if isinstance(item, str)}
     return hosts, {item for item in excess if not isinstance(item, str)}
+
+
+def describe_slow_passwords(routes: Sequence[ProxyRoute]) -> list[str]:
+    """A warning for each stack whose passwords fit the budget, but delay every start."""
+    costs_us: Counter[str] = Counter()
+    for stack, users in {(route.stack, route.users) for route in routes}:
+        costs_us[f"stack {stack}" if stack else "some services"] += _estimate_us(users)
+    return [
+        f"the passwords of {owner} delay each change of a route by about {cost_us // 10**6} "
+        "seconds: remove users, or make cheaper hashes with `htpasswd -nB -C 5 USER`"
+        for owner, cost_us in sorted(costs_us.items())
+        if cost_us > _SLOW_PASSWORDS_US
+    ]
+
+
+def _estimate_us(users: Users) -> int:
+    return round(1000 * sum(estimate_hash_ms(hashed) for _, hashed in users))

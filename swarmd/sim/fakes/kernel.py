@@ -315,6 +315,11 @@ class SimKernel:
         assert argv
         return ""
 
+    async def launch(self, *argv: str, timeout_s: float) -> None:
+        """Run a command that may take this long.  Raises OSError with its message if it fails."""
+        async with asyncio.timeout(timeout_s):
+            await self.output(*argv)
+
     async def feed(self, text: str, *argv: str) -> str:
         """As `Kernel.feed`: such tools are not installed."""
         raise OSError(f"{argv[0]} is not installed, and reads none of {len(text)} characters")

@@ -33,6 +33,7 @@ class ProxyState:
         #: faults: no proxy is installed; it refuses the open routes of these hosts
         self.is_missing = False
         self.refused_hosts: set[str] = set()
+        self.warnings: Sequence[str] = ()
 
     def serve(self, service_id: str, address: str, *, count: int, errors: int, speed: int) -> None:
         """Count requests that a task has answered, all in one class of `ANSWER_TIMES_MS`."""
@@ -87,6 +88,10 @@ class SimProxy:
             raise ProgramError("HAProxy is not installed: install the package haproxy")
         hosts = {route.host for route in table.routes if not route.is_closed}
         return "a planted fault" if hosts & self._state.refused_hosts else ""
+
+    async def list_warnings(self) -> Sequence[str]:
+        """See `Proxy`."""
+        return self._state.warnings
 
     async def set_servers(self, servers: Servers) -> bool:
         """See `Proxy`."""

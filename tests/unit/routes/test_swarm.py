@@ -124,6 +124,15 @@ def test_a_route_that_the_proxy_refuses_is_closed_alone(shop: Shop):
     assert "b.test: it is closed: the proxy refuses it" in shop.ok("service explain b")
 
 
+def test_a_node_warns_of_what_its_build_of_the_proxy_lacks(shop: Shop):
+    for proxy in proxies(shop):
+        proxy.warnings = ["HAProxy was built without Lua"]
+    do(shop, create("web", "--route shop.test:80"))
+    assert not routes(shop)["shop.test"].is_closed
+    planes = shop.swarm.world.machines[0].daemon.node.planes
+    assert "WARNING: HAProxy was built without Lua" in planes.warnings
+
+
 def test_a_missing_proxy_and_a_taken_port_are_named_until_they_are_mended(shop: Shop):
     first = proxies(shop)[0]
     first.is_missing = True

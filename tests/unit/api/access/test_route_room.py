@@ -3,12 +3,13 @@
 import base64
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.ca.crypto import X509Crypto
 from swarmd.haproxy.config import files
 from swarmd.ports.proxy import ProxyRoute, ProxyTable
 from swarmd.routes.room import NAMES_BYTES, TABLE_BYTES, left_out, reserved
-from swarmd.routes.start_budget import find_excess
+from swarmd.routes.start_budget import describe_slow_passwords, find_excess
 from swarmd.routes.table import all_routes
 from swarmd.wire.packed import pack
 from tests.unit.api.access.parts import Client, owned, spec
@@ -61,8 +62,9 @@ async def test_a_stack_with_too_many_users_and_routes_loses_only_its_own_hosts(
         (1800, "$2y$05$", False),
         (1600, "$5$salt$", False),
         (140, "$2y$10$", False),
+        (800, "$2y$10$", False),
         (1000, "$2y$10$", True),
-        (1500, "$5$rounds=9999$s$", True),
+        (1500, "$5$rounds=9999$s$", False),
     ],
 )
 async def test_slow_passwords_close_only_their_own_route(
@@ -86,15 +88,27 @@ def build_route(host: str, *, users: int = 0, canary_room: int = 0) -> ProxyRout
 
 
 def test_the_password_files_of_a_stack_share_its_budget() -> None:
-    old, new, other = (build_route(host, users=100) for host in "abc")
+    old, new, other = (build_route(host, users=400) for host in "abc")
     routes = [("shop", old), ("shop", old), ("shop", new), ("bank", other)]
     assert find_excess(routes) == (set(), {("shop", new.users)})
 
 
-@pytest.mark.parametrize(("count", "canary_room"), [(6000, 0), (500, 512)])
+@pytest.mark.parametrize(("count", "canary_room"), [(16_000, 0), (1200, 512)])
 def test_a_stack_that_would_slow_each_start_loses_its_newest_hosts(
     count: int, canary_room: int
 ) -> None:
     routes = [("shop", build_route(f"h{n}", canary_room=canary_room)) for n in range(count)]
     hosts, users = find_excess([*routes, ("bank", build_route("bank", users=100))])
     assert (hosts & {"h0", f"h{count - 1}", "bank"}, users) == ({f"h{count - 1}"}, set())
+
+
+def test_the_time_of_a_start_leaves_out_no_host_that_has_room_in_the_table() -> None:
+    routes = [("shop", build_route(f"h{number}")) for number in range(TABLE_BYTES // 1500)]
+    assert find_excess([*routes, ("shop", build_route("admin", users=300))]) == (set(), set())
+
+
+def test_a_warning_names_the_stack_whose_passwords_delay_each_start() -> None:
+    shop = replace(build_route("shop", users=300), stack="shop")
+    bank = replace(build_route("bank", users=100), stack="bank")
+    (warning,) = describe_slow_passwords([shop, bank, bank])
+    assert "of stack shop delay each change of a route by about 21 seconds" in warning

@@ -1,0 +1,40 @@
+"""What the installed HAProxy can do, and what the routes lack if it cannot do everything."""
+
+import re
+from enum import Enum, auto
+
+from swarmd.errors import ProgramError
+
+_MIN_VERSION, _MIN_FILTERS_VERSION = (2, 4), (2, 5)
+
+
+class Lua(Enum):
+    """How much of Lua a build has."""
+
+    NONE = auto()
+    ACTIONS = auto()
+    #: and actions
+    FILTERS = auto()
+
+
+WARNINGS = {
+    Lua.NONE: (
+        "HAProxy was built without Lua, so a client may repeat a POST that its task has dropped, "
+        "and a burst of new logins gets 429: install HAProxy 2.6 or later with Lua"
+    ),
+    Lua.ACTIONS: (
+        "with HAProxy 2.4, a client may repeat a POST that its task drops during the upload or "
+        "after an interim answer: install HAProxy 2.6 or later"
+    ),
+}
+
+
+def parse_build(text: str) -> Lua:
+    """Parse the output of `haproxy -vv`.  Raises ProgramError if the version is too old."""
+    match = re.search(r"version (\d+)\.(\d+)", text)
+    version = (int(match[1]), int(match[2])) if match else _MIN_VERSION
+    if match and version < _MIN_VERSION:
+        raise ProgramError(f"HAProxy has {match[0]}: install 2.4 or later")
+    if "+LUA" not in text.split():
+        return Lua.NONE
+    return Lua.FILTERS if version >= _MIN_FILTERS_VERSION else Lua.ACTIONS

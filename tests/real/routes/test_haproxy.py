@@ -1,0 +1,170 @@
+"""The installed HAProxy with swarmd's configuration and one task, without a swarm."""
+
+import contextlib
+import os
+import shutil
+import socket
+import struct
+import subprocess
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+
+from swarmd.haproxy import config
+from swarmd.haproxy.build import Lua
+from swarmd.haproxy.slots import counts_in
+from swarmd.ports.proxy import ProxyRoute, ProxyTable, SiteCertificate
+from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
+from tests.real.routes.test_routes import SLOW_HASH
+
+pytestmark = pytest.mark.real
+
+URL, PORT = "https://a.test", 8000
+VERSIONS = ("--http2", "--http1.1")
+ROUTES = (
+    ProxyRoute(service_id="a", host="a.test", port=PORT),
+    ProxyRoute(service_id="a", host="a.test", path="/in", port=PORT, users=(("ann", SLOW_HASH),)),
+    ProxyRoute(service_id="a", host="a.test", path="/closed", port=PORT, is_closed=True),
+    ProxyRoute(service_id="a", host="a.test", path="/canary", port=PORT, canary_room=8),
+)
+requests: list[str] = []
+
+
+class Task(BaseHTTPRequestHandler):
+    """Takes the segments of the path as its steps.  Without an answer among them, it closes."""
+
+    protocol_version = "HTTP/1.1"
+
+    def do_POST(self) -> None:
+        requests.append(self.path)
+        self.close_connection = "200" not in self.path
+        for step in self.path.split("/"):
+            if step == "read":
+                self.rfile.read(int(self.headers["Content-Length"]))
+            elif step == "pause":
+                time.sleep(0.1)
+            elif step == "reset":
+                linger = struct.pack("ii", 1, 0)
+                self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+                os.close(self.connection.detach())
+            elif step.isdecimal():
+                length = "" if step.startswith("1") else "Content-Length: 0\r\n"
+                self.wfile.write(f"HTTP/1.1 {step} Reason\r\n{length}\r\n".encode())
+
+
+def send_command(folder: Path, command: str) -> str:
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(str(folder / config.WORKER_SOCKET))
+        connection.sendall(f"{command}\n".encode())
+        return connection.makefile().read()
+
+
+def count_errors(folder: Path) -> int:
+    return sum(counts.errors for counts in counts_in(send_command(folder, "show stat")).values())
+
+
+def post(*arguments: str) -> list[int]:
+    """The status of each request."""
+    curl = (
+        "curl -qsk --noproxy * -m60 --connect-to ::127.0.0.1: -dx --http1.1 --no-progress-meter -w"
+    )
+    argv = [*curl.split(), "%{stderr}%{http_code} ", *arguments]
+    return list(map(int, subprocess.run(argv, capture_output=True, check=False).stderr.split()))
+
+
+def add_canary_paths(paths: tuple[str, ...]) -> tuple[str, ...]:
+    """A route that may have canaries has more rules."""
+    return (*paths, *(f"/canary{path}" for path in paths))
+
+
+@contextlib.contextmanager
+def run_proxy(lua: Lua = Lua.FILTERS) -> Iterator[Path]:
+    """Yields its folder, which has a large file `upload`.  No stream may be left in the end."""
+    program = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
+    assert program, "HAProxy is missing: run `tools/system test`"
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    openssl = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=a.test -keyout -"
+    certificate = SiteCertificate(
+        host="a.test", pem=subprocess.check_output(openssl.split(), text=True)
+    )
+    table, servers = ProxyTable(routes=ROUTES, certificates=(certificate,)), {"127.0.0.1": None}
+    requests.clear()
+    with contextlib.ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        (folder / "empty").mkdir()
+        files = config.files(table, {"a": servers}, [443], str(folder), has_ipv6=False, lua=lua)
+        for name, text in (files | {"upload": "x" * 2**23}).items():
+            (folder / name).write_text(text)
+        server = stack.enter_context(ThreadingHTTPServer(("127.0.0.1", PORT), Task))
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        stack.callback(server.shutdown)
+        process = stack.enter_context(subprocess.Popen([program, "-f", folder / config.CONFIG]))
+        stack.callback(process.kill)
+        while not (folder / config.WORKER_SOCKET).exists():
+            assert process.poll() is None
+            time.sleep(0.02)
+        send_command(folder, config.BEGIN_COMMAND)
+        yield folder
+        deadline = time.perf_counter() + 10
+        while "fe=routes" in (streams := send_command(folder, "show sess")):
+            assert time.perf_counter() < deadline, streams
+            time.sleep(0.05)
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_post_that_is_dropped_before_or_after_an_interim_answer_gets_502(version: str) -> None:
+    paths = (
+        "/read",
+        "/read/reset",
+        "/read/103",
+        "/read/103/pause",
+        "/read/102/pause/103/pause/reset",
+    )
+    paths = add_canary_paths(paths)
+    with run_proxy() as folder:
+        for path in paths:
+            assert post(version, f"{URL}/read/103/200", URL + path) == [200, 502], path
+            assert requests.count(path) == 1
+        assert count_errors(folder) == len(paths)
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_post_that_is_dropped_during_its_upload_runs_once(version: str) -> None:
+    paths = add_canary_paths(("/", "/pause", "/103/pause", "/103/reset"))
+    with run_proxy() as folder:
+        for path in paths:
+            upload = ("-HExpect:", "--data-binary", f"@{folder}/upload")
+            first, second = post(version, *upload, f"{URL}/read/200", URL + path)
+            # The proxy then stops the upload, which curl may notice before it has read the answer.
+            assert (first, second in (502, 103, 0), requests.count(path)) == (200, True, 1), path
+        assert count_errors(folder) == len(paths)
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_an_early_answer_or_a_cancelled_upload_is_no_error(version: str) -> None:
+    with run_proxy() as folder:
+        upload = (version, "-HExpect:", "--data-binary", f"@{folder}/upload")
+        assert post(*upload, f"{URL}/413/read") in ([413], [0])
+        assert post(*upload, "--limit-rate", "100k", "-m1", f"{URL}/read/pause/200") == [0]
+        assert post(version, f"{URL}/read/200") == [200]
+        assert count_errors(folder) == 0
+
+
+@pytest.mark.parametrize("lua", Lua)
+def test_each_build_serves_guards_and_limits_the_checks_of_passwords(lua: Lua) -> None:
+    guarded = f"{URL}/in/read/200"
+    with run_proxy(lua) as folder:
+        assert lua is Lua.NONE or "value=<1>" in send_command(folder, "get var proc.has_begun")
+        assert post(f"{URL}/read/200", f"{URL}/closed", guarded) == [200, 503, 401]
+        assert post("-HHost: other.test", URL) == [404]
+        assert post("-uann:open", guarded) == [200]
+        began = time.perf_counter()
+        statuses = post("-uann:wrong", "--parallel", *[guarded] * 8)
+        assert statuses.count(401) <= 4 + 4 * (time.perf_counter() - began)
+        assert {401} <= set(statuses) <= ({401, 429} if lua is Lua.NONE else {401})
+        assert post("-uann:open", *[guarded] * 8) == [200] * 8
