@@ -5,29 +5,52 @@ calls of that program.  So the program gets a mount namespace in which the kerne
 of the volume, and opens none of its devices.  It can still read and create both.
 
 A chroot would have to hold the repository and root's key for ssh, and a link could lead to those.
+
+Before Linux 5.10 the kernel cannot refuse links.  `OldKernel` has the ways to do without that.
 """
 
+import contextlib
 import ctypes
+import logging
 import os
 import re
+import shutil
+import stat
+import subprocess
 from collections.abc import Sequence
+from enum import Enum, auto
 from pathlib import Path
 
 from swarmd.errors import ProgramError
+
+log = logging.getLogger(__name__)
 
 _CLONE_NEWNS = 0x20000
 _MS_RDONLY, _MS_NOSUID, _MS_NODEV, _MS_NOEXEC, _MS_REMOUNT = 0x1, 0x2, 0x4, 0x8, 0x20
 _MS_NOSYMFOLLOW, _MS_BIND, _MS_REC, _MS_SLAVE = 0x100, 0x1000, 0x4000, 0x80000
 _RESTRICTIONS = _MS_NOSYMFOLLOW | _MS_NODEV | _MS_NOSUID | _MS_NOEXEC
-_ST_NOSYMFOLLOW = 0x2000
+_ST_NOSYMFOLLOW, _MNT_DETACH = 0x2000, 0x2
+#: Beside a volume's directory, where no container reaches it and the engine removes it too.
+_LINK_TREE = "swarmd-links"
+_UPGRADE = "upgrade to Linux 5.10 or later"
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def confine_thread(volumes: Sequence[str]) -> None:
+class OldKernel(Enum):
+    """What becomes of a program if the kernel cannot refuse links."""
+
+    REFUSE = auto()
+    #: It has a chroot, or walks by descriptors, or no container has the volume.
+    RUN = auto()
+    #: It reads a tree of hard links to the volume's files, which no container can rearrange.
+    READ_LINK_TREE = auto()
+
+
+def confine_thread(volumes: Sequence[str], old_kernel: OldKernel = OldKernel.REFUSE) -> None:
     """Restrict these directories for the calling thread and its children, for as long as they live.
 
-    Raises ProgramError or OSError.
+    Raises ProgramError or OSError.  After READ_LINK_TREE, call `remove_link_trees` in any case.
     """
     if _libc.unshare(_CLONE_NEWNS):
         raise ProgramError(
@@ -40,16 +63,61 @@ def confine_thread(volumes: Sequence[str]) -> None:
         _mount(volume, _MS_BIND | _MS_REC)
         for mount_point in (volume, *_list_mounts_below(volume)):
             _restrict(mount_point)
+        # An older kernel ignores the flag.
+        if os.statvfs(volume).f_flag & _ST_NOSYMFOLLOW or old_kernel is OldKernel.RUN:
+            continue
+        if old_kernel is OldKernel.REFUSE:
+            raise ProgramError(f"this kernel cannot keep a copy inside its volume: {_UPGRADE}")
+        _mount_link_tree(volume)
+
+
+def remove_link_trees(volumes: Sequence[str]) -> None:
+    """Remove what READ_LINK_TREE has made, also before a crash.  Raises OSError."""
+    for tree in (Path(path).resolve().with_name(_LINK_TREE) for path in volumes):
+        # `shutil.rmtree` fails on a deep tree.
+        if tree.exists() and subprocess.run(["rm", "-rf", tree], check=False).returncode:
+            raise OSError(f"could not remove {tree}")
+
+
+def _mount_link_tree(volume: Path) -> None:
+    log.info("this kernel cannot refuse links, so a backup reads a tree of hard links")
+    remove_link_trees([str(volume)])
+    tree = volume.with_name(_LINK_TREE) / volume.name
+    tree.parent.mkdir(0o700)
+    # A hard link cannot cross a mount.
+    if _libc.umount2(bytes(volume), _MNT_DETACH):
+        raise _make_os_error(volume)
+    try:
+        _link_directory(str(volume), None, tree)
+    except (OSError, RecursionError) as error:
+        raise ProgramError(
+            f"on this kernel a backup needs hard links to the volume's files ({error}): {_UPGRADE}"
+        ) from error
+    _mount(volume, _MS_BIND, source=tree)
+    _restrict(volume)
+
+
+def _link_directory(name: str, parent: int | None, target: Path) -> None:
+    """Each call names one entry of an open directory, so it follows no link."""
+    directory = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+    try:
+        target.mkdir()
+        for entry in os.listdir(directory):  # noqa: PTH208 - a descriptor
+            with contextlib.suppress(FileNotFoundError):  # it has vanished meanwhile
+                if stat.S_ISDIR(os.lstat(entry, dir_fd=directory).st_mode):
+                    _link_directory(entry, directory, target / entry)
+                else:
+                    os.link(entry, target / entry, src_dir_fd=directory, follow_symlinks=False)
+        status = os.fstat(directory)
+        os.chown(target, status.st_uid, status.st_gid)
+        shutil.copystat(f"/proc/self/fd/{directory}", target)
+    finally:
+        os.close(directory)
 
 
 def _restrict(mount_point: Path) -> None:
     read_only = _MS_RDONLY if os.statvfs(mount_point).f_flag & os.ST_RDONLY else 0
     _mount(mount_point, _MS_REMOUNT | _MS_BIND | _RESTRICTIONS | read_only)
-    # An older kernel ignores the flag.
-    if not os.statvfs(mount_point).f_flag & _ST_NOSYMFOLLOW:
-        raise ProgramError(
-            "this kernel cannot keep a copy inside its volume: upgrade to Linux 5.10 or later"
-        )
 
 
 def _list_mounts_below(directory: Path) -> list[Path]:
@@ -63,7 +131,11 @@ def _unescape(field: bytes) -> str:
     return os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda match: bytes([int(match[1], 8)]), field))
 
 
-def _mount(path: Path, flags: int) -> None:
-    if _libc.mount(bytes(path), bytes(path), None, ctypes.c_ulong(flags), None):
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number), str(path))
+def _mount(path: Path, flags: int, source: Path | None = None) -> None:
+    if _libc.mount(bytes(source or path), bytes(path), None, ctypes.c_ulong(flags), None):
+        raise _make_os_error(path)
+
+
+def _make_os_error(path: Path) -> OSError:
+    number = ctypes.get_errno()
+    return OSError(number, os.strerror(number), str(path))

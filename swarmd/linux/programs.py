@@ -18,7 +18,7 @@ import msgspec
 
 from swarmd.errors import ProgramError
 from swarmd.lib.printable import one_line
-from swarmd.linux.confinement import confine_thread
+from swarmd.linux.confinement import OldKernel, confine_thread, remove_link_trees
 
 #: restic removes its lock after an interrupt.
 _INTERRUPT_S = 5.0
@@ -73,6 +73,7 @@ async def run(  # noqa: PLR0913 - options of a process
     errors: deque[str] | None = None,
     inherits: Sequence[int] = (),
     volumes: Sequence[str] = (),
+    old_kernel: OldKernel = OldKernel.REFUSE,
 ) -> Ended:
     """Run it to its end.  A function as `stdout` gets each line.  Raises ProgramError, OSError.
 
@@ -101,7 +102,7 @@ async def run(  # noqa: PLR0913 - options of a process
             start_new_session=True,
         )
 
-    async with _manage_process(start, volumes) as process:
+    async with _manage_process(start, volumes, old_kernel) as process:
         _lose_protection(process.pid)
         async with asyncio.TaskGroup() as group:
             pipes = ((process.stderr, on_error), (process.stdout, stdout))
@@ -121,7 +122,7 @@ async def run(  # noqa: PLR0913 - options of a process
 
 @contextlib.asynccontextmanager
 async def _manage_process(
-    start: Callable[[], "subprocess.Popen[bytes]"], volumes: Sequence[str]
+    start: Callable[[], "subprocess.Popen[bytes]"], volumes: Sequence[str], old_kernel: OldKernel
 ) -> AsyncIterator["subprocess.Popen[bytes]"]:
     """Start a process, confined if it walks volumes, and end it afterwards."""
     async with contextlib.AsyncExitStack() as stack:
@@ -129,7 +130,10 @@ async def _manage_process(
             # The process inherits this thread's namespace, and is killed when the thread ends.
             thread = ThreadPoolExecutor(1, "confined")
             stack.callback(thread.shutdown, wait=False)
-            await asyncio.wrap_future(thread.submit(confine_thread, volumes))
+            if old_kernel is OldKernel.READ_LINK_TREE:
+                in_thread = asyncio.get_running_loop().run_in_executor
+                stack.push_async_callback(in_thread, thread, remove_link_trees, volumes)
+            await asyncio.wrap_future(thread.submit(confine_thread, volumes, old_kernel))
             # It returns at once.  An `await` could be cancelled, and lose the process.
             process = thread.submit(start).result()
         else:

@@ -21,6 +21,7 @@ from swarmd.errors import ProgramError
 from swarmd.lib.tasks import expire
 from swarmd.linux import programs
 from swarmd.linux.background import own_command
+from swarmd.linux.confinement import OldKernel
 from swarmd.ports import Seconds
 from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
 
@@ -144,6 +145,7 @@ class Restic:
                 stdout=on_line,
                 errors=errors,
                 volumes=content if isinstance(content, tuple) else (),
+                old_kernel=OldKernel.READ_LINK_TREE,
             )
         if ended.status == _INCOMPLETE and summary.snapshot_id:
             if errors.has_unreadable:
@@ -177,6 +179,7 @@ class Restic:
             *where,
             stdout=lambda line: progress(_message(line).bytes_restored),
             volumes=[str(target.parent)],
+            old_kernel=OldKernel.RUN,  # a task that loads a dump has only the removed directory
         )
         if ended.status and any(f"{volume}: not found" in line for line in ended.errors):
             raise ProgramError(f"the backup has no volume {volume}: choose another one with --at")

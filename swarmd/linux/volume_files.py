@@ -14,6 +14,7 @@ from pathlib import Path
 
 from swarmd.errors import ProgramError
 from swarmd.linux import programs, tar
+from swarmd.linux.confinement import OldKernel
 from swarmd.ports import Connection, Timestamp
 from swarmd.ports.volumes import Progress
 
@@ -74,7 +75,9 @@ class HostVolumeFiles:
         """See `VolumeFiles`.  `du` prints the sum even if files vanish meanwhile."""
         lines: list[bytes] = []
         argv = ("du", "--summarize", "--block-size=1")
-        ended = await programs.run(argv, cwd=path, stdout=lines.append, volumes=[path])
+        ended = await programs.run(
+            argv, cwd=path, stdout=lines.append, volumes=[path], old_kernel=OldKernel.RUN
+        )
         if not lines:
             raise _failure("du", ended)
         return int(lines[0].split()[0])
@@ -95,7 +98,12 @@ class HostVolumeFiles:
             await _connected(
                 connection,
                 lambda end: programs.run(
-                    argv, environment={"VOLUME": path}, stdin=end, stdout=end, volumes=[path]
+                    argv,
+                    environment={"VOLUME": path},
+                    stdin=end,
+                    stdout=end,
+                    volumes=[path],
+                    old_kernel=OldKernel.RUN,
                 ),
             )
 
@@ -113,7 +121,9 @@ class HostVolumeFiles:
         )
         ended = await _connected(
             connection,
-            lambda end: programs.run(argv, cwd=path, stdin=end, volumes=[path]),
+            lambda end: programs.run(
+                argv, cwd=path, stdin=end, volumes=[path], old_kernel=OldKernel.RUN
+            ),
             progress,
         )
         if ended.status and (live_since is None or ended.status not in _CHANGED_MEANWHILE):
@@ -186,7 +196,8 @@ async def _from_peer(connection: Connection, end: socket.socket, progress: Progr
 
 
 async def _run(path: str, *argv: str) -> None:
-    if (ended := await programs.run(argv, cwd=path, volumes=[path])).status:
+    ended = await programs.run(argv, cwd=path, volumes=[path], old_kernel=OldKernel.RUN)
+    if ended.status:
         raise _failure(argv[0], ended)
 
 

@@ -117,3 +117,56 @@ def test_restic_is_confined_and_still_reaches_its_repository(
     assert (tmp_path / "log").read_text().count(REFUSED) == 2
     assert (target / "file").read_text() == "own"
     assert (target / "out").readlink() == tmp_path / "host"
+
+
+@pytest.fixture
+def old_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Before 5.10, Linux ignores MS_NOSYMFOLLOW."""
+    monkeypatch.setattr(confinement, "_RESTRICTIONS", os.ST_NODEV | os.ST_NOSUID | os.ST_NOEXEC)
+
+
+@pytest.mark.usefixtures("old_kernel")
+def test_a_volume_moves_on_an_old_kernel(volume: Path, tmp_path: Path) -> None:
+    target = tmp_path / "new" / "_data"
+    assert asyncio.run(FILES.size(str(volume)))
+    asyncio.run(copy(volume, target, is_live=True))
+    assert (target / "file").read_text() == "own"
+    assert (target / "out").is_symlink()
+
+
+@pytest.mark.usefixtures("old_kernel")
+def test_on_an_old_kernel_a_backup_does_not_see_a_directory_become_a_link(
+    volume: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    target, folder = tmp_path / "new" / "_data", volume / "folder"
+    (volume.parent / "swarmd-links" / "left by a crash").mkdir(parents=True)
+    folder.mkdir(0o750)
+    (folder / "marker").hardlink_to(volume / "file")
+    os.chown(folder, 70, 71)
+    os.setxattr(folder, "trusted.note", b"kept")
+    before = folder.stat()
+    script = f"""case "$*" in *" backup "*)
+            (cd -P "/proc/{os.getpid()}/fd/$VOLUME" && mv folder gone && cp -P out folder) || exit
+        esac; exec {programs.find("restic")} "$@" """
+    install(tmp_path, monkeypatch, "restic", script)
+    descriptor = os.open(volume, os.O_RDONLY)  # the volume as its container has it
+    environment = {"RESTIC_PASSWORD": "x", "VOLUME": str(descriptor)}
+    repository = Repository(location=f"{tmp_path}/store", environment=environment)
+
+    async def save_and_restore() -> None:
+        restic = Restic()
+        await restic.open(repository, creates=True)
+        saved = await restic.save(repository, (str(volume),), lambda _: None, host="a.1", tags=[])
+        await restic.restore(repository, saved.id, "a volume", str(target), lambda _: None)
+
+    asyncio.run(save_and_restore())
+    os.close(descriptor)
+    assert (folder / "marker").read_text() == "of the host\n"
+    assert (target / "folder" / "marker").read_text() == "own"
+    assert (target / "folder" / "marker").samefile(target / "file")
+    assert (target / "out").is_symlink()
+    after = (target / "folder").lstat()
+    for field in ("st_mode", "st_uid", "st_gid", "st_mtime_ns"):
+        assert getattr(after, field) == getattr(before, field)
+    assert os.getxattr(target / "folder", "trusted.note") == b"kept"
+    assert [*volume.parent.iterdir()] == [volume]
