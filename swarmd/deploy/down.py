@@ -16,7 +16,9 @@ from swarmd.deploy.up import relabel
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import home_service
+from swarmd.model.storage.operation import KEPT_SUFFIX
 from swarmd.model.storage.volumes import old_copy_label
+from swarmd.model.storage.writers import describe_holders
 
 #: A node removes the containers of a removed service a little later.
 _TRIES, _PAUSE_S = 60, 0.5
@@ -54,13 +56,18 @@ def own_volumes(
     patterns += [re.escape(f"{stack}_{one}") + ".+" for one in (UNNAMED, DATA_DIRECTORY)]
     external = external_objects(loaded)
     matches = re.compile("|".join(patterns)).fullmatch
-    return lambda name: ("volume", name) not in external and matches(name) is not None
+
+    def is_own(name: str) -> bool:
+        original = KEPT_SUFFIX.sub("", name)
+        return ("volume", original) not in external and matches(original) is not None
+
+    return is_own
 
 
 def remove_volumes(
     client: Client, stack: str, volumes: Sequence[Json], messages: Messages
 ) -> tuple[set[str], list[str]]:
-    """Remove these volumes of the nodes' list, but no data directory.
+    """Remove these volumes of the nodes' list, but no data directory and no data that was set aside.
 
     Returns the nodes that keep one, and the problems.
     """
@@ -69,6 +76,15 @@ def remove_volumes(
         what = one_line(f"volume {one['Name']} on {one['Hostname']}")
         if one["Name"].startswith(f"{stack}_{DATA_DIRECTORY}"):
             messages.progress(f"Keeping {what}: it is a data directory, which Compose keeps too")
+            kept.add(one["NodeID"])
+            continue
+        if KEPT_SUFFIX.search(one["Name"]):
+            command = one_line(f"swarmd volume rm --force --node {one['NodeID']} {one['Name']}")
+            messages.progress(f"Keeping {what}, which was set aside. To delete it: {command}")
+            continue
+        if containers := one.get("ForeignContainers"):
+            reason = describe_holders(containers, one["Hostname"])
+            problems.append(one_line(f"{what} stays, because {reason}"))
             kept.add(one["NodeID"])
             continue
         messages.progress(f"Removing {what}")

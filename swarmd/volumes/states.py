@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
+from itertools import filterfalse
 from typing import NamedTuple
 
 import msgspec
@@ -21,6 +22,8 @@ from swarmd.volumes.repository import last_good
 from swarmd.volumes.slots import bound_slots, expanded, sharers
 from swarmd.wire.times import rfc3339
 
+#: A task's container may outlast the task's record.
+_TASK_CONTAINER = re.compile(r".+\.[0-9a-z]{25}")
 _ANONYMOUS = re.compile("[0-9a-f]{64}")
 #: What operations add to the names of their new volumes.
 _INCOMING = re.compile("-incoming-[0-9a-z]{8}$")
@@ -55,6 +58,10 @@ class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     is_anonymous: bool
     #: the time of the last good backup of the slot that has it here; None if there is none
     last_backup: str | None
+    #: the containers outside the swarm that have it; the engine removes no such volume
+    foreign_containers: tuple[str, ...] = ()
+    #: its slot has lost its data, so even an old copy may be the best that is left
+    has_loss: bool = False
 
 
 class _Namer(NamedTuple):
@@ -63,6 +70,8 @@ class _Namer(NamedTuple):
     title: str
     #: it is sticky, and its home is another node
     has_moved: bool
+    #: it has lost its data, and no user has accepted that
+    has_loss: bool
 
 
 def node_volumes(view: View, found: Mapping[NodeID, Sequence[Volume]]) -> Iterator[NodeVolume]:
@@ -72,7 +81,11 @@ def node_volumes(view: View, found: Mapping[NodeID, Sequence[Volume]]) -> Iterat
     for node_id, volumes in found.items():
         node = view.nodes()[node_id]
         for volume in volumes:
-            state, used_by = _state(view, node, volume, list(specs.naming(node, volume)))
+            namers = list(specs.naming(node, volume))
+            state, used_by = _state(view, node, volume, namers)
+            containers = sorted((*volume.running, *volume.stopped))
+            if (name := KEPT_SUFFIX.sub("", volume.name)) != volume.name:
+                namers += specs.naming(node, msgspec.structs.replace(volume, name=name))
             yield NodeVolume(
                 name=volume.name,
                 node_id=node_id,
@@ -83,6 +96,8 @@ def node_volumes(view: View, found: Mapping[NodeID, Sequence[Volume]]) -> Iterat
                 used_by=tuple(sorted(set(used_by))),
                 is_anonymous=bool(_ANONYMOUS.fullmatch(volume.name)),
                 last_backup=saved.get((node_id, volume.name)),
+                foreign_containers=tuple(filterfalse(_TASK_CONTAINER.fullmatch, containers)),
+                has_loss=any(namer.has_loss for namer in namers),
             )
 
 
@@ -119,12 +134,15 @@ def _state(
         return State.IN_USE, [_task_name(view, name) or name for name in volume.running]
     # The containers of ended tasks are kept only for their logs.
     stopped = [name for name in volume.stopped if not _task_name(view, name)]
-    if waiting := [*stopped, *(one.title for one in namers if not one.has_moved)]:
-        return State.IDLE, waiting
+    waiting = [namer.title for namer in namers if not namer.has_moved]
+    is_marked = old_copy_label(volume.name) in node.spec.labels
+    if waiting or (stopped and not is_marked):
+        return State.IDLE, [*stopped, *waiting]
     if _INCOMING.search(volume.name) or _is_being_switched(view, node, volume.name):
         return State.IN_USE, ["a move or restore"]
-    is_kept = KEPT_SUFFIX.search(volume.name) or old_copy_label(volume.name) in node.spec.labels
-    return State.OLD_COPY if namers or is_kept else State.ORPHAN, [one.title for one in namers]
+    is_old = namers or is_marked or KEPT_SUFFIX.search(volume.name)
+    users = [*stopped, *(namer.title for namer in namers)]
+    return State.OLD_COPY if is_old else State.ORPHAN, users
 
 
 def _is_being_switched(view: View, node: Node, name: str) -> bool:
@@ -160,6 +178,7 @@ class _Specs:
                     self._plain.setdefault(name, []).append(service)
         self._labels = {label for node in view.nodes().values() for label in node.spec.labels}
         self._labels.update(view.losses())
+        self._lost = {loss.id for loss in view.losses().values() if not loss.is_accepted}
         self._with_homes = set(map(home_service, self._labels))
 
     def naming(self, node: Node, volume: Volume) -> Iterator[_Namer]:
@@ -182,7 +201,8 @@ class _Specs:
                 return [self._whole(node, volume, service)]
             label = home_label(service.name, slot)
             is_elsewhere = label in self._labels and label not in _own(self._view, node)
-            return [_Namer(f"{service.name}.{slot}", is_elsewhere and self._ties(service, volume))]
+            has_moved = is_elsewhere and self._ties(service, volume)
+            return [_Namer(f"{service.name}.{slot}", has_moved, label in self._lost)]
         return []
 
     def _whole(self, node: Node, volume: Volume, service: Service) -> _Namer:
@@ -190,7 +210,8 @@ class _Specs:
         owner, _ = home_slot(self._view.spec(service).labels, service.name, 1)
         is_here = owner in map(home_service, _own(self._view, node))
         is_elsewhere = owner in self._with_homes and not is_here
-        return _Namer(service.name, is_elsewhere and self._ties(service, volume))
+        has_loss = owner in map(home_service, self._lost)
+        return _Namer(service.name, is_elsewhere and self._ties(service, volume), has_loss)
 
     def _ties(self, service: Service, volume: Volume) -> bool:
         """Whether only the copy at home counts."""

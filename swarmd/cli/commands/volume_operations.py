@@ -18,6 +18,7 @@ from swarmd.client.http import Client, filters, path
 from swarmd.client.operations import OPERATIONS, chosen_backup, followed, local_time
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import in_values, one_line
+from swarmd.model.storage.writers import build_remove_command
 
 AT_HELP = 'The last backup up to this time ("yesterday", "6h", "2026-12-24 18:00"), or with this id'
 _DRY_RUN = switch("--dry-run", text="Show what would happen, without doing it")
@@ -104,8 +105,7 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
     requests, problems = [], []
     for slot in sorted(down | {loss["Slot"] for loss in losses if loss["IsWaiting"]}):
         try:
-            found = chosen_backup(client.list("/swarmd/backups", {"of": slot}), at, slot)
-            request = _restoring(found, node) | {"IfLost": True}
+            request = _restoring(_choose_lost_backup(client, slot, at), node) | {"IfLost": True}
             client.post(OPERATIONS, request, {"dry-run": "1"})
         except SwarmError as error:
             awaited = "its node" if slot in down else "its data"
@@ -122,6 +122,15 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
         problems.append(str(error))
     if problems:
         raise SeveralError(problems)
+
+
+def _choose_lost_backup(client: Client, slot: str, at: str) -> Json:
+    if backups := client.list("/swarmd/backups", {"of": slot}):
+        return chosen_backup(backups, at, slot)
+    raise PreconditionError(
+        f"{slot} has no backup in the swarm's repository. "
+        f"`swarmd service explain {slot.rpartition('.')[0]}` shows what is left to do"
+    )
 
 
 @command("accept-loss", "SLOT", count=(1, 1))
@@ -243,7 +252,7 @@ def report_outcomes(client: Client, ended: Sequence[Json]) -> None:
     problems = [f"the {one['Title']} {one['Text']}" for one in ended if one["Phase"] == "failed"]
     for one in (one for one in ended if one["Phase"] == "done"):
         problem = _start_problem(client, one["Slot"]) if one["StopsTask"] else ""
-        click.echo("\n".join(_outcome(one, has_started=not problem)))
+        click.echo("\n".join(_outcome(client, one, has_started=not problem)))
         for warning in one.get("Warnings", ()):
             click.echo(f"WARNING: {warning}", err=True)
         problems += [problem] if problem else []
@@ -251,7 +260,7 @@ def report_outcomes(client: Client, ended: Sequence[Json]) -> None:
         raise SeveralError(problems)
 
 
-def _outcome(one: Json, *, has_started: bool) -> Iterator[str]:
+def _outcome(client: Client, one: Json, *, has_started: bool) -> Iterator[str]:
     slot, node, volumes = one["Slot"], one["Node"], " ".join(one["Volumes"])
     match one["Action"]:
         case "move":
@@ -260,6 +269,8 @@ def _outcome(one: Json, *, has_started: bool) -> Iterator[str]:
                 yield f"{one['Source']} keeps the old copy. Leave it there until {slot} runs."
             elif volumes:
                 yield f"{one['Source']} keeps the old copy. An administrator can remove it:"
+                if containers := _list_holders(client, one):
+                    yield f"    {build_remove_command(containers, one['Source'])}"
                 yield f"    swarmd volume rm --node {one['Source']} {volumes}"
         case "restore":
             yield f"{slot} has the data of the backup now, on {node}."
@@ -273,6 +284,22 @@ def _outcome(one: Json, *, has_started: bool) -> Iterator[str]:
             yield f"The backup of {slot} can be restored."
     if one["Kept"]:
         yield f"The data that {node} had before is in volume {', '.join(one['Kept'])}."
+
+
+def _list_holders(client: Client, move: Json) -> list[str]:
+    """The stopped containers outside the swarm, such as Compose's, that have a move's old copies."""
+    try:
+        volumes = in_values(client.get("/swarmd/volumes"))["Volumes"]
+    except SwarmError:
+        return []  # the move has succeeded, and `volume rm` names them too
+    names = {
+        name
+        for volume in volumes
+        if volume["Hostname"] == move["Source"] and volume["Name"] in move["Volumes"]
+        if volume["State"] == "old copy"
+        for name in volume.get("ForeignContainers", ())
+    }
+    return sorted(names)
 
 
 def _start_problem(client: Client, slot: str) -> str:

@@ -11,8 +11,9 @@ from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.storage.operation import KEPT_SUFFIX
 from swarmd.model.storage.volumes import old_copy_label
+from swarmd.model.storage.writers import describe_holders
 
-_OLD_COPY, _ORPHAN = "old copy", "orphan"
+_OLD_COPY, _ORPHAN, _IDLE = "old copy", "orphan", "idle"
 
 
 @command("rm", "[VOLUME...]", count=(0, None))
@@ -44,6 +45,7 @@ def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> No
             for copy in _select_copies(name, volumes):
                 if not flags["force"]:
                     _check_superseded(copy, listed["Volumes"])
+                _check_detached(copy)
                 if not flags["dry_run"]:
                     _remove(client, copy)
                 verb = "Would remove" if flags["dry_run"] else "Removed"
@@ -72,6 +74,9 @@ def _select_copies(name: str, volumes: Sequence[Json]) -> list[Json]:
     if len(copies) > 1:
         nodes = " and ".join(sorted(map(_get_node_name, copies)))
         raise InvalidArgumentError(f"{nodes} each have a volume {name}: choose one with --node")
+    is_only_attached = copies[0]["UsedBy"] == copies[0].get("ForeignContainers")
+    if copies[0]["State"] == _IDLE and is_only_attached:
+        _check_detached(copies[0])
     if copies[0]["State"] != _ORPHAN:
         users = ", ".join(copies[0]["UsedBy"])
         raise PreconditionError(
@@ -81,10 +86,16 @@ def _select_copies(name: str, volumes: Sequence[Json]) -> list[Json]:
     return copies
 
 
+def _check_detached(copy: Json) -> None:
+    if containers := copy.get("ForeignContainers"):
+        reason = describe_holders(containers, _get_node_name(copy))
+        raise PreconditionError(f"{_describe(copy)} stays, because {reason}")
+
+
 def _check_superseded(copy: Json, volumes: Sequence[Json]) -> None:
     name = KEPT_SUFFIX.sub("", copy["Name"])
     has_current = any(volume["Name"] == name and volume["State"] != _OLD_COPY for volume in volumes)
-    if copy["State"] != _OLD_COPY or not has_current:
+    if copy["State"] != _OLD_COPY or not has_current or copy.get("HasLoss"):
         raise PreconditionError(
             f"{_describe(copy)} may be the only copy of its data, so it stays. "
             "Only if that data is no longer wanted, add --force"

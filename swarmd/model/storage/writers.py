@@ -128,6 +128,20 @@ def describe_wait(
     return ""
 
 
+def build_remove_command(containers: Sequence[str], host: str) -> str:
+    """The command that lets the engine remove the volumes of these containers.  It removes no volume."""
+    names = shlex.join(containers)
+    return f"docker stop {names} && docker rm {names}  # on {host}"
+
+
+def describe_holders(containers: Sequence[str], host: str) -> str:
+    """Why a volume cannot be removed, and the remedy."""
+    return (
+        f"it is attached to {' and '.join(containers)}, outside the swarm. If that is no longer "
+        f"needed, try again after: {build_remove_command(containers, host)}"
+    )
+
+
 def build_network_command(network: str, project: str) -> str:
     """The command that frees the name of a Compose network.  `down` would orphan anonymous volumes."""
     return (

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import time
@@ -43,11 +44,12 @@ def test_a_network_that_the_engine_keeps_and_does_not_list_is_named_with_the_way
         alone.eventually("the driver's note", lambda: writes() >= _COMMIT)
     lab.start_engine(host)
     alone.eventually("it is said", lambda: "and does not list it" in log.read_text())
-    assert "remove network/files/local-kv.db from its data root" in log.read_text()
+    (named,) = set(re.findall(r"remove (\S+) from its data root", log.read_text()))
 
     # The way out that it names.
+    data_root = alone.engine_docker(1, "info", "--format", "{{.DockerRootDir}}").strip()
     lab.stop_engine(host)
-    engine.forget_networks()
+    lab.run(host, ["rm", f"{data_root}/{named}"])
     lab.start_engine(host)
     publish = ("service", "create", "--detach", "--name", "web", "--publish", "8080:80")
     alone.docker(1, *publish, "busybox", "sh", "-c", WEB)

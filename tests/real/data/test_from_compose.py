@@ -160,3 +160,6 @@ def test_the_printed_advice_keeps_every_row(operator: Operator, tmp_path: Path) 
         for command in advice:
             operator.run(1, command)
         operator.check_rows(300)
+        operator.follow(operator.run(1, "swarmd down --volumes", status=1))
+        operator.run(1, "swarmd down --volumes")
+        assert "ledger_data" not in swarm.engine_docker(1, "volume", "ls", "-q").split()

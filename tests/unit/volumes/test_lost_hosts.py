@@ -242,6 +242,8 @@ def test_a_slot_that_started_empty_returns_to_its_host(story: Story, is_removed:
     else:
         story.scene.swarm.loop.call_soon(story.scene.world.revive, story.home)
     story.user.wait(20)
+    assert "may be the only copy" in story.run("swarmd volume rm --old-copies", 1)
+    assert story.scene.writes(story.old)
 
     story.scene.checks.forget(1)
     add, remove, accept, _ = find_commands(story.read_status())

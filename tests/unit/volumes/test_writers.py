@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -44,6 +45,23 @@ def user(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Terminal]:
 
 def start_foreign(user: Terminal, labels: dict[str, str]) -> str:
     return user.swarm.second.engine.add_foreign("blog-db-1", "blog_data", labels)
+
+
+def follow_on_engines(user: Terminal, text: str) -> None:
+    """Carry out the docker commands of a message, each on the host that its line names."""
+    engines = {machine.name: machine.engine for machine in user.swarm.world.machines}
+    for line, host in re.findall(r"(docker .+)  # on (\w+)$", text, re.MULTILINE):
+        engine = engines[host]
+        for command in line.split(" && "):
+            _, verb, *flags, name = command.split()
+            (container,) = (found for found in engine.containers.values() if found.name == name)
+            if verb == "stop":
+                engine.exited(container.id, 0)
+            elif verb == "rm":
+                assert container.status == "exited"
+                engine.lose(container.id)
+            else:  # no simulated container has a restart policy
+                assert (verb, flags) == ("update", ["--restart=no"])
 
 
 def list_running(user: Terminal) -> set[str]:
@@ -169,7 +187,38 @@ def test_up_refuses_any_user_of_the_volume_on_an_older_node(
 ) -> None:
     monkeypatch.setattr("swarmd.volumes.report.WRITERS_LEVEL", 1000)
     start_foreign(user, {})
-    assert "docker stop blog-db-1  # on h2" in user.refused(user.swarm.first, UP)
+    text = user.refused(user.swarm.first, UP)
+    assert "docker stop blog-db-1  # on h2" in text
+    follow_on_engines(user, text)
+    user.ok(user.swarm.first, UP)
+    assert list_running(user) == {"blog_db"}
+
+
+@pytest.mark.slow
+def test_a_stopped_container_is_removed_before_its_volume(user: Terminal) -> None:
+    manager, engine = user.swarm.first, user.swarm.second.engine
+    Path("compose.yaml").write_text(FILE.replace("==h2", "!=h3"))
+    engine.exited(start_foreign(user, OF_COMPOSE), 0)
+    assert "docker rm blog-db-1" in user.refused(manager, "swarmd volume rm --force blog_data")
+    user.ok(manager, UP)
+    advice = user.ok(manager, "swarmd volume move blog_db h1")
+    assert "old copy" in user.ok(manager, "swarmd volume ls")
+    for command in ("swarmd volume rm --old-copies --dry-run", find_commands(advice)[-1]):
+        assert "docker rm blog-db-1  # on h2" in user.refused(manager, command)
+    follow_on_engines(user, advice)
+    user.ok(manager, find_commands(advice)[-1])
+    assert (list(engine.volumes), list(manager.engine.volumes)) == ([], ["blog_data"])
+
+
+@pytest.mark.slow
+def test_down_says_how_to_delete_each_volume_that_it_leaves(user: Terminal) -> None:
+    manager, engine = user.swarm.first, user.swarm.second.engine
+    user.ok(manager, UP)
+    start_foreign(user, {SIDECAR_LABEL: "yes"})
+    engine.volume("blog_data-before-20260101T000000Z", {})
+    follow_on_engines(user, user.refused(manager, "swarmd down --volumes"))
+    user.follow(manager, user.ok(manager, "swarmd down --volumes"))
+    assert not engine.volumes
 
 
 def test_up_starts_no_new_volume_while_a_node_is_silent(user: Terminal) -> None:

@@ -25,6 +25,7 @@ NODE = {
     "GET /nodes/n1": {"ID": "n1", "Version": {"Index": 7}, "Spec": {"Availability": "active"}},
     "POST /nodes/n1/update": {},
     "GET /swarmd/whatif": {"Warnings": ["cache would move without its data in /c."]},
+    "GET /swarmd/volumes": {"Volumes": []},
     "GET /tasks": [{"ID": "t", "Slot": 1, "Status": {"State": "running"}}],
     QUEUE: PLAN,
 }
@@ -70,6 +71,7 @@ def test_a_lost_slot_without_a_backup_is_named_and_the_others_are_restored(cli: 
     ran = cli("volume", "restore", "--lost", "--detach")
     assert ran.code == 1
     assert ran.err.startswith("queue.1 keeps waiting for its node: queue.1 has no backup")
+    assert "`swarmd service explain queue`" in ran.err
     assert {(one["Slot"], one["IfLost"]) for one in cli.canned.bodies(QUEUE)} == {("db.1", True)}
 
 
