@@ -11,6 +11,7 @@ import copy
 import hashlib
 import posixpath
 import re
+import shlex
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
@@ -129,6 +130,9 @@ class _Carrier:
             files = self._look(path)
         except InvalidArgumentError as error:
             advice = f". {_FOR_DATA}, or move the folder away to start empty" if writer else ""
+            if writer and is_inside:
+                command = f"swarmd volume import SERVICE {shlex.quote(shown)}"
+                advice += f". To bring a folder's data along, run `{command}` first"
             raise at.refusal(f"{shown} {error}{advice}") from error
         if files and any(posixpath.basename(one.name) not in _KEEPERS for one in files):
             _check_travel(shown, files, at, is_written=writer is not None)

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.advice import find_commands
 from tests.real.swarm import SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real
@@ -216,7 +217,8 @@ def test_a_token_imports_a_folder_before_the_first_up_and_exports_it(
     show, volume = SHOW.replace("-lt 9000", "-ge 0"), "moved-in_dir.pg"  # holes are filled
     before = laptop(f'mkdir pg; cd pg; {FILL}python3 -c "{XATTR}" .; {show}')
     swarm.eventually("the API listens", lambda: "Ready" in laptop("swarmd node ls || true"))
-    assert f"Volume {volume} on" in laptop("swarmd volume import db ./pg")
+    (advice,) = find_commands(laptop("! swarmd up"), SERVICE="db")
+    assert f"Volume {volume} on" in laptop(advice)
     laptop("swarmd up -d --pull never")
     (task,) = swarm.running("moved-in_db")
     assert within(swarm, task.place, show, volume) == before
