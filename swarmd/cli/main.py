@@ -404,7 +404,7 @@ front = LazyGroup(
 
 
 @click.pass_context
-def _start(ctx: click.Context, host: str, **flags: object) -> None:
+def _start(ctx: click.Context, /, host: str, **flags: object) -> None:
     is_given = ctx.get_parameter_source("host") is not ParameterSource.DEFAULT
     ctx.obj = Session(host if is_given else default_host())
     ctx.obj.project_flags = project.read_flags(ctx, flags)

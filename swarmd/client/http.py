@@ -249,7 +249,8 @@ class Client:
             stream: Duplex = duplex.TlsDuplex(https.server_at(self.host))
         else:
             stream = duplex.Duplex(_connected(self.host, None))
-        with stream.connection, BufferedReader(stream) as reader:
+        reader: BufferedReader = BufferedReader(stream)
+        with stream.connection, reader:
             stream.send(_head("POST", path, query, headers, len(data)) + data)
             response = Response(reader, stream.connection)
             if response.status >= 400:

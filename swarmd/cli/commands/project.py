@@ -143,10 +143,10 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
         restarted=tasks.restarted,
     )
 
+    @name_missing_grants(client, builds=plan.has_builds)
     def rehearse(messages: Messages, how: Options) -> None:
         plan.set_homes(planned)
-        with name_missing_grants(client, builds=plan.has_builds):
-            send(planned, rollout.guard(specs), how, messages)
+        send(planned, rollout.guard(specs), how, messages)
 
     planned = PlannedClient(client.host)
     if flags["dry_run"]:

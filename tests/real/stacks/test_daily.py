@@ -7,6 +7,7 @@ import os
 import pty
 import random
 import shlex
+import socket
 import subprocess
 import sys
 import termios
@@ -17,7 +18,7 @@ import pytest
 
 from tests.real.api.test_tokens import People
 from tests.real.shop_load import outside
-from tests.real.swarm import RealSwarm
+from tests.real.swarm import SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real
 
@@ -104,6 +105,16 @@ def laptop(
     formed.empty()
 
 
+def test_run_works_before_the_first_up(laptop: Laptop) -> None:
+    line = "run --rm --pull never -e A=b -u 7 -w /tmp web sh -c 'echo $A $MODE $(id -u) $PWD $(cat); exit 3'"
+    assert laptop.compare("run --rm --pull never db sh -c 'echo seed > /data/index.html'") == (
+        0,
+        [],
+    )
+    assert laptop.compare(line, b"typed") == (3, ["b file 7 /tmp typed"])
+    assert laptop.compare("ps --all --services") == (0, ["db"])
+
+
 def test_ps_and_logs_show_what_compose_shows(laptop: Laptop) -> None:
     laptop.both("-f compose.yaml up -d --pull never")
     shown = laptop.compare("ps --format '{{.Service}} {{.State}}'")
@@ -125,7 +136,7 @@ def test_exec_has_the_flags_the_input_and_the_status(laptop: Laptop) -> None:
     assert laptop.run("swarmd exec daily_db.1 cat", b"only with -i") == (0, b"", "")
 
 
-@pytest.mark.parametrize("verb", ["exec"])
+@pytest.mark.parametrize("verb", ["exec", "run --rm --no-deps"])
 def test_a_terminal_is_lent_and_given_back(laptop: Laptop, verb: str) -> None:
     master, slave = pty.openpty()
     termios.tcsetwinsize(slave, (31, 97))
@@ -142,10 +153,73 @@ def test_a_terminal_is_lent_and_given_back(laptop: Laptop, verb: str) -> None:
     os.close(slave)
 
 
+def test_run_shares_named_volumes_and_passes_every_byte(laptop: Laptop) -> None:
+    laptop.both("exec db touch /unnamed/row")
+    line = "run --entrypoint 'sh -c' db 'ls /unnamed; cat /data/index.html; wget -qO- db'"
+    assert laptop.compare(line) == (0, ["seed", "seed", "up", "up"])
+    assert laptop.compare("ps -a --format {{.State}} db") == (0, ["exited", "running"])
+    assert laptop.run("swarmd run --rm db cat", BLOB)[:2] == (0, BLOB)
+    status, _, errors = laptop.run("swarmd run --rm db nothing")
+    assert (status, "executable file not found" in errors) == (1, True)
+
+
+def test_stop_start_and_restart_keep_the_data(laptop: Laptop) -> None:
+    laptop.both("stop")
+    assert laptop.compare("ps -a --format {{.State}} web") == (0, ["exited", "exited"])
+    assert laptop.compare("exec db true")[0] == 1
+    assert laptop.run("swarmd logs db")[1] == b"db-1  | up\n"
+    laptop.both("start web")
+    laptop.both("restart db")
+    kept = laptop.compare("exec db sh -c 'ls /unnamed; cat /data/index.html'")
+    assert kept == (0, ["row", "seed", "up", "up", "up"])
+    laptop.both("stop web")
+    laptop.both("up -d --pull never")
+    assert laptop.compare("ps --format {{.Service}}") == (0, ["db", "web", "web"])
+
+
+def test_forward_reaches_a_port_that_is_not_published(laptop: Laptop) -> None:
+    assert "connection refused" in laptop.run("swarmd forward db 0:81")[2]
+    with laptop.start("swarmd forward db 0:7") as process, outside(laptop.swarm) as thread:
+        try:
+            address = "127.0.0.1", int(process.stdout.readline().split()[1].split(b":")[1])
+            with thread.submit(socket.create_connection, address, 30).result() as connection:
+                thread.submit(
+                    lambda: (connection.sendall(BLOB), connection.shutdown(socket.SHUT_WR))
+                )
+                assert b"".join(iter(lambda: connection.recv(1 << 16), b"")) == BLOB
+        finally:
+            process.kill()
+
+
+def test_a_token_enters_only_the_tasks_that_it_could_deploy(laptop: Laptop) -> None:
+    people = laptop.people
+    flags = ("--name=ops_net", "--label=com.docker.stack.namespace=ops", "--mount=dst=/unnamed")
+    people.root("service", "create", "-d", "--no-resolve-image", *flags, *SLEEP)
+    laptop.swarm.settled("ops_net", 1)
+    task = people.root("service", "ps", "-q", "--no-trunc", "ops_net").decode().strip()
+    token = people.token("--role=deploy", "--stack=ops", "ops")  # it lacks `managers`
+    for call in ("attach", "resize", "forward?port=80"):
+        line = f"POST /swarmd/tasks/{task}/{call}"
+        assert (people.status(line, laptop.token), people.status(line, token)) == (404, 403)
+    assert "would lose the data" in laptop.run("swarmd -p ops restart", token=token)[2]
+    assert laptop.run("swarmd -p ops restart -V", token=token)[0] == 0
+
+
+def test_a_token_learns_of_all_missing_grants_at_once(laptop: Laptop) -> None:
+    (laptop.people.folder / "Dockerfile").write_text("FROM busybox\n")
+    more = "services: {a: {build: ., ports: ['8471:80']}, b: {image: busybox, cap_add: [SYS_TIME]}}"
+    (laptop.people.folder / "more.yaml").write_text(more)
+    line = "swarmd -f more.yaml up --dry-run --pull never"
+    advice = shlex.split(laptop.run(line)[2].splitlines()[-1])
+    assert advice.count("--grant-add") == 3
+    laptop.people.root(*advice[1:])
+    assert laptop.run(line)[0] == 2
+
+
 def test_a_reader_may_only_look(laptop: Laptop) -> None:
     token = laptop.people.token("--role=read", "--stack=daily", "reader")
     assert b"daily_db.1" in laptop.run("swarmd ps", token=token)[1]
     assert b"db-1  | up" in laptop.run("swarmd logs db", token=token)[1]
-    for line in ("exec db true",):
+    for line in ("exec db true", "stop web", "forward db 0:80"):
         status, _, errors = laptop.run(f"swarmd {line}", token=token)
         assert (status, "needs the role" in errors) == (1, True)

@@ -5,6 +5,7 @@ import pytest
 from swarmd.autoscale.scaler import rescaled
 from swarmd.dispatcher.control.passes import DirtySet, control
 from swarmd.model.service import Scaling
+from swarmd.model.spec import SECOND
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.stacks.content import members, revisions
 from swarmd.store.entry import PatchTask
@@ -93,6 +94,32 @@ async def test_a_start_repeats_completed_work_and_an_update_does_not(root: Clien
     await run_round(root)
     assert len(list_tasks(root)) == 1
     assert len(await order(root, "start")) == 1
+
+
+async def test_a_stopped_job_starts_no_scheduled_run(root: Client) -> None:
+    body = spec(Mode={"ReplicatedJob": {}}, labels={"swarmd.schedule": "* * * * *"})
+    await root.ok("POST /services/create", body)
+    await order(root, "stop")
+    root.api.cluster.now += 120 * SECOND
+    await run_round(root)
+    assert list_tasks(root) == []
+    await order(root, "start")
+    assert len(list_tasks(root)) == 1
+
+
+async def test_a_stop_in_the_middle_of_an_update_does_not_fail_it(root: Client) -> None:
+    await root.ok("POST /services/create", spec(Mode=TWO))
+    await settle(root)
+    parts = {"UpdateConfig": {"Order": "start-first", "Parallelism": 1, "Delay": 10 * SECOND}}
+    labels = {"swarmd.progress-deadline": "1m"}
+    body = spec(Mode=TWO, container={"Image": "web:2"}, labels=labels, **parts)
+    await root.ok("POST /services/shop_web/update", body, version=root.version)
+    await run_round(root)
+    assert await order(root, "stop") == set()
+    root.api.cluster.now += 3600 * SECOND
+    assert len(await order(root, "start")) == 2
+    status = (await root.ok("GET /services/shop_web"))["UpdateStatus"]
+    assert status["State"] in ("updating", "completed")
 
 
 async def test_an_order_needs_the_role_operate_and_the_stack(root: Client) -> None:
