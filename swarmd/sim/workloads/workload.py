@@ -125,8 +125,17 @@ class Workload:
             case ServiceWish() as wish if self._chance.random() < 0.2:
                 gone = msgspec.structs.replace(wish, is_removed=True)
                 await self._wish(name, gone, "service_remove", "DELETE")
+            case ServiceWish() if self._world.seed % 15 == 4 and self._chance.random() < 0.4:
+                await self._cycle(name)
             case ServiceWish() as wish:
                 await self._update(name, wish)
+
+    async def _cycle(self, name: str) -> None:
+        """Restart the service, or stop and start it.  Afterwards it owes what it did before."""
+        wish, self._wishes.services[name] = self._wishes.services[name], None
+        for verb in self._chance.choice((("restart",), ("stop", "start"))):
+            await self._client.write(f"service_{verb}", "POST", name)
+        self._wishes.services[name] = wish
 
     async def _settle(self, name: str) -> None:
         """Nobody knows whether the service is there: remove it if it is, and begin anew."""

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.client.http import Client
 from tests.real.api.test_tokens import People
 from tests.real.shop_load import outside
 from tests.real.swarm import SLEEP, RealSwarm
@@ -223,3 +224,30 @@ def test_a_reader_may_only_look(laptop: Laptop) -> None:
     for line in ("exec db true", "stop web", "forward db 0:80"):
         status, _, errors = laptop.run(f"swarmd {line}", token=token)
         assert (status, "needs the role" in errors) == (1, True)
+
+
+def test_root_builds_runs_and_forwards_on_its_own_node(
+    laptop: Laptop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    people, swarm = laptop.people, laptop.swarm
+    folder = people.folder / "near"
+    folder.mkdir()
+    (folder / "Dockerfile").write_text("FROM busybox\nENV MADE=here\n")
+    placement = f"{{placement: {{constraints: [node.hostname=={swarm.host(1)}]}}}}"
+    (folder / "compose.yaml").write_text(
+        f"services: {{app: {{build: ., stop_signal: SIGKILL, deploy: {placement}}}}}"
+    )
+    monkeypatch.chdir(folder)
+    monkeypatch.setenv("PATH", f"{people.folder}:{os.environ['PATH']}")
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{swarm.lab.socket_path(swarm.host(1))}")
+    server = ("app", "nc", "-ll", "-p", "7", "-e", "echo", "hello")
+    assert people.root("run", "-d", "--name=greeter", "-p", "8474:7", *server) == b"near_greeter\n"
+    assert b"8474->7/tcp" in people.root("ps", "-a")
+    assert (
+        people.root("exec", "greeter", "sh", "-c", "echo $MADE $(cat)", given=b"too")
+        == b"here too\n"
+    )
+    client = Client(swarm.daemons[1].url)
+    task = people.root("service", "ps", "-q", "--no-trunc", "near_greeter").decode().strip()
+    with client.upgrade(f"/swarmd/tasks/{task}/forward", {"port": "7"}) as (_, output):
+        assert b"".join(output) == b"hello\n"  # the server speaks first
