@@ -2,7 +2,7 @@
 
 A database with a sticky slot, a migration, a web server that waits for both, a worker that is
 autoscaled to zero, and a scheduled dump.  A release changes some of them, and may break one.  It
-may be atomic, be deployed twice, or lose its client half-way.
+may be atomic or guarded, be deployed twice, or lose its client half-way.
 """
 
 import asyncio
@@ -13,6 +13,7 @@ from typing import Any
 from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
 from swarmd.model import settings
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.rollout import AUTO_ROLLBACK
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.per_slot import PER, expand_per_slot
 from swarmd.sim.checks.history import UnansweredError
@@ -69,7 +70,9 @@ class Application:
         self._is_busy = True
         try:
             self._prepare_release()
-            await self._deploy(self._chance.choice(("", "", "; atomic", "; atomic; timeout=20s")))
+            await self._deploy(
+                self._chance.choice(("", "; atomic; guarded", "; atomic", "; atomic; timeout=20s"))
+            )
         except UnansweredError:
             pass
         except SwarmError as error:
@@ -148,6 +151,7 @@ _LABELS: dict[str, dict[str, str]] = {
     WEB: {
         settings.DEPENDS_ON: f"{DB}:healthy,{MIGRATE}:completed",
         settings.RESTART_MAX_DELAY: "8s",
+        AUTO_ROLLBACK: "yes",
     },
     WORKER: {
         settings.DEPENDS_ON: WEB,

@@ -1,7 +1,11 @@
 """A move fetches the slot's image before it stops the task."""
 
+import json
+
 import pytest
 
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.settings import STICKY
 from swarmd.model.storage.operation import Phase
 from tests.unit.volumes.scene import Scene
 
@@ -23,5 +27,24 @@ def test_a_move_stops_nothing_until_the_new_node_has_the_image() -> None:
         await scene.reaches("move", Phase.STOPPING)
         assert engine.images
         await scene.runs_on(scene.other)
+
+    scene.play(story)
+
+
+def test_the_new_node_copies_a_built_image_before_it_has_a_task() -> None:
+    scene = Scene(managers=3)  # only they keep the image
+
+    async def story() -> None:
+        image = await scene.client.ship("shop", "db", b"layer")
+        container = json.loads(scene.spec({}))["TaskTemplate"]["ContainerSpec"]
+        await scene.update(
+            {NAMESPACE_LABEL: "shop", STICKY: "yes"}, ContainerSpec=container | {"Image": image}
+        )
+        await scene.until(lambda: image in scene.home.engine.images)
+        await scene.runs_on(scene.home)
+        assert image not in scene.other.engine.images
+        await scene.ask("move")
+        await scene.reaches("move", Phase.STOPPING)
+        assert image in scene.other.engine.images
 
     scene.play(story)
