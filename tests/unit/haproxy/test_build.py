@@ -24,7 +24,8 @@ def test_the_configuration_uses_only_what_the_build_has(
     route = ProxyRoute(service_id="id", host="a.test", port=80, users=(("ann", "$5$salt$x"),))
     files = config.files(ProxyTable(routes=(route,)), {}, [80], "/run", has_ipv6=False, lua=lua)
     assert ("lua" in files[config.CONFIG]) == (lua is not Lua.NONE)
-    assert ("filter" in "".join(files.values())) == (lua is Lua.FILTERS) == (lua not in WARNINGS)
+    assert ("filter" in files[config.CONFIG]) == (lua is Lua.FILTERS) == (lua not in WARNINGS)
+    assert ("register_filter" in files["swarmd.lua"]) == (lua is Lua.FILTERS)
 
 
 def test_a_version_before_2_4_is_refused() -> None:
