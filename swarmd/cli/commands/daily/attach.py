@@ -53,7 +53,7 @@ class OneOff:
         try:
             self._client.delete(path("services", self._service["ID"]))
         except SwarmError as error:
-            warn(f"{error}\nTo remove the one-off service: swarmd service rm {self._name}")
+            warn(f"{error}\nThe one-off service {self._name} may remain: see `swarmd ps --all`")
 
     def _follow(self) -> int:
         task = self._wait(lambda task: task["Status"]["State"] == "ready")

@@ -95,9 +95,7 @@ def _resolve_flags(flags: Mapping[str, Any]) -> dict[str, Any]:
     if flags["publish"] and flags["service_ports"]:
         raise InvalidArgumentError("--service-ports and --publish are incompatible")
     if flags["detach"] and flags["rm"]:
-        raise InvalidArgumentError(
-            "--rm has to wait for the command: leave out --detach, or use `swarmd service rm` later"
-        )
+        raise InvalidArgumentError("--rm has to wait for the command: leave out --detach or --rm")
     filed = [
         f"{key}={value}"
         for file in flags["env_from_file"]
