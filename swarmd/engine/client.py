@@ -309,15 +309,15 @@ class DockerEngine:
             for writer in volumes.parse_writers(listed, cluster_id)
             if writer.is_running
             or writer.task_id
-            or (with_stopped and await self._restarts_always(writer.id))
+            or (with_stopped and await self._starts_with_engine(writer.id))
         ]
         if all(writer.task_id for writer in writers):
             return ()
         return volumes.add_aliases(writers, await self._calls.call("GET", "/volumes"))
 
-    async def _restarts_always(self, container_id: str) -> bool:
+    async def _starts_with_engine(self, container_id: str) -> bool:
         path = f"/containers/{container_id}/json"
-        return bool(await self._inspected(path, volumes.restarts_always))
+        return bool(await self._inspected(path, volumes.starts_with_engine))
 
     async def volume_sizes(self) -> Mapping[str, int]:
         """Bytes by name.  An engine before 23.0 measures its images and containers too."""

@@ -59,6 +59,11 @@ class _Container(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 class _RestartPolicy(msgspec.Struct, frozen=True, rename="pascal"):
     name: str = ""
+    maximum_retry_count: int = 0
+
+
+class _State(msgspec.Struct, frozen=True, rename="pascal"):
+    exit_code: int = 0
 
 
 class _HostConfig(msgspec.Struct, frozen=True, rename="pascal"):
@@ -67,6 +72,8 @@ class _HostConfig(msgspec.Struct, frozen=True, rename="pascal"):
 
 class _Inspected(msgspec.Struct, frozen=True, rename="pascal"):
     host_config: _HostConfig = _HostConfig()
+    state: _State = _State()
+    restart_count: int = 0
 
 
 def inspected(data: bytes) -> Volume:
@@ -141,9 +148,15 @@ def add_aliases(writers: Sequence[Writer], volumes: bytes) -> list[Writer]:
     ]
 
 
-def restarts_always(container: bytes) -> bool:
+def starts_with_engine(container: bytes) -> bool:
     """Whether a stopped container starts with its engine, by `GET /containers/{id}/json`."""
-    return decoded(container, _Inspected).host_config.restart_policy.name == "always"
+    found = decoded(container, _Inspected)
+    policy = found.host_config.restart_policy
+    if policy.name == "on-failure":
+        # Also if `docker stop` caused the exit code: moby/moby#35166.
+        has_given_up = 0 < policy.maximum_retry_count <= found.restart_count
+        return found.state.exit_code != 0 and not has_given_up
+    return policy.name == "always"
 
 
 def sizes(data: bytes) -> dict[str, int]:

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from swarmd.engine.volumes import add_aliases, parse_writers
+from swarmd.engine.volumes import add_aliases, parse_writers, starts_with_engine
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.storage.writers import SIDECAR_LABEL, find_conflicts
 from swarmd.wire.container import CLUSTER_LABEL
@@ -50,3 +50,26 @@ def test_only_a_live_foreign_writer_is_a_conflict(other: dict[str, Any], shared:
     )
     conflicts = find_conflicts(writers[0], {"swarmd.sticky": "yes"}, writers)
     assert "".join(conflict.source for conflict in conflicts) == shared
+
+
+@pytest.mark.parametrize(
+    ("name", "max_retries", "exit_code", "starts"),
+    [
+        ("always", 0, 0, True),
+        ("on-failure", 0, 143, True),
+        ("on-failure", 4, 137, True),
+        ("on-failure", 3, 137, False),
+        ("on-failure", 0, 0, False),
+        ("unless-stopped", 0, 137, False),
+        ("no", 0, 137, False),
+    ],
+)
+def test_a_stopped_container_starts_with_its_engine_as_its_policy_says(
+    name: str, max_retries: int, exit_code: int, starts: bool
+) -> None:
+    inspected = {
+        "HostConfig": {"RestartPolicy": {"Name": name, "MaximumRetryCount": max_retries}},
+        "State": {"ExitCode": exit_code},
+        "RestartCount": 3,
+    }
+    assert starts_with_engine(json.dumps(inspected).encode()) is starts
