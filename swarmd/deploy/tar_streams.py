@@ -26,6 +26,8 @@ _DECOMPRESSORS: Mapping[bytes, Callable[[BufferedReader], BufferedIOBase]] = {
     b"BZh": bz2.BZ2File,
     b"\xfd7zXZ": lzma.LZMAFile,
 }
+#: As GNU tar writes the name of an attribute.
+_KEYWORD_ESCAPES = str.maketrans({"%": "%25", "=": "%3D"})
 #: An archive cannot hold a socket.
 _TYPES = {
     stat.S_IFREG: tarfile.REGTYPE,
@@ -100,7 +102,7 @@ def _explain_errors(name: str) -> Iterator[None]:
         yield
     except PermissionError as error:
         raise InvalidArgumentError(
-            f'{explained(error)}. Run this as root, or pipe `sudo tar -C FOLDER -c .` to the source "-"'
+            f'{explained(error)}. Run this as root, or pipe `sudo tar -C FOLDER --xattrs -c .` to the source "-"'
         ) from error
     except (tarfile.TarError, EOFError, zlib.error, lzma.LZMAError, gzip.BadGzipFile) as error:
         raise InvalidArgumentError(
@@ -175,8 +177,9 @@ def _make_header(name: str, path: Path, info: os.stat_result) -> tarfile.TarInfo
     header.devmajor, header.devminor = os.major(info.st_rdev), os.minor(info.st_rdev)
     if header.issym():
         header.linkname = os.readlink(path)  # noqa: PTH115 - a Path would normalize it
-    seconds, nanoseconds = divmod(info.st_mtime_ns, 10**9)
-    header.pax_headers = {"mtime": f"{seconds}.{nanoseconds:09}", **_read_attributes(path)}
+    seconds, nanoseconds = divmod(abs(info.st_mtime_ns), 10**9)
+    sign = "-" if info.st_mtime_ns < 0 else ""
+    header.pax_headers = {"mtime": f"{sign}{seconds}.{nanoseconds:09}", **_read_attributes(path)}
     return header
 
 
@@ -188,9 +191,9 @@ def _read_attributes(path: Path) -> dict[str, str]:
             raise
         return {}
     return {
-        f"SCHILY.xattr.{name}": os.getxattr(path, name, follow_symlinks=False).decode(
-            errors="surrogateescape"
-        )
+        f"SCHILY.xattr.{name.translate(_KEYWORD_ESCAPES)}": os.getxattr(
+            path, name, follow_symlinks=False
+        ).decode(errors="surrogateescape")
         for name in names
         if name.startswith(ARCHIVED_ATTRIBUTES)
     }

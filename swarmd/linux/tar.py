@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import socket
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 from swarmd.errors import ProgramError
@@ -21,9 +22,12 @@ _UNPACK = (
     *(*_COMMON, "--extract", "--same-owner", "--same-permissions", "--read-full-records"),
     # It reads to the end of its input, and not just to the first end of an archive.
     *("--ignore-zeros", "--warning=no-timestamp", "--warning=no-unknown-keyword"),
+    "--block-number",
 )
-#: tar does not miss these blocks, so it accepts an archive that is cut off between two files.
-_END_OF_ARCHIVE = bytes(1024)
+#: tar accepts an archive that is cut off between two files, and a file may end with zeros too.  So
+#: tar must have printed this for the last block.
+_END_OF_ARCHIVE = b"block %d: ** Block of NULs **"
+_BLOCK_BYTES = 512
 _FILES_CHANGED = 1
 _CHUNK_BYTES = 256 << 10
 #: How tar complains of `..`, of an absolute path, and of a path through a link.
@@ -42,17 +46,17 @@ async def pack(path: str, write: Callable[[bytes], Awaitable[None]], *, is_live:
 
 async def unpack(path: str, chunks: AsyncIterator[bytes]) -> None:
     """See `VolumeFiles.unpack`."""
-    tail = b""
-    async with _start(path, _UNPACK) as (pipe, running):
+    size, last_lines = 0, deque[bytes](maxlen=2)
+    async with _start(path, _UNPACK, last_lines.append) as (pipe, running):
         with contextlib.suppress(ConnectionError):  # tar has ended, and says why
             async for chunk in chunks:
                 await asyncio.get_running_loop().sock_sendall(pipe, chunk)
-                tail = (tail + chunk[-len(_END_OF_ARCHIVE) :])[-len(_END_OF_ARCHIVE) :]
+                size += len(chunk)
             pipe.shutdown(socket.SHUT_WR)
         ended = await running
     if ended.status or ended.errors:
         raise ProgramError(_explain(_get_cause(ended)))
-    if tail != _END_OF_ARCHIVE:
+    if _END_OF_ARCHIVE % (size // _BLOCK_BYTES - 1) not in map(bytes.strip, last_lines):
         raise ProgramError(_explain("its end is missing"))
 
 
@@ -64,7 +68,7 @@ def _explain(cause: str) -> str:
     if any(text in cause for text in _ESCAPES):
         return (
             f"the archive has a path that could leave the volume ({cause}): make it with "
-            "`tar -C FOLDER -cf FILE .`"
+            "`tar -C FOLDER --xattrs -cf FILE .`"
         )
     if "No space left" in cause:
         return f"the engine's disk is full ({cause}): make room, and try again"
@@ -73,15 +77,20 @@ def _explain(cause: str) -> str:
 
 @contextlib.asynccontextmanager
 async def _start(
-    path: str, argv: tuple[str, ...]
+    path: str, argv: tuple[str, ...], on_line: Callable[[bytes], None] | None = None
 ) -> AsyncIterator[tuple[socket.socket, Awaitable[programs.Ended]]]:
-    """A socket to tar's input and output, and its outcome.  It has ended when the block is left."""
+    """A socket to tar's input and output, and its outcome.  It has ended when the block is left.
+
+    With `on_line`, the output goes there instead.
+    """
     ours, theirs = socket.socketpair()
 
     async def run() -> programs.Ended:
         with theirs:
             end = theirs.fileno()
-            return await programs.run(argv, cwd=path, stdin=end, stdout=end, volumes=[path])
+            return await programs.run(
+                argv, cwd=path, stdin=end, stdout=on_line or end, volumes=[path]
+            )
 
     with ours, theirs:
         ours.setblocking(False)

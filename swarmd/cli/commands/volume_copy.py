@@ -49,7 +49,7 @@ def import_(session: Session, args: list[str], /, **flags: Any) -> None:
             warning = (
                 f'WARNING: the archive begins with {source.first_name}, and not with ".". That becomes '
                 "an entry of the volume, whose top directory belongs to root. For a folder's "
-                "content, make the archive with `tar -C FOLDER -cf FILE .`"
+                "content, make the archive with `tar -C FOLDER --xattrs -cf FILE .`"
             )
             click.echo(one_line(warning), err=True)
         ended = import_volume(client, target, source, _make_display(), replace=flags["replace"])

@@ -1,0 +1,65 @@
+"""How GNU tar reads the end of an archive, and the headers that swarmd writes."""
+
+import os
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from swarmd.deploy.tar_streams import read_folder
+from swarmd.errors import ProgramError
+from swarmd.linux import tar
+
+ZEROS = bytes(1 << 17)
+
+
+@pytest.fixture
+def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """It ends with zeros, as a database's log does."""
+    monkeypatch.setattr("swarmd.linux.programs.confine_thread", lambda *_: None)  # it needs root
+    for name in ("source", "volume"):
+        (tmp_path / name).mkdir()
+    (path := tmp_path / "source/file").write_bytes(ZEROS)
+    return path
+
+
+def pack(file: Path) -> bytes:
+    return b"".join(read_folder(file.parent).chunks)
+
+
+async def unpack(tmp_path: Path, archive: bytes) -> Path:
+    async def generate() -> AsyncIterator[bytes]:
+        for start in range(0, len(archive), 7000):
+            yield archive[start : start + 7000]
+
+    await tar.unpack(str(tmp_path / "volume"), generate())
+    return tmp_path / "volume/file"
+
+
+@pytest.mark.parametrize("archives", [1, 2])
+async def test_the_zeros_of_a_file_are_not_the_end_of_an_archive(
+    tmp_path: Path, file: Path, archives: int
+) -> None:
+    with pytest.raises(ProgramError, match="its end is missing"):
+        await unpack(tmp_path, (pack(file) * archives)[:-1024])
+
+
+@pytest.mark.parametrize("record_bytes", [512, 10240, 1 << 16, 1 << 20])
+async def test_any_padding_may_follow_the_end(
+    tmp_path: Path, file: Path, record_bytes: int
+) -> None:
+    archive = pack(file)
+    copy = await unpack(tmp_path, archive + bytes(-len(archive) % record_bytes))
+    assert copy.read_bytes() == ZEROS
+
+
+@pytest.mark.parametrize("name", ["user.a=b", "user.a%3D", "user.100%"])
+async def test_an_attribute_keeps_its_name(tmp_path: Path, file: Path, name: str) -> None:
+    os.setxattr(file, name, b"value")
+    assert os.getxattr(await unpack(tmp_path, pack(file)), name) == b"value"
+
+
+@pytest.mark.parametrize("time_ns", [-1_250_000_000, -1, 1])
+async def test_a_time_around_1970_is_kept(tmp_path: Path, file: Path, time_ns: int) -> None:
+    os.utime(file, ns=(0, time_ns))
+    assert (await unpack(tmp_path, pack(file))).stat().st_mtime_ns == time_ns
