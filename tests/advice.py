@@ -39,6 +39,8 @@ _COMMAND = re.compile(
 #: The modules in which a command waits.
 _WAITING = (
     "cli.wait",
+    "cli.commands.daily.attach",
+    "cli.commands.daily.stopping",
     "cli.commands.rebuild",
     "cli.commands.stack.manage",
     "cli.commands.stack.wait",

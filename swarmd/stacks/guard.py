@@ -10,7 +10,7 @@ from swarmd.dispatcher.control.versions import last_good
 from swarmd.model.names import short_image
 from swarmd.model.rollout import AUTO_ROLLBACK
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import value
+from swarmd.model.settings import is_one_off, value
 from swarmd.model.storage.migration import find_written_data, is_same_image
 from swarmd.model.task import Task, TaskState
 from swarmd.stacks.content import content_at
@@ -40,7 +40,8 @@ def select_triggers(
 
 def describe_migration(view: View, after: View, stack: str) -> str:
     """Why the stack must not become what it is in `after`; empty if that is safe for its data."""
-    restored = [after.current(service) for service in after.services_in(stack)]
+    remaining = map(after.current, after.services_in(stack))
+    restored = [stored for stored in remaining if not is_one_off(stored.spec.labels)]
     for service in view.services_in(stack):
         kept = after.service(service.id)
         if kept and after.current(kept) == view.current(service):

@@ -28,7 +28,7 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import NodeState, Role
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.settings import home_label, min_running
+from swarmd.model.settings import home_label, is_one_off, min_running
 from swarmd.model.storage.operation import Action, Mode, Operation, Phase
 from swarmd.model.storage.volumes import old_copy_label
 from swarmd.model.task import Task, TaskState, ending
@@ -55,6 +55,7 @@ from swarmd.volumes.slots import (
     homes_of,
     name_of,
     refusal,
+    sharers,
     slots_at_home,
     tasks_in,
 )
@@ -306,6 +307,8 @@ def _stop_slot(
     is_restored = operation.action is Action.RESTORE and service.name == operation.service
     for task in placed:
         yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason)
+    if is_one_off(view.spec(service).labels):
+        return
     if placed and len(placed) == len(wanted):
         old = max(placed, key=lambda task: task.created_at)
         yield PutTask(record=successor(view, service, old, now), reason=reason)
@@ -319,8 +322,8 @@ def _shortage(view: View, operation: Operation, service: Service) -> str:
 
     Without `swarmd.min-running`, the last running task waits for others that are starting.
     """
-    if operation.sharers:
-        return ""  # all its tasks have this home, so waiting would not help
+    if operation.sharers:  # all its tasks have this home, so waiting for others would not help
+        return _describe_one_off(view, sharers(view, service, operation.slot))
     spec = view.scaled_spec(service)
     wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
     others = [task for task in wanted if task.slot != operation.slot]
@@ -330,6 +333,17 @@ def _shortage(view: View, operation: Operation, service: Service) -> str:
     is_running = any(task.is_ready for task in wanted if task.slot == operation.slot)
     if is_running and sum(task.is_ready for task in others) < least:
         return f"too few other tasks of {service.name} run to stop this one (--min-running)"
+    return ""
+
+
+def _describe_one_off(view: View, services: Sequence[Service]) -> str:
+    """A command of `swarmd run` may be a migration, and nothing would take it up again."""
+    for service in services:
+        if is_one_off(view.spec(service).labels) and any(
+            task.desired_state is TaskState.RUNNING and may_run(view, task)
+            for task in view.tasks_of(service.id).values()
+        ):
+            return f"the one-off command {service.name} still runs: let it end, or stop it"
     return ""
 
 

@@ -1,7 +1,7 @@
 """Tells who uses each volume of a node, and which volumes are left over.  Pure."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from enum import StrEnum
 from itertools import filterfalse
 from typing import NamedTuple
@@ -74,15 +74,20 @@ class _Namer(NamedTuple):
     has_loss: bool
 
 
-def node_volumes(view: View, found: Mapping[NodeID, Sequence[Volume]]) -> Iterator[NodeVolume]:
-    """The volumes that the nodes reported, each with its state."""
+def node_volumes(
+    view: View, found: Mapping[NodeID, Sequence[Volume]], exited_servers: Collection[TaskID] = ()
+) -> Iterator[NodeVolume]:
+    """The volumes that the nodes reported, each with its state.
+
+    Unlike other ended tasks, `exited_servers` still have their anonymous volumes.
+    """
     specs = _Specs(view)
     saved = _last_backups(view)
     for node_id, volumes in found.items():
         node = view.nodes()[node_id]
         for volume in volumes:
             namers = list(specs.naming(node, volume))
-            state, used_by = _state(view, node, volume, namers)
+            state, used_by = _state(view, node, volume, namers, exited_servers)
             containers = sorted((*volume.running, *volume.stopped))
             if (name := KEPT_SUFFIX.sub("", volume.name)) != volume.name:
                 namers += specs.naming(node, msgspec.structs.replace(volume, name=name))
@@ -128,13 +133,20 @@ def _last_backups(view: View) -> dict[tuple[NodeID, str], str]:
 
 
 def _state(
-    view: View, node: Node, volume: Volume, namers: Sequence[_Namer]
+    view: View,
+    node: Node,
+    volume: Volume,
+    namers: Sequence[_Namer],
+    exited_servers: Collection[TaskID],
 ) -> tuple[State, Sequence[str]]:
     if volume.running:
         return State.IN_USE, [_task_name(view, name) or name for name in volume.running]
     # The containers of ended tasks are kept only for their logs.
     stopped = [name for name in volume.stopped if not _task_name(view, name)]
     waiting = [namer.title for namer in namers if not namer.has_moved]
+    if _ANONYMOUS.fullmatch(volume.name):
+        exited = (name for name in volume.stopped if name.rpartition(".")[2] in exited_servers)
+        waiting += [_task_name(view, name) for name in exited]
     is_marked = old_copy_label(volume.name) in node.spec.labels
     if waiting or (stopped and not is_marked):
         return State.IDLE, [*stopped, *waiting]

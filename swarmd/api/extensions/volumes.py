@@ -20,6 +20,7 @@ from swarmd.model.storage.writers import build_stop_command, find_shared_source
 from swarmd.model.user import Rights
 from swarmd.ports import Connection, Volume
 from swarmd.ports.engine import Writer
+from swarmd.stacks.stopped import find_stopped_servers
 from swarmd.store.entry import PutOperation
 from swarmd.store.find import find_node
 from swarmd.store.homes import homes_of, whereabouts
@@ -74,7 +75,13 @@ class VolumeHandlers:
         ]
         volumes, rights = [], request.rights
         own_tasks = _own_task_names(view, rights)
-        for volume in node_volumes(view, found):
+        exited = {
+            task.id
+            for service in view.services().values()
+            if stack_of(view.spec(service))
+            for task in find_stopped_servers(view, service, view.time)
+        }
+        for volume in node_volumes(view, found, exited):
             if sees_volume(view, rights, volume.name) or own_tasks.intersection(volume.used_by):
                 volumes.append(_hide_other_users(view, rights, volume))
             await asyncio.sleep(0)  # there may be thousands, each with templates to expand

@@ -27,7 +27,7 @@ from swarmd.model.payload import Payload, PayloadReference, payload_references, 
 from swarmd.model.routes import with_traefik
 from swarmd.model.sameness import is_same_work
 from swarmd.model.schedule import is_scheduled
-from swarmd.model.service import Service, StoredSpec
+from swarmd.model.service import Order, Service, StoredSpec
 from swarmd.model.settings import CANARY
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import StackObject, StackRevision
@@ -250,6 +250,10 @@ class RollbackDecision:
                 self._write.add(decide_service.remove(service.id)(view, now))
             decide = decide_service.create(self._new_id(one), spec, auth)
         self._write.add(self._pinned(decide(view, now), one, spec))
+        # Only a user ends a stop.
+        stays_stopped = self._is_automatic and service is not None and service.is_stopped
+        if stays_stopped and (restored := view.service_named(one.name)):
+            self._write.add([PutService(record=replace(restored, order=Order.STOP))])
 
     def _pinned(
         self, changes: Sequence[Change], one: StackObject, spec: ServiceSpec

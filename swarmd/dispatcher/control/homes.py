@@ -13,7 +13,7 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.settings import home_label, home_service, is_sticky, move_after
+from swarmd.model.settings import home_label, home_service, is_one_off, is_sticky, move_after
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.model.storage.homes import Lease, Leases
@@ -112,6 +112,8 @@ def evict_slots(
             is_here = task.is_active and task.node_id == node.id
             if is_here and label_of(view, service, task.slot) in labels:
                 yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
+                if is_one_off(view.spec(service).labels):
+                    continue
                 # It is held until the old task has stopped.
                 new = successor(view, service, task, now)
                 held = msgspec.structs.replace(new, desired_state=TaskState.READY, replaces=task.id)

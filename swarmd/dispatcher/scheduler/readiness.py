@@ -77,7 +77,8 @@ def _failure(
     spec, is_completion = stored.spec, condition is Condition.COMPLETED
     if is_completion and stored.proven_at and not spec.runs_to_completion:
         return None
-    if _wants_no_task(view, view.scaled_spec(other)):
+    is_interrupted = is_completion and other.is_stopped  # a stop completes no migration
+    if _wants_no_task(view, view.spec(other) if is_interrupted else view.scaled_spec(other)):
         return None
     stacks = {one.labels.get(NAMESPACE_LABEL) for one in (spec, view.spec(other))}
     is_of_release = stored.is_untried and len(stacks) == 1 and not is_scheduled(spec.labels)

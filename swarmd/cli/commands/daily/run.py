@@ -17,7 +17,7 @@ from swarmd.cli.command import Session, command, repeated, switch
 from swarmd.cli.commands.daily import terminal
 from swarmd.cli.commands.daily.attach import OneOff
 from swarmd.cli.commands.daily.one_off import derive_spec
-from swarmd.cli.commands.daily.target import Target, warn
+from swarmd.cli.commands.daily.target import Target, is_running, warn
 from swarmd.cli.commands.project import up
 from swarmd.cli.flags import parse
 from swarmd.cli.registry import auth_header
@@ -29,12 +29,15 @@ from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen
 from swarmd.deploy.grants import name_missing_grants
 from swarmd.deploy.messages import Messages
+from swarmd.deploy.pulls import read_policies
 from swarmd.deploy.steps import Options, rehearse, send
 from swarmd.deploy.up import DataPlan, look_at, plan_data, unbuilt
 from swarmd.deploy.writers import check_writers
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.features import ONE_OFF_LEVEL
 from swarmd.model.names import MAX_DNS_NAME, NOT_BUILT
+from swarmd.model.rollout import PullPolicy
+from swarmd.model.storage.volumes import SHARED_HOME, Spec
 from swarmd.ship import build_and_ship
 
 _PULL = ("policy", "missing", "always", "never")
@@ -135,6 +138,29 @@ def _plan(target: Target, loaded: compose.Loaded, service: str) -> DataPlan:
     return plan_data(project, unbuilt(project, loaded, swarm), swarm, wanted)
 
 
+def _check_data(
+    target: Target, spec: Spec, args: Sequence[str], flags: Mapping[str, Any], *, builds: bool
+) -> None:
+    """Refuse a second server on the data of a single one, and warn of another image on that data."""
+    name, container = args[0], spec["TaskTemplate"]["ContainerSpec"]
+    mounts = (mount for mount in container.get("Mounts", ()) if not mount.get("ReadOnly"))
+    data = ", ".join(mount["Source"] for mount in mounts if "Source" in mount)
+    if not (data and SHARED_HOME in spec["Labels"] and (service := target.find(name))):
+        return
+    is_server = not args[1:] and flags["entrypoint"] is None
+    if is_server and sum(map(is_running, target.list_tasks([service]))) == 1:
+        raise PreconditionError(
+            f"{name} is running, and a second server on {data} could damage that data: name a "
+            f"command, or first run `swarmd -p {target.project.name} stop {name}`"
+        )
+    if builds or container["Image"] != service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]:
+        warn(
+            f"{name} may be deployed with another image. If this command migrates {data}, deploy "
+            f"{name} alone next: `swarmd up --no-deps {name}`. A start, or the failure of another "
+            "service's update, would run the former image on that data."
+        )
+
+
 def _create(target: Target, name: str, args: Sequence[str], flags: Mapping[str, Any]) -> str:
     """Create the one-off service, after all that it needs; return its id."""
     client, project = target.client, target.project
@@ -142,6 +168,9 @@ def _create(target: Target, name: str, args: Sequence[str], flags: Mapping[str, 
     if not flags["no_deps"]:
         _deploy_dependencies(loaded, args[0], flags["pull"])
     plan = _plan(target, loaded, args[0])
+    is_by_policy = flags["pull"] in (None, "policy")
+    if is_by_policy and read_policies(loaded, project.name, "")[origin] is PullPolicy.NEVER:
+        flags = {**flags, "pull": "never"}
 
     def derive(source: compose.Loaded) -> tuple[compose.StackSpecs, Options]:
         specs = plan.specs(source)
@@ -162,6 +191,7 @@ def _create(target: Target, name: str, args: Sequence[str], flags: Mapping[str, 
     is_stale = flags["build"] or NOT_BUILT in source.model["services"][args[0]]["image"]
     builds = is_stale and plan.has_builds
     check_writers(client, plan, plan.specs(source), warn)
+    _check_data(target, derive(source)[0].services[name], args, flags, builds=builds)
     with name_missing_grants(client, builds=builds):
         rehearse(client, *derive(source))
     if builds:

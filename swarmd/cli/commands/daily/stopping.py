@@ -20,12 +20,13 @@ _POLL_INTERVAL_S = 0.2
 #: How long a stop may take beyond its hooks and its grace period.
 _STOP_MARGIN_S = 60
 _DRY_RUN = switch("--dry-run", text="Only name the services")
+_RENEW = switch("-V", "--renew-anon-volumes", text="Give up the data of volumes without a name")
 
 
 def _add_stop_flags(function: Function) -> Function:
     for add in (
         _DRY_RUN,
-        switch("-V", "--renew-anon-volumes", text="Give up the data of volumes without a name"),
+        _RENEW,
         click.option(
             "-t", "--timeout", type=int, help="Seconds that a task gets to stop, at least"
         ),
@@ -47,6 +48,7 @@ def stop(session: Session, names: list[str], /, **flags: Any) -> None:
 
 
 @command("start", "[SERVICE...]", count=(0, None))
+@_RENEW
 @_DRY_RUN
 def start(session: Session, names: list[str], /, **flags: Any) -> None:
     """Start the stopped and exited tasks of services, and of those that they depend on."""
@@ -55,6 +57,11 @@ def start(session: Session, names: list[str], /, **flags: Any) -> None:
         needed = chosen(loaded, sorted(own), with_dependencies=True)
         names = [*names, *filter(target.find, sorted(needed))]
     services = _select_in_order(target, loaded, names, must_exist=True)
+    if not flags["renew_anon_volumes"]:
+        volumes = target.client.get("/swarmd/volumes")["Volumes"]
+        _check_anonymous(
+            target, services, [volume for volume in volumes if volume["State"] == "idle"]
+        )
     sent = [service for service in services if _send(target, service, "start", flags)]
     _wait_until_started(target, sent)
 
@@ -122,9 +129,8 @@ def _check_stop(target: Target, services: Sequence[Json], flags: Mapping[str, An
         warn("Tasks start again in new containers: only the files in volumes stay.")
 
 
-def _check_volumes(target: Target, services: Sequence[Json]) -> None:
-    listed = target.client.get("/swarmd/volumes")
-    anonymous = (volume for volume in listed["Volumes"] if volume["IsAnonymous"])
+def _check_anonymous(target: Target, services: Sequence[Json], volumes: Sequence[Json]) -> None:
+    anonymous = (volume for volume in volumes if volume["IsAnonymous"])
     users = {task.partition(".")[0] for volume in anonymous for task in volume["UsedBy"]}
     if names := [
         target.shorten(service) for service in services if service["Spec"]["Name"] in users
@@ -133,6 +139,11 @@ def _check_volumes(target: Target, services: Sequence[Json]) -> None:
             f"{', '.join(names)} would lose the data of a volume without a name, because new tasks "
             "get an empty one. Copy out what you need, then add --renew-anon-volumes"
         )
+
+
+def _check_volumes(target: Target, services: Sequence[Json]) -> None:
+    listed = target.client.get("/swarmd/volumes")
+    _check_anonymous(target, services, listed["Volumes"])
     tasks = (task for task in target.list_tasks(services) if task["DesiredState"] == "running")
     node_ids = {task["NodeID"] for task in tasks if get_container_id(task)}
     for node in listed["Missing"]:
