@@ -172,7 +172,9 @@ class Cluster:
                 SimpleNamespace(network_id=i, addresses=address(i, number)) for i in self.networks
             ],
         )
-        spec = SimpleNamespace(task_template=SimpleNamespace(container_spec=None), ports=())
+        spec = SimpleNamespace(
+            task_template=SimpleNamespace(container_spec=None), ports=(), labels={}
+        )
         return SimpleNamespace(
             task=task,
             spec=spec,
