@@ -20,7 +20,7 @@ from swarmd.store.marks import former_home_mark
 from swarmd.store.view import View
 from swarmd.volumes.repository import last_good, location_of
 from swarmd.volumes.requests import queued
-from swarmd.volumes.slots import bound_slots
+from swarmd.volumes.slots import bound_slots, follows_schedule
 
 #: After a failure.  A stale lock has cleared by then.
 RETRY = HOUR * 31 // 60
@@ -35,7 +35,7 @@ def due(view: View, now: Timestamp) -> list[Change]:
     slots = {
         (service.name, slot): service
         for service, slot, _ in bound_slots(view)
-        if slot <= view.scaled_spec(service).replicas
+        if follows_schedule(view, service, slot)
     }
     wanted = [
         (action, name, slot)

@@ -9,12 +9,13 @@ from swarmd.dispatcher.control.slots import new_task
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
 from swarmd.explain.differences import volumes_of
+from swarmd.model.autoscale import scaled
 from swarmd.model.container_options import options_of
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import TaskID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
-from swarmd.model.settings import home_label, home_service, is_sticky
+from swarmd.model.settings import BACKUP_COMMAND, home_label, home_service, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.coverage import describe_unsaved_mounts, list_dumped_mounts
 from swarmd.model.storage.operation import SlotVolume
@@ -106,6 +107,21 @@ def sharers(view: View, service: Service, slot: int) -> list[Service]:
     others = (one for one in view.services().values() if one.id != service.id)
     found = (one for one in others if view.spec(one).labels.get(SHARED_HOME) == service.name)
     return [service, *sorted(found, key=lambda one: one.name)]
+
+
+def follows_schedule(view: View, service: Service, slot: int) -> bool:
+    """Whether the slot gets its scheduled backups.
+
+    Files are saved until all services of the home are scaled away, also while they are stopped.
+    A dump needs the service's own task.
+    """
+    if view.spec(service).labels.get(BACKUP_COMMAND):
+        return slot <= view.scaled_spec(service).replicas
+    if slot <= scaled(service, view.spec(service)).replicas:
+        return True
+    return any(
+        scaled(other, view.spec(other)).replicas for other in sharers(view, service, slot)[1:]
+    )
 
 
 def slots_at_home(view: View, service: Service, slot: int) -> list[tuple[Service, int]]:

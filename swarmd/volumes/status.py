@@ -13,7 +13,7 @@ from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phas
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.volumes.repository import last_good, location_of
-from swarmd.volumes.slots import describe_unsaved_data
+from swarmd.volumes.slots import describe_unsaved_data, follows_schedule
 from swarmd.wire.times import rfc3339
 
 #: A backup is overdue this long after it was due.
@@ -134,7 +134,7 @@ def scheduled(view: View) -> Iterator[Operation]:
     for one in view.operations().values():
         service = view.service_named(one.service)
         is_wanted = (
-            view.spec(service).labels.get(BACKUP) and one.slot <= view.scaled_spec(service).replicas
+            view.spec(service).labels.get(BACKUP) and follows_schedule(view, service, one.slot)
             if service
             else not one.service and location_of(view)
         )

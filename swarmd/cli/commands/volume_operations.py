@@ -97,11 +97,16 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
     """Restore each slot whose home is down or gone.  One that cannot be restored keeps waiting."""
     listed = client.get(OPERATIONS)
     losses = listed.get("Losses", ())
-    down = {
-        home["Slot"] for home in listed["Homes"] if home["State"] == "down" and home["IsWanted"]
-    }
-    for loss in (loss for loss in losses if not loss["IsWaiting"]):
-        click.echo(one_line(f"WARNING: {loss['Text']}"), err=True)
+    homes = [home for home in listed["Homes"] if home["State"] == "down"]
+    down = {home["Slot"] for home in homes if home["IsWanted"]}
+    warnings = [loss["Text"] for loss in losses if not loss["IsWaiting"]]
+    warnings += (
+        f"{slot} is left out, because it is stopped or scaled away. If its host is lost for good, "
+        f"run `swarmd volume restore {slot}`"
+        for slot in sorted({home["Slot"] for home in homes} - down)
+    )
+    for warning in warnings:
+        click.echo(one_line(f"WARNING: {warning}"), err=True)
     requests, problems = [], []
     for slot in sorted(down | {loss["Slot"] for loss in losses if loss["IsWaiting"]}):
         try:

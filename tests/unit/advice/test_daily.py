@@ -9,6 +9,7 @@ from swarmd.model.task import Task
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.store.entry import PutTask
+from swarmd.store.losses import find_last_backup
 from tests.advice import find_commands
 from tests.unit.advice.conftest import Site
 from tests.unit.advice.test_projects import UP, write_project
@@ -64,6 +65,23 @@ def test_a_backup_neither_interrupts_nor_repeats_nor_starts_a_command(site: Site
     assert "done" in run(site, "swarmd volume ps")
     assert [task.state for task in list_tasks(site, "once")] == ["complete"]
     assert [task.state for task in list_tasks(site, "held")] == ["shutdown"]
+
+
+@pytest.mark.parametrize("command", ["swarmd stop", "swarmd service scale --detach blog_db=0"])
+def test_scheduled_backups_go_on_without_the_task_of_the_homes_owner(site: Site, command) -> None:
+    site.swarm.loop.run_until_complete(set_up_backups(Client(site.world), site.swarm.first))
+    write_project(db=DB | {"deploy": {"labels": {"swarmd.backup": "* * * * *"}}}, worker=DB)
+    run(site, UP)
+    run(site, command)
+    stopped_at = site.swarm.first.daemon.now()
+    site.user.wait(90)
+    assert find_last_backup(site.swarm.first.daemon.view(), ("blog_db", 1)).at > stopped_at
+    assert list_running_images(site, "db") == []
+
+
+def test_stop_says_that_dumps_pause(site: Site) -> None:
+    run(site, "swarmd service update --detach --backup @daily --backup-command dump blog_db")
+    assert "db gets no backups until it starts" in run(site, "swarmd stop")
 
 
 def test_a_command_does_not_follow_its_slot_to_another_home(site: Site) -> None:

@@ -104,6 +104,16 @@ def test_each_hint_brings_back_the_backup(story: Story, source: str) -> None:
     story.run("swarmd volume backup db")
 
 
+def test_a_slot_without_a_task_is_not_left_out_in_silence(story: Story) -> None:
+    story.run("swarmd volume backup db")
+    saved = story.scene.writes(story.home)
+    story.run("swarmd service scale --detach db=0")
+    story.lose(story.home)
+    story.follow(story.run(RESTORE))
+    story.run("swarmd service scale --detach db=1")
+    assert set(saved) <= set(story.await_start(story.old))
+
+
 def test_the_doctors_advice_works_for_a_manager(story: Story) -> None:
     story.run(ANYWHERE)
     story.run("swarmd node promote h2 h3")

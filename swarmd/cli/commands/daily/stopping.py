@@ -15,6 +15,7 @@ from swarmd.compose.selection import chosen
 from swarmd.defaults import STOP_GRACE
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import one_line
+from swarmd.model.settings import BACKUP, BACKUP_COMMAND
 
 _POLL_INTERVAL_S = 0.2
 #: How long a stop may take beyond its hooks and its grace period.
@@ -45,6 +46,10 @@ def stop(session: Session, names: list[str], /, **flags: Any) -> None:
     for service in reversed(services):
         if _send(target, service, "stop", flags):
             _wait_until_stopped(target, service)
+        if all(map(service["Spec"]["Labels"].get, (BACKUP, BACKUP_COMMAND))):
+            warn(
+                f"{target.shorten(service)} gets no backups until it starts: a dump needs its task"
+            )
 
 
 @command("start", "[SERVICE...]", count=(0, None))
