@@ -1,5 +1,5 @@
 # For `promtool test rules`. Each value is one minute.
-rule_files: [../../packaging/monitoring/alerts.yml]
+rule_files: [../../../packaging/monitoring/alerts.yml]
 tests:
   - name: an overdue backup alerts once across a change of leader, until it succeeds
     interval: 1m

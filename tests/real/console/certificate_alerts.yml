@@ -1,5 +1,5 @@
 # For `promtool test rules`. Each value is five minutes.
-rule_files: [../../packaging/monitoring/alerts.yml]
+rule_files: [../../../packaging/monitoring/alerts.yml]
 evaluation_interval: 5m
 tests:
   - name: a route's certificate alerts if it is old and ends within a week, or ends within an hour
