@@ -14,6 +14,7 @@ from swarmd.api.cluster import SelectTasks
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.extensions.backup import Backups
 from swarmd.api.extensions.http_routes import RouteHandlers
+from swarmd.api.extensions.images import ImageHandlers
 from swarmd.api.extensions.vacate import vacating
 from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.handlers import ClusterHandlers
@@ -376,7 +377,8 @@ class Api:
         http = RouteHandlers(
             cluster.view, lambda: cluster.now, lambda _: asyncio.sleep(0, {}), X509Crypto()
         )
-        handlers = {**self.nouns.handlers(), **http.handlers()}
+        pull = ImageHandlers(cluster.view, lambda: None).pull  # it can only refuse
+        handlers = {**self.nouns.handlers(), **http.handlers(), "stack_pull": pull}
 
         async def merged(request: Request) -> Response:
             raise AssertionError(request)
@@ -387,7 +389,6 @@ class Api:
             "usage",
             "service_usage",
             "stack_layers",
-            "stack_pull",
             "stack_image",
             "stack_image_nodes",
             "node_logs",
