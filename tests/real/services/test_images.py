@@ -254,6 +254,9 @@ def test_a_built_image_travels_by_layers_and_outlives_its_node(
     swarm: RealSwarm, tmp_path: Path
 ) -> None:
     """The client builds on the engine of host 1.  Host 3 has the other image store."""
+    for number in swarm.numbers:  # another module's shop would have brought the base layer
+        if left := swarm.engine_docker(number, "images", "-q", "swarmd.invalid/shop/*").split():
+            swarm.engine_docker(number, "rmi", "--force", *set(left))
     (web := tmp_path / "web").mkdir()
     (web / "Dockerfile").write_text(_DOCKERFILE)
     (web / "large").write_bytes(os.urandom(_LARGE))
