@@ -1,12 +1,16 @@
-"""Every test is run by some command, and the quick tier stays quick."""
+"""Every test is run by some command, and each command stays within its time."""
 
 import re
 
-from tools import tiers
-from tools.tiers import ROOT, Tier
+import pytest
 
-#: The sum of its recorded durations.  Two tests run at once.
-QUICK_BUDGET_S = 400
+from tools import tiers
+from tools.tiers import ROOT, SHARDS, Tier
+
+#: Sums of recorded seconds.  Two to four tests run at once, so the commands take less.
+BUDGETS_S = {Tier.QUICK: 330, Tier.SMOKE: 600, Tier.UPGRADE: 600}
+SHARD_BUDGET_S = 3600
+RECORD = "record the durations with `make test-all RECORD=1`"
 
 
 def test_every_test_is_in_a_tier():
@@ -20,6 +24,21 @@ def test_no_test_is_in_a_file_that_pytest_does_not_collect():
     assert [file for file in others if re.search("(?m)^(async )?def test_", file.read_text())] == []
 
 
-def test_the_quick_tier_is_within_its_budget():
-    seconds = sum(tiers.load_durations()[Tier.QUICK].values())
-    assert 0 < seconds <= QUICK_BUDGET_S, "mark its longest tests as slow, and record it again"
+def test_nearly_all_files_have_a_recorded_duration():
+    files = set(tiers.list_test_files())
+    assert len(files.difference(*tiers.load_durations().values())) <= len(files) / 10, RECORD
+
+
+@pytest.mark.parametrize("tier", BUDGETS_S)
+def test_a_tier_is_within_its_budget(tier):
+    seconds = sum(tiers.load_durations()[tier].values())
+    assert 0 < seconds <= BUDGETS_S[tier], f"mark its longest tests as slow, and {RECORD}"
+
+
+def test_the_shards_are_balanced_and_within_their_budget():
+    durations = tiers.load_durations()
+    loads = dict.fromkeys(SHARDS, sum(durations[tiers.STRIPED].values()) / len(SHARDS))
+    for file, shard in tiers.assign_shards(tiers.list_test_files(), durations).items():
+        loads[shard] += durations[Tier.SLOW].get(file, 0)
+    assert max(loads.values()) <= SHARD_BUDGET_S, "add a shard in tools/tiers.py"
+    assert max(loads.values()) <= 1.2 * min(loads.values()), "split the longest file"

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tools.tiers import ROOT, SHARDS, Tier, assign_shards, choose_shard, get_tier
+from tools.tiers import ROOT, SHARDS, Tier, assign_shards, choose_shard, get_tier, merge_durations
 
 PLAIN = "def test_plain(): ...\n"
 FILES = {
@@ -31,6 +31,16 @@ FILES = {
 )
 def test_a_mark_overrides_the_tier_of_a_known_folder(file, marks, tier):
     assert get_tier(file, marks) is tier
+
+
+def test_a_file_loses_its_duration_only_in_a_measured_tier_that_it_has_left():
+    recorded = {"quick": {"moved": 1, "other": 2, "gone": 3}, "smoke": {"moved": 4}}
+    measured = {"quick": {"new": 5}, "slow": {"moved": 6}}
+    assert merge_durations(recorded, measured, ["moved", "other", "new"]) == {
+        "quick": {"other": 2, "new": 5},
+        "smoke": {"moved": 4},
+        "slow": {"moved": 6},
+    }
 
 
 def test_shards_are_balanced_by_duration_whatever_the_order_of_the_files():
