@@ -143,6 +143,7 @@ async def splice_socket(request: web.BaseRequest, connected: socket.socket) -> S
     """Accept the client's upgrade, and join its connection to a socket that speaks no HTTP."""
     client = request.transport
     if client is None:
+        connected.close()
         raise ConnectionResetError("the client is gone")
     # The server may speak first, so its way to the client is ready before it is read.
     front, back = _Front(request.protocol, client), _Side()
