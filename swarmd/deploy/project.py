@@ -6,6 +6,7 @@ import stat
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any, Self
 
 from swarmd import compose
 from swarmd.client.files import STDIN, explained, text
@@ -42,6 +43,16 @@ class Asked:
     name: str = ""
     env_files: Sequence[str] = ()
     directory: str = ""
+
+    @classmethod
+    def from_flags(cls, flags: Mapping[str, Any]) -> Self:
+        """Read Compose's flags by their parameters' names.  Each may be missing."""
+        return cls(
+            files=flags.get("file", ()),
+            name=flags.get("project_name") or "",
+            env_files=flags.get("env_file", ()),
+            directory=flags.get("project_directory") or "",
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -53,16 +53,16 @@ def _judged(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp)
     found = judged(
         view, [one for one in view.services_in(revision.stack) if one.id in changed], now
     )
-    failures = [one for one in found if one.has_failed]
+    failures = [service for service in found if service.has_failed]
     if failures and atomic.is_guarded:
         failures = select_triggers(view, revision.stack, atomic.to, failures)
     if failures:
-        first = next((one for one in failures if one.task_id), failures[0])
+        first = next((service for service in failures if service.task_id), failures[0])
         return [failed(revision, f"{first.name}: {first.cause}", now)]
-    working = [one for one in found if one.state is not State.DONE]
+    working = [service for service in found if service.state is not State.DONE]
     if not working:
         return [_put(revision, AtomicState.SUCCEEDED, "converged")]
-    if atomic.is_guarded and not any(one.state is State.WORKING for one in working):
+    if atomic.is_guarded and not any(service.state is State.WORKING for service in working):
         # The rest is up to the services' own failure actions, or to a user.
         return [PutStackRevision(record=replace(revision, atomic=None))]
     # A power cut may have used up the time.  A new leader gives the services a moment to come back.

@@ -60,13 +60,7 @@ def _project_flags(function: Function) -> Function:
 
 
 def _project(flags: Mapping[str, Any], *, needs_files: bool = True) -> Project:
-    asked = Asked(
-        files=flags["file"],
-        name=flags["project_name"],
-        env_files=flags["env_file"],
-        directory=flags["project_directory"],
-    )
-    return find(asked, os.environ, _warn, needs_files=needs_files)
+    return find(Asked.from_flags(flags), os.environ, _warn, needs_files=needs_files)
 
 
 def _warn(text: str) -> None:

@@ -81,14 +81,8 @@ def _find_target(
 ) -> Target:
     slot, _, volume = reference.partition(":")
     asked = Target(slot=slot, volume=volume, node=flags.get("node", ""))
-    named = Asked(
-        files=flags["file"],
-        name=flags["project_name"] or "",
-        env_files=flags["env_file"],
-        directory=flags["project_directory"] or "",
-    )
     try:
-        project = find(named, os.environ, warn, needs_files=False)
+        project = find(Asked.from_flags(flags), os.environ, warn, needs_files=False)
     except NoProjectError:
         return asked
     return resolve_target(client, project, asked, source)

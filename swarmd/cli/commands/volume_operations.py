@@ -249,7 +249,7 @@ def _follow(client: Client, begun: Sequence[Json]) -> None:
         shown = (one for one in operations if one["Phase"] != "failed")
         display.show([Line(one_line(one["Title"]), one_line(one["Text"])) for one in shown])
 
-    report_outcomes(client, [in_values(one) for one in followed(client, begun, show)])
+    report_outcomes(client, [in_values(operation) for operation in followed(client, begun, show)])
 
 
 def report_outcomes(client: Client, ended: Sequence[Json]) -> None:

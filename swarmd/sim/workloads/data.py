@@ -310,7 +310,9 @@ class DataChecks:
     def _own(self, writes: tuple[str, ...]) -> tuple[str, ...]:
         """Without those of a scratch service."""
         return tuple(
-            one for one in writes if f" {self._service}." in one or one.startswith(_IMPORTED)
+            write
+            for write in writes
+            if f" {self._service}." in write or write.startswith(_IMPORTED)
         )
 
     def acted(self, machine: Machine, what: str, container: Container) -> None:

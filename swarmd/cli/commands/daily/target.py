@@ -45,12 +45,7 @@ class Target:
 
     def __init__(self, session: Session, *, needs_files: bool = False) -> None:
         flags = session.project_flags
-        asked = Asked(
-            files=flags.get("file", ()),
-            name=flags.get("project_name", ""),
-            env_files=flags.get("env_file", ()),
-            directory=flags.get("project_directory", ""),
-        )
+        asked = Asked.from_flags(flags)
         self.client = session.client
         self.project = find(asked, os.environ, warn, needs_files=needs_files)
         self.profiles: Sequence[str] = flags.get("profile", ())

@@ -115,7 +115,11 @@ class _Wait:
             )
         self._board.finish(self._lines(), self._summary(self._success()))
         _echo_error(
-            [f"{one['Name']}: {one['Warning']}" for one in self._services if one.get("Warning")]
+            [
+                f"{service['Name']}: {service['Warning']}"
+                for service in self._services
+                if service.get("Warning")
+            ]
         )
 
     def goes_on(self) -> str:
