@@ -14,8 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from benchmarks.memory import IDLE_S, mebibytes
 from benchmarks.peers import PREFIX, Api, arguments, form, hosts, swarmd_on, until
+from swarmd.health.problem import CERTAIN
 from swarmd.model.spec import SECOND
-from swarmd.problems.problem import CERTAIN
 from tests.real.receivers import Inbox, webhook
 from tools.lab.linux import CLONE_NEWNET, setns
 

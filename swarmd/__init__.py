@@ -16,7 +16,7 @@ Each package's `__init__.py` lists its modules.
     compose     reads Compose files
     importing   converts files of Kubernetes and Marathon
     explain     answers to "why?" and "what if?"
-    doctor      checks of hosts, and of the paths between them
+    health      the list of problems, the doctor's probes, notifications
     autoscale   chooses the number of replicas, and wakes services at zero
     usage       measures what tasks and nodes use
     images      pulls, copies and prunes images

@@ -16,6 +16,7 @@ from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.quota import check_quotas
 from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
 from swarmd.errors import BadRequestError
+from swarmd.health.find import Found
 from swarmd.kept_logs.gather import Gathering
 from swarmd.kept_logs.query import Query
 from swarmd.lib.golang import nanoseconds
@@ -29,7 +30,6 @@ from swarmd.model.user import Rights
 from swarmd.ports import CertificateFacts, Timestamp
 from swarmd.ports.notifier import Notifier
 from swarmd.ports.registries import Registries
-from swarmd.problems.find import Found
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change
 from swarmd.store.sequencer import Write

@@ -21,8 +21,6 @@ from swarmd.daemon import preflight
 from swarmd.daemon.lifecycle import init, join, leave, recover, restore, transfer_leadership
 from swarmd.daemon.node_runner import NodeRunner
 from swarmd.dataplane.standalone import StandaloneLoop
-from swarmd.doctor.collect import collect_facts
-from swarmd.doctor.facts import Answered, Examined
 from swarmd.errors import (
     ConflictError,
     LockedError,
@@ -31,6 +29,9 @@ from swarmd.errors import (
     StateError,
     UnavailableError,
 )
+from swarmd.health.doctor.collect import collect_facts
+from swarmd.health.doctor.facts import Answered, Examined
+from swarmd.health.find import Found
 from swarmd.kept_logs.gather import Gathering
 from swarmd.kept_logs.query import Query
 from swarmd.manager.export import export
@@ -49,7 +50,6 @@ from swarmd.peers.addresses import Addresses
 from swarmd.peers.identity import load, wipe
 from swarmd.ports import Address, CertificateFacts, Connection, Peer, Timestamp
 from swarmd.ports.bundle import Ports
-from swarmd.problems.find import Found
 from swarmd.raft.interface import Witness
 from swarmd.routes.report import ProxyReport, collect
 from swarmd.store.sequencer import Write

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import msgspec
 
 import swarmd
-from swarmd.doctor.log_files import Entry, LogWriter
 from swarmd.errors import SwarmError
+from swarmd.health.doctor.log_files import Entry, LogWriter
 from swarmd.lib.printable import one_line
 from swarmd.lib.tasks import leaves
 

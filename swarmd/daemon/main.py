@@ -50,11 +50,12 @@ from swarmd.dataplane.nameservers import nameservers
 from swarmd.dns.probe import is_answered
 from swarmd.dns.sockets import listen
 from swarmd.dns.standby import Standby
-from swarmd.doctor.limits import limits
 from swarmd.engine.client import DockerEngine
 from swarmd.engine.registries import EngineRegistries
 from swarmd.errors import InvalidArgumentError, StateError, SwarmError
 from swarmd.haproxy.process import HAProxy
+from swarmd.health.doctor.limits import limits
+from swarmd.health.notify.sending import AppriseNotifier
 from swarmd.lib.tasks import leaves, supervise
 from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.linux.core_dumps import dump_no_core
@@ -71,7 +72,6 @@ from swarmd.net.https import HTTPSigners
 from swarmd.net.prometheus import HTTPPrometheus
 from swarmd.net.streams import TLSNetwork
 from swarmd.node.settings import NodeSettings
-from swarmd.notify.sending import AppriseNotifier
 from swarmd.peers.api_tunnel import ApiTunnels
 from swarmd.ports.bundle import Ports
 

@@ -18,10 +18,10 @@ from swarmd.api.extensions import metrics
 from swarmd.ca.crypto import X509Crypto
 from swarmd.daemon.daemon import Daemon
 from swarmd.errors import StateError, SwarmError
+from swarmd.health.find import Found
 from swarmd.lib.http_log import server_logger
 from swarmd.linux.clock import SystemClock
 from swarmd.ports import Seconds
-from swarmd.problems.find import Found
 
 #: The port has no login.  Reusing a response for this long keeps its clients from stalling a leader.
 _FRESH_S: Seconds = 1.0

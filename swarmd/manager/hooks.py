@@ -6,13 +6,13 @@ import msgspec
 
 from swarmd.autoscale.loop import CollectUsage
 from swarmd.dispatcher.down_checks import Witness
+from swarmd.health.survey import CollectWriters
 from swarmd.images.pre_pull import PullOn
 from swarmd.images.sources import OfferOn
 from swarmd.manager.announce_leader import Announce
 from swarmd.model.assignment import ManagerAddress
 from swarmd.net.serve import Handler
 from swarmd.ports import Credentials
-from swarmd.problems.survey import CollectWriters
 from swarmd.raft.links import Believes
 from swarmd.routes.samples import ReadSamples
 from swarmd.store.store import Store

@@ -5,6 +5,8 @@ import asyncio
 from swarmd.autoscale.loop import Autoscaler
 from swarmd.dispatcher.control.loop import ControlLoop
 from swarmd.dispatcher.server import Dispatcher, DispatcherPorts
+from swarmd.health.notify.loop import Notifications
+from swarmd.health.survey import Survey
 from swarmd.images.pre_pull import PrePulls
 from swarmd.images.renewal import Renewal
 from swarmd.lib.bell import Bell
@@ -16,9 +18,7 @@ from swarmd.manager.hooks import RoleWatcherHooks
 from swarmd.manager.raft_membership import Membership
 from swarmd.manager.root_rotation import RootRotation
 from swarmd.manager.stack_cleanup import clean_up
-from swarmd.notify.loop import Notifications
 from swarmd.ports.bundle import Ports
-from swarmd.problems.survey import Survey
 from swarmd.raft.member import RaftDriver
 from swarmd.routes.feed import RouteFeed
 from swarmd.routes.ordering import Ordering

@@ -16,10 +16,10 @@ from swarmd.ca.rotate import needs_renewal
 from swarmd.dataplane.loop import DataPlanes
 from swarmd.dataplane.withdrawal_delivery import Delivery
 from swarmd.dataplane.withdrawals import TOLD_S
-from swarmd.doctor.checks import Checker
 from swarmd.errors import UnavailableError
 from swarmd.gossip.keyring import keyring
 from swarmd.gossip.messages import GossipMember, Status
+from swarmd.health.doctor.checks import Checker
 from swarmd.images.fetch import Images
 from swarmd.kept_logs.gather import Gatherer
 from swarmd.kept_logs.keeper import Keeper

@@ -10,10 +10,10 @@ from swarmd.agent.actions import Pull
 from swarmd.api.leader import ForwardedRequest, ForwardedResponse
 from swarmd.dataplane.withdrawal_delivery import Notice
 from swarmd.dataplane.withdrawals import Withdrawn
-from swarmd.doctor.facts import Asked, Examined
 from swarmd.errors import WireError
 from swarmd.gossip import wire as gossip
 from swarmd.gossip.keyring import keyring
+from swarmd.health.doctor.facts import Asked, Examined
 from swarmd.images.copies import Offer, Wanted
 from swarmd.images.on_nodes import NodeImage
 from swarmd.images.sources import Search, Source

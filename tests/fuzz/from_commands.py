@@ -6,11 +6,11 @@ from functools import partial
 
 from hypothesis import strategies as st
 
-from swarmd.doctor import firewall
-from swarmd.doctor.collect import tunnels
-from swarmd.doctor.nftables import read_drops
 from swarmd.engine.streams import LogSplitter
 from swarmd.errors import EngineError
+from swarmd.health.doctor import firewall
+from swarmd.health.doctor.collect import tunnels
+from swarmd.health.doctor.nftables import read_drops
 from swarmd.ingress.firewall import changes
 from swarmd.linux import netlink
 from swarmd.linux.ruleset import read_table
@@ -18,7 +18,7 @@ from swarmd.model.networking.dataplane import DataPlane
 from swarmd.overlay.tunnel_peers import Peers
 from tests.fuzz.damage import damaged, json
 from tests.fuzz.decoder import Decoder
-from tests.unit.doctor.test_nftables import ACCEPT, NEW_STATES, PORTS, meta, port, tables
+from tests.unit.health.doctor.test_nftables import ACCEPT, NEW_STATES, PORTS, meta, port, tables
 
 _RULESET = tables(
     [{"vmap": NEW_STATES}],

@@ -18,14 +18,14 @@ from swarmd.api import respond
 from swarmd.api.message import Handler, Request, Response
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
 from swarmd.dispatcher.scheduler.stateful import doubt, homes
-from swarmd.doctor import host_findings, swarm_findings
-from swarmd.doctor.facts import Answered, Finding, Severity
+from swarmd.health.doctor import host_findings, swarm_findings
+from swarmd.health.doctor.facts import Answered, Finding, Severity
+from swarmd.health.losses import find_losses
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.task import TaskState
 from swarmd.ports import Crypto, Timestamp
-from swarmd.problems.losses import find_losses
 from swarmd.routes.report import route_problems
 from swarmd.store.losses import list_stranded_slots
 from swarmd.store.view import View

@@ -9,14 +9,14 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 import swarmd
 from swarmd.api.docker.services import counted
+from swarmd.health.find import Found
+from swarmd.health.problem import Topic
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import TaskState
 from swarmd.ports import Crypto, Timestamp
-from swarmd.problems.find import Found
-from swarmd.problems.problem import Topic
 from swarmd.raft.interface import Status
 from swarmd.routes.report import certified
 from swarmd.routes.table import all_routes

@@ -20,8 +20,8 @@ from swarmd.api.message import Handler, Request, Response
 from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.read import read_number, read_time
 from swarmd.config import DaemonConfig
-from swarmd.doctor import log_files
 from swarmd.errors import EngineError, NotManagerError, UnavailableError
+from swarmd.health.doctor import log_files
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.linux.thread import CallThread
 from swarmd.model.ids import NodeID

@@ -5,9 +5,9 @@ from collections.abc import Mapping
 from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
+from swarmd.health.deployments import stack_key
+from swarmd.health.problem import Problem, Topic
 from swarmd.model.user import Rights
-from swarmd.problems.deployments import stack_key
-from swarmd.problems.problem import Problem, Topic
 from swarmd.wire.times import rfc3339
 
 

@@ -14,6 +14,8 @@ from swarmd.api.message import Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError, UnavailableError
+from swarmd.health.notify.addresses import address_of, sealed
+from swarmd.health.notify.messages import trial
 from swarmd.lib.golang import duration_text
 from swarmd.lib.redact import redacted
 from swarmd.model.cluster import HOUR
@@ -23,8 +25,6 @@ from swarmd.model.payload import KEY_BYTES
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.receiver import Receiver, Severity
 from swarmd.model.spec import SECOND
-from swarmd.notify.addresses import address_of, sealed
-from swarmd.notify.messages import trial
 from swarmd.ports import Crypto, Seconds, Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutReceiver
 from swarmd.store.view import View

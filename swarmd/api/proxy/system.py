@@ -16,9 +16,9 @@ from swarmd.api.message import Handler, Request, Response
 from swarmd.api.proxy.documents import Document, answered, merged, read
 from swarmd.api.proxy.upstream import Upstream
 from swarmd.defaults import LEVEL_HEADER
-from swarmd.doctor.facts import Limits
-from swarmd.doctor.host_findings import near_limits
 from swarmd.errors import EngineError, UnsupportedError
+from swarmd.health.doctor.facts import Limits
+from swarmd.health.doctor.host_findings import near_limits
 from swarmd.store.entry import FEATURE_LEVEL
 
 #: How long a ping waits for the engine before it answers from what is known.

@@ -41,6 +41,6 @@ def planner(session: Session, args: list[str]) -> None:
 def sender(session: Session, args: list[str]) -> None:
     """Send one notification for the leader."""
     del session, args
-    from swarmd.notify import sender as process  # noqa: PLC0415 - imports Apprise
+    from swarmd.health.notify import sender as process  # noqa: PLC0415 - imports Apprise
 
     process.main()

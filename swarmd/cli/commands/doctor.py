@@ -123,7 +123,7 @@ def _of_this_host(engine: str, reason: str) -> Json:
 
     from swarmd.api.extensions.doctor import report  # noqa: PLC0415
     from swarmd.config import DaemonConfig  # noqa: PLC0415
-    from swarmd.doctor.checks import examine_this_host  # noqa: PLC0415
+    from swarmd.health.doctor.checks import examine_this_host  # noqa: PLC0415
 
     path, state_dir = engine.removeprefix("unix://"), DaemonConfig().state_dir
     found: Json = json.loads(json.dumps(report([asyncio.run(examine_this_host(path, state_dir))])))

@@ -91,7 +91,7 @@ def _from_files(query: Mapping[str, str]) -> Json | None:
     import msgspec  # noqa: PLC0415 - other commands are quicker without
 
     from swarmd.config import DaemonConfig  # noqa: PLC0415
-    from swarmd.doctor import log_files  # noqa: PLC0415
+    from swarmd.health.doctor import log_files  # noqa: PLC0415
 
     state_dir = DaemonConfig().state_dir
     try:

@@ -13,6 +13,7 @@ import pytest
 from msgspec.structs import replace
 from playwright.sync_api import Browser, Locator, Page, expect
 
+from swarmd.health.problem import Problem, Topic
 from swarmd.model.assignment import LogBatch, LogMessage
 from swarmd.model.cluster import HOUR
 from swarmd.model.names import NAMESPACE_LABEL
@@ -21,7 +22,6 @@ from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.model.usage import POINTS
 from swarmd.ports import Volume
-from swarmd.problems.problem import Problem, Topic
 from swarmd.store.entry import PatchTask, PutNode, PutTask
 from swarmd.volumes.phases import advance
 from swarmd.wire.swarm import Standing

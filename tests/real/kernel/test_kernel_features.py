@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmd.doctor.collect import missing_features
+from swarmd.health.doctor.collect import missing_features
 from swarmd.linux.kernel import LinuxKernel
 
 pytestmark = pytest.mark.real

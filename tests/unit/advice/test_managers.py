@@ -6,8 +6,8 @@ import pytest
 
 from swarmd.cli.commands.hosts import joining
 from swarmd.cli.commands.hosts.facts import Facts
-from swarmd.doctor import swarm_findings
-from swarmd.doctor.facts import Answered
+from swarmd.health.doctor import swarm_findings
+from swarmd.health.doctor.facts import Answered
 from tests.advice import find_commands
 from tests.unit.advice.conftest import Site
 

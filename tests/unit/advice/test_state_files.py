@@ -6,9 +6,9 @@ import re
 import pytest
 
 from swarmd.cli.commands.backup import read_backup
-from swarmd.doctor import swarm_findings
-from swarmd.doctor.facts import Reach
 from swarmd.errors import StateError
+from swarmd.health.doctor import swarm_findings
+from swarmd.health.doctor.facts import Reach
 from swarmd.lib.tasks import leaves
 from swarmd.sim.workloads.client import answer
 from swarmd.sim.world import Machine
@@ -17,7 +17,7 @@ from swarmd.wire.backup import State
 from swarmd.wire.packed import unpack
 from tests.advice import find_commands
 from tests.unit.advice.conftest import Site
-from tests.unit.doctor.test_findings import node as examined_node
+from tests.unit.health.doctor.test_findings import node as examined_node
 
 pytestmark = pytest.mark.slow
 

@@ -31,6 +31,8 @@ from swarmd.errors import (
     OutcomeUnknownError,
     UnavailableError,
 )
+from swarmd.health.find import Found, find
+from swarmd.health.problem import Facts
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.cluster import Cluster as ClusterRecord
 from swarmd.model.cluster import ClusterSpec, JoinSecrets
@@ -53,8 +55,6 @@ from swarmd.model.spec import SECOND, Platform
 from swarmd.model.storage import take_over
 from swarmd.model.task import ContainerStatus, TaskState, TaskStatus
 from swarmd.ports import CertificateFacts, Timestamp
-from swarmd.problems.find import Found, find
-from swarmd.problems.problem import Facts
 from swarmd.sim.fakes.engine_state import Registry
 from swarmd.sim.fakes.notifier import SimNotifier
 from swarmd.store.apply import apply

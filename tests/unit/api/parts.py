@@ -26,8 +26,8 @@ from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.server import Guards, Server
 from swarmd.api.socket_activation import Inherited
 from swarmd.ca.crypto import X509Crypto
-from swarmd.doctor.facts import Limits
 from swarmd.errors import NotManagerError
+from swarmd.health.doctor.facts import Limits
 from swarmd.model.ids import NodeID
 from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.store.view import View

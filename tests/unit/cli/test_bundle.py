@@ -19,9 +19,9 @@ from swarmd.cli.bundle.archive import writing
 from swarmd.cli.bundle.gist import Gist
 from swarmd.config import DaemonConfig
 from swarmd.daemon.logs import keeping
-from swarmd.doctor import log_files
-from swarmd.doctor.facts import Answered, Examined, Finding, HostFacts, Severity
 from swarmd.errors import InvalidArgumentError, NoLeaderError
+from swarmd.health.doctor import log_files
+from swarmd.health.doctor.facts import Answered, Examined, Finding, HostFacts, Severity
 from swarmd.model.receiver import Receiver
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.store.entry import PatchTask, PutNode, PutReceiver
@@ -29,7 +29,7 @@ from tests.unit.api.fake_cluster import Api, FakeCluster, service, worker
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.commands.test_node_logs import entry
 from tests.unit.cli.conftest import Cli
-from tests.unit.doctor.test_log_files import write
+from tests.unit.health.doctor.test_log_files import write
 
 MARK = "sesame"
 URL = f"https://u:{MARK}@example.org/{MARK}"

@@ -16,10 +16,10 @@ from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.message import Request, Response
 from swarmd.defaults import AS_HEADER
 from swarmd.engine.version import NEWEST_API
+from swarmd.health.find import Found
+from swarmd.health.problem import Problem
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.ports import Volume
-from swarmd.problems.find import Found
-from swarmd.problems.problem import Problem
 from swarmd.store.view import View
 from tests.unit.api.fake_cluster import Api, FakeCluster, service
 

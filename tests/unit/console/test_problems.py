@@ -9,9 +9,9 @@ from swarmd.console import feed
 from swarmd.console.client import Client
 from swarmd.console.shortages import Shortages
 from swarmd.defaults import AS_HEADER
+from swarmd.health.problem import Problem, Topic
 from swarmd.model.cluster import HOUR
 from swarmd.model.node import NodeState
-from swarmd.problems.problem import Problem, Topic
 from swarmd.store.entry import PutNode
 from tests.unit.api.fake_cluster import service, worker
 from tests.unit.console.parts import Daemon, Page, has_problems

@@ -14,10 +14,10 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.ca.locks import KEY_BYTES, parse_unlock_key
 from swarmd.dispatcher.swarm_logins import account_of
 from swarmd.errors import WrongKeyError
+from swarmd.health.notify.addresses import address_of
 from swarmd.linux.disk import FileDisk
 from swarmd.model.features import LOCK_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.payload import payload_ids, unseal
-from swarmd.notify.addresses import address_of
 from swarmd.peers.sealed_keys import opened
 from tests.real.record_stack import RECEIVER, data_of
 from tests.real.registry import PASSWORD

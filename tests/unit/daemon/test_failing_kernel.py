@@ -6,9 +6,9 @@ import pytest
 
 from swarmd.api.proxy.info import SwarmInfo
 from swarmd.daemon.metrics_server import _Exporter
-from swarmd.doctor import checks
-from swarmd.doctor.facts import HostFacts
-from swarmd.doctor.host_findings import findings
+from swarmd.health.doctor import checks
+from swarmd.health.doctor.facts import HostFacts
+from swarmd.health.doctor.host_findings import findings
 from swarmd.sim.fakes.kernel import SimKernel
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
 

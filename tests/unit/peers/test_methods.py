@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from swarmd.ca.issue import BACK_DATE, facts_of_node
-from swarmd.doctor.facts import Examined, HostFacts, Way
 from swarmd.errors import NotManagerError, NotPermittedError
+from swarmd.health.doctor.facts import Examined, HostFacts, Way
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.cluster import HOUR, Cluster, ClusterSpec, Demoted, JoinSecrets, Removed
 from swarmd.model.ids import ClusterID, NodeID

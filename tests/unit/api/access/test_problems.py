@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
+from swarmd.health.find import Found
+from swarmd.health.problem import Problem, Topic
 from swarmd.model.receiver import Severity
-from swarmd.problems.find import Found
-from swarmd.problems.problem import Problem, Topic
 from swarmd.store.entry import PutCluster
 from tests.unit.api.access.parts import Client
 from tests.unit.api.fake_cluster import Api

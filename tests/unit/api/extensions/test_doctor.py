@@ -5,7 +5,7 @@ import pytest
 
 from swarmd.api.extensions.doctor import down, without_route
 from swarmd.dispatcher import nodes
-from swarmd.doctor.facts import Answered, Examined, HostFacts
+from swarmd.health.doctor.facts import Answered, Examined, HostFacts
 from swarmd.model.node import NodeState
 from swarmd.model.spec import SECOND
 from swarmd.store.entry import PutNode

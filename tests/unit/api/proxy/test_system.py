@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from aiohttp import web
 
-from swarmd.doctor.facts import Limit, Limits
+from swarmd.health.doctor.facts import Limit, Limits
 from tests.unit.api.parts import Swarm, serving
 from tests.unit.engine.fake import FakeEngine, says
 

@@ -9,7 +9,7 @@ from swarmd.cli.commands import node_logs
 from swarmd.config import DaemonConfig
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
-from tests.unit.doctor.test_log_files import write
+from tests.unit.health.doctor.test_log_files import write
 
 LOGS = "GET /swarmd/nodes/host2/logs"
 

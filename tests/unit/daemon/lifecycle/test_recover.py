@@ -11,8 +11,8 @@ from swarmd.api.message import Request
 from swarmd.api.proxy.info import SwarmInfo
 from swarmd.ca.crypto import X509Crypto
 from swarmd.daemon.daemon import Daemon
-from swarmd.doctor import swarm_findings
 from swarmd.errors import BadRequestError, NotManagerError, UnavailableError
+from swarmd.health.doctor import swarm_findings
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.node import NodeState, Role
 from swarmd.model.spec import SECOND

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from swarmd.ca.locks import parse_unlock_key
-from swarmd.doctor import swarm_findings
 from swarmd.errors import BadRequestError, UnavailableError
+from swarmd.health.doctor import swarm_findings
 from swarmd.model.node import NodeState, Role
 from swarmd.sim.world import Machine
 from swarmd.store.apply import restore

@@ -1,0 +1,17 @@
+"""The one list of what is wrong now, for `status`, the console, `/metrics` and notifications.
+
+problem      what a problem is
+find         the whole list, and which problem follows from which
+hosts        nodes, managers and disks
+services     missing replicas and crash loops
+losses       slots that have lost their data
+deployments  failed updates and deployments
+jobs         failed and missed runs
+upkeep       backups, certificates, logins and receivers
+writers      containers outside the swarm that write to a task's data
+shortages    names what waiting tasks lack
+survey       the leader's facts beside the records: disks, writers, and which managers answer
+
+doctor/      probes of hosts, and of the paths between them
+notify/      tells receivers of problems
+"""

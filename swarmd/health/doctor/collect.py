@@ -1,0 +1,273 @@
+"""Collects a host's facts without changing it; kernel features are tested in a new namespace."""
+
+import asyncio
+import ipaddress
+import os
+import re
+import shutil
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from swarmd.defaults import NODE_PORT, VXLAN_PORT
+from swarmd.dns.forward import Forward, forward
+from swarmd.dns.packets import ARE_YOU_THERE
+from swarmd.dns.upstreams import ENGINE_CONFIG
+from swarmd.errors import EngineError
+from swarmd.health.doctor.facts import HostFacts, Room, Taken
+from swarmd.health.doctor.firewall import active_zones, has_engine_rules
+from swarmd.health.doctor.host_findings import PACKAGES, ROUTE_PORTS, ports
+from swarmd.health.doctor.limits import limits
+from swarmd.health.doctor.nftables import read_drops
+from swarmd.linux.memory_files import proxy_root_for
+from swarmd.model.cluster import DEFAULT_ADDR_POOL
+from swarmd.model.networking.devices import BRIDGE_PREFIX, TUNNEL
+from swarmd.overlay.apply import look_at_host
+from swarmd.overlay.host_ranges import host_subnets
+from swarmd.ports import Engine, EngineInfo, Kernel, Seconds
+from swarmd.ports.disk import FOLDERS
+
+#: Tried with `unshare -n` before them: the namespace ends with the command.
+_FEATURES = {
+    "VXLAN": "ip link add swdoctor type vxlan id 1 dstport 4789",
+    "nftables": "nft add table ip swdoctor",
+}
+_RULE = "add table ip d; add chain ip d c; add rule ip d c"
+#: Parts of nftables that the mesh and virtual addresses need, and that some vendors' kernels omit.
+_NFT_FEATURES = {
+    "conntrack zones (NF_CONNTRACK_ZONES)": f"{_RULE} ct original zone set 1",
+    "nftables for bridges (NF_TABLES_BRIDGE)": "add table bridge d",
+    "numgen in nftables (NFT_NUMGEN)": f"{_RULE} numgen inc mod 2 0",
+    "fib in nftables (NFT_FIB_IPV4)": f"{_RULE} fib daddr type local",
+    "NAT in nftables (NFT_NAT)": f"{_RULE} dnat to 192.0.2.1",
+    "reject in nftables (NFT_REJECT)": f"{_RULE} reject",
+}
+_LINKS, _FORWARDING = Path("/sys/class/net"), Path("/proc/sys/net/ipv4/ip_forward")
+_ENGINE_PID = Path("/run/docker.pid")
+#: In the engine's flags or in its daemon.json.
+_NO_IPTABLES = re.compile(r'--iptables=(false|0)|"iptables"\s*:\s*false')
+#: Reserved for documentation, so it is in no network of the host.
+_FAR_AWAY = "203.0.113.1"
+#: A datagram may be lost.
+_ASKED, _ANSWER_S = 2, Seconds(1.5)
+
+
+async def collect_facts(
+    engine: Engine,
+    kernel: Kernel,
+    state_dir: str,
+    name_servers: Sequence[str],
+    overlay_port: int | None = None,
+    node_port: int = NODE_PORT,
+) -> HostFacts:
+    """Collect this host's facts.
+
+    Pass `overlay_port` only if a node runs here.  That node holds the swarm's other ports itself.
+    """
+    async with asyncio.TaskGroup() as group:
+        asking = group.create_task(silent(name_servers))
+        looking = group.create_task(_look(engine, kernel, state_dir, overlay_port, node_port))
+    return msgspec.structs.replace(looking.result(), silent_servers=asking.result())
+
+
+async def silent(servers: Sequence[str], ask: Forward = forward) -> tuple[str, ...]:
+    """The name servers that do not answer."""
+    async with asyncio.TaskGroup() as group:
+        asking = {server: group.create_task(_answers(server, ask)) for server in servers}
+    return tuple(server for server, task in asking.items() if not task.result())
+
+
+async def _answers(server: str, ask: Forward) -> bool:
+    for _ in range(_ASKED):
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_ANSWER_S):
+                if await ask(ARE_YOU_THERE, (server,), False) is not None:
+                    return True
+    return False
+
+
+async def _look(
+    engine: Engine, kernel: Kernel, state_dir: str, overlay_port: int | None, node_port: int
+) -> HostFacts:
+    info: EngineInfo | None = None
+    reason = ""
+    try:
+        info = await engine.info()
+    except EngineError as error:
+        reason = str(error)
+    missing = tuple(name for name in PACKAGES if shutil.which(name) is None)
+    rules = "" if "iptables" in missing else await _said(kernel, "iptables", "-S")
+    kept = await _said(kernel, "timedatectl", "show", "-p", "NTPSynchronized", "--value")
+    tunnel_port, silent_tunnels = tunnels(await _said(kernel, "wg", "show", TUNNEL, "dump"))
+    needed = (*ports(overlay_port or VXLAN_PORT, node_port), *filter(None, [tunnel_port]))
+    has_proxy = proxy_root_for(state_dir).exists()
+    needed += ROUTE_PORTS if has_proxy else ()
+    tunnelled = (overlay_port or VXLAN_PORT) if tunnel_port else 0
+    ruleset = await _said(kernel, "nft", "-j", "list", "ruleset")
+    return HostFacts(
+        engine=info,
+        engine_error=reason,
+        missing_commands=missing,
+        missing_features=() if missing else await missing_features(kernel),
+        nft_version=await _said(kernel, "nft", "--version"),
+        rules=rules,
+        drops=read_drops(ruleset, needed, has_iptables=bool(rules), tunnelled_port=tunnelled),
+        firewalld=await _firewalld(kernel),
+        has_ufw="ufw-user-input" in rules,
+        has_proxy=has_proxy,
+        is_forwarding=info is None or _is_forwarding(),
+        has_route_out=await _has_route_out(kernel),
+        taken=() if missing else await _taken(kernel, overlay_port),
+        overlay_port=overlay_port or VXLAN_PORT,
+        node_port=node_port,
+        tunnel_port=tunnel_port,
+        silent_tunnels=silent_tunnels,
+        rooms=tuple(_rooms([state_dir, *_linked(state_dir), *_engine_dirs(info)])),
+        is_clock_kept={"yes": True, "no": False}.get(kept.strip()),
+        name_servers=_name_servers(),
+        lacks_engine_rules=bool(rules) and await _lacks_engine_rules(info, kernel),
+        limits=limits(),
+        pool_holder="" if overlay_port or missing else pool_holder(await _subnets(kernel)),
+    )
+
+
+async def _has_route_out(kernel: Kernel) -> bool | None:
+    """Policy rules and the routes of VPNs count too.  None if the kernel does not say."""
+    try:
+        return await kernel.has_route_to(_FAR_AWAY)
+    except OSError:
+        return None
+
+
+async def _lacks_engine_rules(info: EngineInfo | None, kernel: Kernel) -> bool:
+    """Whether the engine must have written rules for its default bridge, and they are gone."""
+    if info is None or not (_LINKS / "docker0").exists():
+        return False
+    flags = _text(Path(f"/proc/{_text(_ENGINE_PID).strip() or 0}/cmdline"))
+    if _NO_IPTABLES.search(flags + _text(Path(ENGINE_CONFIG))):
+        return False
+    if info.has_nftables:
+        return not await _said(kernel, "nft", "list", "table", "ip", "docker-bridges")
+    return await _is_flushed(kernel)
+
+
+async def _is_flushed(kernel: Kernel) -> bool:
+    """Whether the engine's rules are missing from one of its tables."""
+    # An engine may bring its own iptables, of the older kind.  Listing a table there would create it.
+    has_legacy = "nat" in _text(Path("/proc/net/ip_tables_names")).split()
+    for program in ("iptables", "iptables-legacy") if has_legacy else ("iptables",):
+        listed = [await _said(kernel, program, "-t", table, "-S") for table in ("filter", "nat")]
+        if all(has_engine_rules(table) for table in listed if table):
+            return False
+    return True
+
+
+async def _subnets(kernel: Kernel) -> Sequence[str]:
+    try:
+        return host_subnets(await look_at_host(kernel, ()))
+    except OSError:
+        return ()
+
+
+def pool_holder(subnets: Iterable[str]) -> str:
+    """The subnet of a host that leaves no room in the default address pool; empty if none does."""
+    pools = [ipaddress.IPv4Network(pool) for pool in DEFAULT_ADDR_POOL]
+    used = (ipaddress.IPv4Network(subnet) for subnet in subnets if ":" not in subnet)
+    joined = ipaddress.collapse_addresses(used)
+    return next((str(one) for one in joined if all(pool.subnet_of(one) for pool in pools)), "")
+
+
+def tunnels(dump: str) -> tuple[str, tuple[str, ...]]:
+    """Parse a WireGuard dump into the local port and the peers that never answered.
+
+    The dump contains the node's private key, which must not be passed on.
+    """
+    interface, *peers = [line.split("\t") for line in dump.splitlines()] or [[]]
+    if len(interface) < 4:
+        return "", ()
+    silent = (peer[2] for peer in peers if len(peer) > 6 and peer[4] == "0" and peer[6] != "0")
+    return f"{interface[2]}/udp", tuple(silent)
+
+
+async def _said(kernel: Kernel, *argv: str) -> str:
+    """What a command prints; nothing if it fails or is not there."""
+    try:
+        return await kernel.output(*argv)
+    except OSError:
+        return ""
+
+
+async def _firewalld(kernel: Kernel) -> str:
+    """The zones in which other nodes may be: the default one, and those of links and senders."""
+    if not shutil.which("firewall-cmd") or not await _said(kernel, "firewall-cmd", "--state"):
+        return ""
+    active = active_zones(await _said(kernel, "firewall-cmd", "--get-active-zones"))
+    found = [await _said(kernel, "firewall-cmd", "--list-all")]
+    found += [
+        await _said(kernel, "firewall-cmd", f"--zone={zone}", "--list-all") for zone in active
+    ]
+    return "\n".join(found)
+
+
+async def missing_features(kernel: Kernel) -> tuple[str, ...]:
+    """The kernel features that swarmd needs and this host lacks."""
+
+    async def fails(*argv: str) -> bool:
+        return bool(await kernel.run("unshare", "-n", *argv))
+
+    try:
+        found = [name for name, command in _FEATURES.items() if await fails(*command.split())]
+        # One command suffices where the kernel has them all.
+        if "nftables" not in found and await fails("nft", "; ".join(_NFT_FEATURES.values())):
+            found += [name for name, text in _NFT_FEATURES.items() if await fails("nft", text)]
+    except OSError:  # no `unshare`: nobody knows
+        return ()
+    return tuple(found)
+
+
+async def _taken(kernel: Kernel, overlay_port: int | None) -> tuple[Taken, ...]:
+    found = []
+    for port in ports() if overlay_port is None else (f"{overlay_port}/udp",):
+        number, _, protocol = port.partition("/")
+        users = await kernel.port_users(protocol, int(number))
+        # The kernel's own VXLAN port is nobody's program.
+        found += [Taken(port, str(u)) for u in users if u.program and ":" not in u.address][:1]
+    return tuple(found)
+
+
+def _linked(state_dir: str) -> Iterable[str]:
+    """The folders of the state directory that link to another place."""
+    return filter(os.path.islink, (str(Path(state_dir, name)) for name in FOLDERS))
+
+
+def _engine_dirs(info: EngineInfo | None) -> tuple[str, ...]:
+    return (info.root_dir, info.image_dir) if info else ()
+
+
+def _rooms(folders: Iterable[str]) -> Iterable[Room]:
+    for folder in dict.fromkeys(filter(None, folders)):
+        there = next((one for one in (Path(folder), *Path(folder).parents) if one.exists()), None)
+        if there is not None:
+            yield Room(folder, shutil.disk_usage(there).free)
+
+
+def _is_forwarding() -> bool:
+    """The engine sees to it once, when it makes its first bridge."""
+    if not any(one.name.startswith(("docker0", BRIDGE_PREFIX)) for one in _LINKS.glob("*")):
+        return True
+    return _FORWARDING.read_text().strip() != "0"
+
+
+def _name_servers() -> int:
+    lines = _text(Path("/etc/resolv.conf")).splitlines()
+    return sum(line.split()[:1] == ["nameserver"] for line in lines)
+
+
+def _text(file: Path) -> str:
+    """Empty if it cannot be read."""
+    try:
+        return file.read_text(errors="replace")
+    except OSError:
+        return ""

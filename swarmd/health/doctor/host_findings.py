@@ -1,0 +1,321 @@
+"""Derives findings from a host's facts.  Pure."""
+
+import re
+import shlex
+from collections.abc import Iterator
+
+from swarmd.defaults import NODE_PORT, VXLAN_PORT
+from swarmd.health.doctor.facts import Finding, HostFacts, Limit, Limits, Severity
+from swarmd.health.doctor.firewall import closed, closed_by_firewalld, drops_outgoing
+from swarmd.model.networking.devices import BRIDGE_PREFIX, GOSSIP_PORT, RESOLVER_PORT, TUNNEL
+from swarmd.model.routes import HTTP_PORT, HTTPS_PORT
+from swarmd.ports import Seconds
+from swarmd.wire.errors import LEAVE_SWARM_MODE
+
+ROUTE_PORTS = (f"{HTTP_PORT}/tcp", f"{HTTPS_PORT}/tcp")
+_OTHER_OVERLAY_PORT = (
+    ", or create the swarm with another port for its networks: `swarm init --data-path-port`"
+)
+#: What else helps if a port is taken, for those that are not the overlay's.
+_ELSEWHERE = {
+    f"{NODE_PORT}/tcp": ", or give swarmd another port: `--listen-addr` at `swarm init` or `swarm join`",
+    f"{GOSSIP_PORT}/udp": "",
+}
+#: Debian's package of each command that swarmd calls.
+PACKAGES = {
+    "ip": "iproute2",
+    "bridge": "iproute2",
+    "nft": "nftables",
+    "iptables": "iptables",
+    "conntrack": "conntrack",
+}
+OLDEST_ENGINE = (20, 10)
+_LASTING = "Write the rules into /etc/nftables.conf as well, for the next boot."
+_ROOM_BYTES = 1 << 30
+#: Less is soon gone: an engine and a log write more than that in a minute.
+_FULL_BYTES = 1 << 26
+_GIB = 1 << 30
+_MINUTE_S = 60
+#: The doctor warns when this part of a limit is in use, and advises so many times the limit.
+_NEARLY, _RAISED = 0.8, 4
+_SYSCTL_D = "Put the new limit into /etc/sysctl.d as well, for the next boot."
+#: 0.9.8 writes the keys of slots (`ingress.balance`) in the wrong byte order.
+_OLDEST_NFT = (1, 0, 2)
+
+
+def ports(overlay_port: int = VXLAN_PORT, node_port: int = NODE_PORT) -> tuple[str, ...]:
+    """The ports that must be open to other nodes."""
+    return f"{node_port}/tcp", f"{GOSSIP_PORT}/udp", f"{overlay_port}/udp"
+
+
+def findings(facts: HostFacts) -> list[Finding]:
+    """The findings for one host, problems before warnings."""
+    looks = (_engine, _tools, _ports, _kernel, _way_out, _tunnel, _kept, _limits, _subnets, _rest)
+    found = [finding for look in looks for finding in look(facts)]
+    return sorted(found, key=lambda one: one.severity is not Severity.PROBLEM)
+
+
+def _problem(text: str, remedy: str = "") -> Finding:
+    return Finding(severity=Severity.PROBLEM, text=text, remedy=remedy)
+
+
+def _warning(text: str, remedy: str = "") -> Finding:
+    return Finding(severity=Severity.WARNING, text=text, remedy=remedy)
+
+
+def _engine(facts: HostFacts) -> Iterator[Finding]:
+    engine = facts.engine
+    if engine is None:
+        yield _problem(
+            f"The Docker Engine does not answer: {facts.engine_error}.", "systemctl start docker"
+        )
+        return
+    numbers = [int(part) for part in engine.engine_version.split(".")[:2] if part.isdecimal()]
+    if len(numbers) == len(OLDEST_ENGINE) and tuple(numbers) < OLDEST_ENGINE:
+        yield _problem(
+            f"The Docker Engine is {engine.engine_version}: swarmd needs 20.10 or newer.",
+            "apt-get install docker.io",
+        )
+    if _is_swarm_mode(facts):
+        yield _problem(
+            "The Docker Engine is itself in swarm mode: swarmd does not start beside it. "
+            f"{LEAVE_SWARM_MODE}."
+        )
+    if facts.lacks_engine_rules:
+        yield _problem(
+            "The Docker Engine's firewall rules are gone, as happens when a firewall starts or reloads. "
+            "Containers cannot reach outside, and new networks may fail. A restart of the engine brings the "
+            "rules back; it also restarts this host's containers.",
+            "systemctl restart docker",
+        )
+    if any("rootless" in option for option in engine.security_options):
+        yield _problem(
+            "The Docker Engine runs rootless, in a network of its own: the swarm's networks do not "
+            "reach it. Use an engine that root runs.",
+        )
+
+
+def _is_swarm_mode(facts: HostFacts) -> bool:
+    return facts.engine is not None and facts.engine.swarm_state not in ("inactive", "")
+
+
+def _tools(facts: HostFacts) -> Iterator[Finding]:
+    if facts.missing_commands:
+        packages = sorted({PACKAGES.get(name, name) for name in facts.missing_commands})
+        yield _problem(
+            f"Commands are missing: {', '.join(facts.missing_commands)}.",
+            f"apt-get install {' '.join(packages)}",
+        )
+    if facts.missing_features:
+        yield _problem(
+            f"The kernel has no {' and no '.join(facts.missing_features)}.",
+            "apt-get install linux-modules-extra-$(uname -r)",
+        )
+    found = re.search(r"v(\d+)\.(\d+)\.(\d+)", facts.nft_version)
+    if found and tuple(map(int, found.groups())) < _OLDEST_NFT:
+        yield _problem(
+            f"nftables {found[0][1:]} is too old: it may refuse swarmd's rules, or send all "
+            f"connections to one task. Install {'.'.join(map(str, _OLDEST_NFT))} or newer."
+        )
+
+
+def _ports(facts: HostFacts) -> Iterator[Finding]:
+    for taken in facts.taken:
+        if _is_swarm_mode(facts) and taken.program.startswith("dockerd"):
+            continue  # goes with the engine's swarm, and nobody is to end the engine
+        yield _problem(
+            f"{taken.program} has port {taken.port}, which swarmd needs: stop that program"
+            f"{_ELSEWHERE.get(taken.port, _OTHER_OVERLAY_PORT)}.",
+        )
+    needed = (*ports(facts.overlay_port, facts.node_port), *filter(None, [facts.tunnel_port]))
+    needed += ROUTE_PORTS if facts.has_proxy else ()
+    try:
+        if facts.firewalld:
+            shut = closed_by_firewalld(facts.firewalld, needed)
+        else:
+            shut = closed(facts.rules, needed)
+    except (ValueError, IndexError):  # the listing is another node's text
+        yield _warning(
+            f"The firewall's rules cannot be read: check that they open {', '.join(needed)}."
+        )
+        return
+    if shut:
+        yield _problem(f"The firewall blocks {_blocked(shut)}.", _opening(facts, shut))
+
+
+def _blocked(shut: list[str]) -> str:
+    who = dict.fromkeys("clients of routes" if p in ROUTE_PORTS else "other nodes" for p in shut)
+    return f"{' and '.join(who)} on {', '.join(shut)}"
+
+
+def _kernel(facts: HostFacts) -> Iterator[Finding]:
+    """What it drops.  Of chains of the host's own an accept elsewhere undoes nothing."""
+    if not facts.is_forwarding:
+        yield _problem(
+            "IP forwarding is off, so containers reach no other host, and none reaches them. "
+            "Also check that no file in /etc/sysctl.d turns it off.",
+            "sysctl -w net.ipv4.ip_forward=1",
+        )
+    drops = facts.drops
+    if drops.is_unreadable:
+        yield _warning(
+            "swarmd cannot parse this host's nftables rules. Check that they allow the swarm's ports.",
+            "nft list ruleset",
+        )
+    for chain in dict.fromkeys(drops.ports.values()):
+        shut = [port for port, by in drops.ports.items() if by == chain]
+        yield _problem(
+            f"The chain `{chain}` of nftables blocks {_blocked(shut)}. {_LASTING}",
+            _insert(
+                chain, *(f"{kind} dport {n}" for n, kind in (port.split("/") for port in shut))
+            ),
+        )
+    if drops.names:
+        yield _problem(
+            f"The chain `{drops.names}` of nftables drops containers' DNS queries, so names do not "
+            f"resolve. {_LASTING}",
+            _insert(drops.names, f"iifname {BRIDGE_PREFIX}* th dport {RESOLVER_PORT}"),
+        )
+    if drops.outwards:
+        yield _problem(
+            f"The chain `{drops.outwards}` of nftables drops what containers send to other hosts, and "
+            f"what is sent to them. {_LASTING}",
+            _insert(drops.outwards, f"iifname {BRIDGE_PREFIX}*", f"oifname {BRIDGE_PREFIX}*"),
+        )
+
+
+def _way_out(facts: HostFacts) -> Iterator[Finding]:
+    """A warning only: the administrator may have opened it with narrower rules."""
+    if facts.engine is not None and facts.engine.has_nftables and drops_outgoing(facts.rules):
+        bridges = f"{BRIDGE_PREFIX}+"
+        yield _warning(
+            "The FORWARD chain of iptables drops by default, and an engine that uses nftables does not "
+            "open it. Containers cannot reach outside the swarm unless your own rules allow it.",
+            f"ufw route allow in on {bridges}"
+            if facts.has_ufw
+            else f"iptables -A FORWARD -i {bridges} -j ACCEPT && iptables -A FORWARD -o {bridges} "
+            "-m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT",
+        )
+
+
+def _insert(chain: str, *conditions: str) -> str:
+    return " && ".join(
+        shlex.join(("nft", f"insert rule {chain} {one} accept")) for one in conditions
+    )
+
+
+def _tunnel(facts: HostFacts) -> Iterator[Finding]:
+    if chain := facts.drops.encrypted:
+        yield _problem(
+            f"The chain `{chain}` of nftables drops the traffic of encrypted networks. {_LASTING}",
+            _insert(chain, f"iifname {TUNNEL} udp dport {facts.overlay_port}"),
+        )
+    if facts.silent_tunnels:
+        yield _problem(
+            f"Nothing encrypted comes back from {', '.join(facts.silent_tunnels)}: let the nodes reach "
+            "one another at these ports, by UDP."
+        )
+
+
+def _kept(facts: HostFacts) -> Iterator[Finding]:
+    """Tables, names and ways of the swarm's networks, which swarmd keeps right."""
+    # `info` also warns of refused networks, which are among the failures.
+    failures = "\n".join(facts.kept.failures if facts.kept else ())
+    yield from (_of_info(w) for w in facts.warnings if w.removeprefix("WARNING: ") not in failures)
+    if facts.kept is None:
+        return
+    for failure in facts.kept.failures:
+        yield _problem(f"{failure[:1].upper()}{failure[1:]}.")
+    for repair in facts.kept.repairs:
+        often = f", {repair.times} times so far" if repair.times > 1 else ""
+        yield _warning(
+            f"Repaired {_ago(repair.ago_s)} ago{often}: {repair.what}. If this repeats, find the "
+            "program on this host that changes the network or the firewall."
+        )
+
+
+def _of_info(warning: str) -> Finding:
+    """A warning of `docker info` as a finding.  The proxy's may quote its configuration."""
+    text = warning.removeprefix("WARNING: ").rstrip(".")
+    return Finding(severity=Severity.WARNING, text=f"{text[:1].upper()}{text[1:]}.", may_quote=True)
+
+
+def _limits(facts: HostFacts) -> Iterator[Finding]:
+    return near_limits(facts.limits)
+
+
+def near_limits(limits: Limits) -> Iterator[Finding]:
+    """A warning for each limit that the host has reached, or soon will."""
+    if files := _if_near(limits.open_files):
+        yield _warning(
+            f"swarmd has {files.used} files open, and its limit is {files.most}. At the limit it accepts "
+            f"no connections. Restart it with `LimitNOFILE={files.most * _RAISED}` in its unit, or after "
+            f"`ulimit -n {files.most * _RAISED}`."
+        )
+    if table := _if_near(limits.connections):
+        yield _warning(
+            f"The connection tracking table holds {table.used} of {table.most} entries. When it is full, "
+            f"the kernel drops new connections. {_SYSCTL_D}",
+            f"sysctl -w net.netfilter.nf_conntrack_max={table.most * _RAISED}",
+        )
+    if table := _if_near(limits.neighbours):
+        yield _warning(
+            f"The ARP table has overflowed; its limit is {table.most} entries. When it is full, "
+            f"containers cannot reach new peers. {_SYSCTL_D}",
+            f"sysctl -w net.ipv4.neigh.default.gc_thresh3={max(table.used, table.most) * _RAISED}",
+        )
+
+
+def _if_near(limit: Limit | None) -> Limit | None:
+    return limit if limit is not None and limit.used >= limit.most * _NEARLY else None
+
+
+def _subnets(facts: HostFacts) -> Iterator[Finding]:
+    if facts.pool_holder:
+        yield _warning(
+            f"This host already uses {facts.pool_holder}, which holds the swarm's whole default address "
+            "pool. Create the swarm with a range that your network does not use.",
+            "swarmd swarm init --default-addr-pool 172.28.0.0/14",
+        )
+
+
+def _ago(seconds: Seconds) -> str:
+    return f"{seconds:.0f} s" if seconds < _MINUTE_S else f"{seconds / _MINUTE_S:.0f} min"
+
+
+def _opening(facts: HostFacts, shut: list[str]) -> str:
+    """The command that opens ports, in the words of whatever manages the firewall."""
+    if facts.firewalld:
+        opened = " ".join(f"--add-port={port}" for port in shut)
+        return f"firewall-cmd --permanent {opened} && firewall-cmd --reload"
+    if facts.has_ufw:
+        return " && ".join(f"ufw allow {port}" for port in shut)
+    pairs = (port.split("/") for port in shut)
+    return " && ".join(f"iptables -I INPUT -p {kind} --dport {n} -j ACCEPT" for n, kind in pairs)
+
+
+def _rest(facts: HostFacts) -> Iterator[Finding]:
+    for room in facts.rooms:
+        if room.free_bytes < _FULL_BYTES:
+            yield _problem(
+                f"The disk of {room.folder} is full: free some space there.", "docker system df"
+            )
+        elif room.free_bytes < _ROOM_BYTES:
+            yield _warning(
+                f"The disk of {room.folder} has {room.free_bytes / _GIB:.1f} GiB left.",
+                "docker system df",
+            )
+    if facts.is_clock_kept is False:
+        yield _warning(
+            "The clock is not synchronized with a time server.", "timedatectl set-ntp true"
+        )
+    if not facts.name_servers:
+        yield _warning(
+            "/etc/resolv.conf lists no name server, so containers cannot resolve external names. Add one."
+        )
+    for server in facts.silent_servers:
+        yield _warning(
+            f"The name server {server} does not answer, so external names resolve slowly or "
+            "not at all. Start it, or replace it in /etc/resolv.conf or under `dns` in "
+            "/etc/docker/daemon.json."
+        )

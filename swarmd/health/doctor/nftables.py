@@ -1,0 +1,213 @@
+"""Traces a packet through the host's own rules in `nft -j list ruleset`.  Pure.
+
+Every chain at a hook can drop a packet, even if a chain of the engine or of swarmd accepted it.  A
+rule with matches that cannot be evaluated is assumed neither to accept nor to drop.  An accept for
+specific senders or interfaces counts as open.
+"""
+
+import enum
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
+from typing import Any, TypeAlias
+
+import msgspec
+
+from swarmd.health.doctor.facts import Drops
+from swarmd.health.doctor.firewall import INWARD
+from swarmd.model.networking.devices import BRIDGE_PREFIX, RESOLVER_PORT, TUNNEL
+
+Json: TypeAlias = Any
+#: Family, table and chain, as `nft` takes them.
+_Place: TypeAlias = tuple[str, str, str]
+
+#: Those of swarmd, the engine and firewalld see to themselves.
+_OTHERS = ("swarmd", "docker-bridges", "firewalld")
+_DEEPEST = 20
+#: Headers that a packet of any family has, or may have.
+_AROUND = ("ether", "th")
+#: A family of tables and headers → its name in `meta nfproto`.
+_FAMILIES = {"ip": "ipv4", "ip6": "ipv6"}
+_ENDS = {"accept": True, "drop": False, "reject": False}
+
+
+class Packet(msgspec.Struct, frozen=True):
+    """The first packet of a connection."""
+
+    protocol: str
+    port: int
+    #: the input and output interfaces; empty: a network card, or this host itself
+    comes_by: str = ""
+    leaves_by: str = ""
+    family: str = "ip"
+
+
+class _Fit(enum.IntEnum):
+    """Whether a rule is for a packet; of several conditions the highest holds."""
+
+    YES = 0
+    #: matches some such packets, depending on sender or interface
+    SOME = 1
+    UNKNOWN = 2
+    NO = 3
+
+
+class Tables:
+    """The host's nftables rules, parsed for tracing packets."""
+
+    def __init__(self, listing: str, *, has_iptables: bool) -> None:
+        """`has_iptables`: `ip filter` and `ip6 filter` belong to iptables, and are skipped."""
+        self._bases: list[tuple[_Place, str, bool]] = []
+        self._rules: dict[_Place, list[Sequence[Json]]] = {}
+        self._sets: dict[_Place, Sequence[Json]] = {}
+        for one in msgspec.json.decode(listing or '{"nftables": []}')["nftables"]:
+            ((kind, facts),) = one.items()
+            family, table = facts.get("family"), facts.get("table")
+            if family not in (*_FAMILIES, "inet") or table in _OTHERS:
+                continue
+            if has_iptables and family in _FAMILIES and table == "filter":
+                continue
+            if kind == "chain" and facts.get("type") == "filter":
+                is_open = facts.get("policy", "accept") == "accept"
+                self._bases.append(((family, table, facts["name"]), facts["hook"], is_open))
+            elif kind == "rule":
+                self._rules.setdefault((family, table, facts["chain"]), []).append(facts["expr"])
+            elif kind == "set":
+                self._sets[family, table, facts["name"]] = facts.get("elem", ())
+
+    def dropping(self, hook: str, packet: Packet) -> str:
+        """The chain that drops the packet, such as "inet filter input"; empty if none does."""
+        for place, at, is_open in self._bases:
+            if at == hook and place[0] in (packet.family, "inet"):
+                verdict = self._verdict(place, packet)
+                if not (is_open if verdict is None else verdict):
+                    return " ".join(place)
+        return ""
+
+    def _verdict(self, place: _Place, packet: Packet, depth: int = 0) -> bool | None:
+        """None: the chain says nothing of it."""
+        for statements in self._rules.get(place, ()) if depth < _DEEPEST else ():
+            fit, action = self._read(place, statements, packet)
+            if fit is _Fit.NO or not action:
+                continue
+            ((kind, value),) = action.items()
+            if kind == "return":
+                if fit is _Fit.YES:
+                    return None
+                continue
+            verdict = _ENDS.get(kind)
+            if kind in ("jump", "goto"):
+                verdict = self._verdict((*place[:2], value["target"]), packet, depth + 1)
+            if verdict is not None and fit <= (_Fit.SOME if verdict else _Fit.YES):
+                return verdict
+        return None
+
+    def _read(
+        self, place: _Place, statements: Sequence[Json], packet: Packet
+    ) -> tuple[_Fit, Mapping[str, Json]]:
+        """Whether the rule is for the packet, and what is done with it."""
+        fit = _Fit.YES
+        for statement in statements:
+            match statement:
+                case {"match": {"op": op, "left": left, "right": right}}:
+                    values = list(self._values(place, right))
+                    fit = max(fit, _fit(left, values, packet, is_denied=op == "!="))
+                case {"vmap": {"key": key, "data": {"set": pairs}}}:
+                    for value, action in pairs:
+                        found = _fit(key, list(self._values(place, value)), packet)
+                        if found is not _Fit.NO:
+                            return max(fit, found), action
+                    return _Fit.NO, {}
+                case {"accept": _} | {"drop": _} | {"reject": _} | {"return": _}:
+                    return fit, statement
+                case {"jump": _} | {"goto": _}:
+                    return fit, statement
+                case {"counter": _} | {"log": _}:
+                    pass
+                case {"limit": {"rate": _, **more}} if not more.get("inv"):
+                    pass
+                case _:
+                    fit = max(fit, _Fit.UNKNOWN)
+        return fit, {}
+
+    def _values(self, place: _Place, right: Json) -> Iterator[Json]:
+        """One by one, those of named sets as well."""
+        match right:
+            case str() if right.startswith("@"):
+                for value in self._sets.get((*place[:2], right[1:]), ()):
+                    yield from self._values(place, value)
+            case {"set": values} | list(values):
+                for value in values:
+                    yield from self._values(place, value)
+            case {"elem": {"val": value}}:
+                yield value
+            case _:
+                yield right
+
+
+def _fit(left: Json, values: Sequence[Json], packet: Packet, *, is_denied: bool = False) -> _Fit:
+    """Whether what `left` names of the packet is among the values, or is not if that is asked."""
+    found: bool | _Fit = _Fit.UNKNOWN
+    headers = (*_AROUND, packet.family, packet.protocol)
+    match left:
+        case {"payload": {"protocol": protocol}} if protocol not in headers:
+            found = _Fit.NO  # whatever is asked of it
+        case {"payload": {"protocol": "ip" | "ip6", "field": "saddr"}} | {"concat": _}:
+            found = _Fit.SOME
+        case {"payload": {"field": "protocol" | "nexthdr"}} | {"meta": {"key": "l4proto"}}:
+            found = packet.protocol in values
+        case {"payload": {"field": "dport"}}:
+            found = any(_has_port(value, packet.port) for value in values)
+        case {"meta": {"key": "nfproto" | "protocol"}}:
+            found = not {packet.family, _FAMILIES[packet.family]}.isdisjoint(values)
+        case {"meta": {"key": "iif" | "iifname"}}:
+            found = _is_link(packet.comes_by, values)
+        case {"meta": {"key": "oif" | "oifname"}}:
+            found = _is_link(packet.leaves_by, values)
+        case {"ct": {"key": "state"}}:
+            found = "new" in values
+    if isinstance(found, _Fit):
+        return found
+    return _Fit.YES if found is not is_denied else _Fit.NO
+
+
+def _is_link(link: str, names: Sequence[str]) -> bool | _Fit:
+    """Which card is the right one, nobody knows here."""
+    if not link and not all(map(INWARD.fullmatch, names)):
+        return _Fit.SOME
+    return any(fnmatchcase(link, name) for name in names)
+
+
+def _has_port(value: Json, port: int) -> bool:
+    match value:
+        case {"range": [first, last]}:
+            return bool(first <= port <= last)
+    return bool(value == port)
+
+
+def drops_of(tables: Tables, ports: Iterable[str], tunnelled_port: int = 0) -> Drops:
+    """Find the chains that drop swarm traffic, given the nodes' ports ("2377/tcp").
+
+    `tunnelled_port` is the VXLAN port if the node has a WireGuard link.
+    """
+    found = {}
+    for port in ports:
+        number, _, protocol = port.partition("/")
+        found[port] = tables.dropping("input", Packet(protocol, int(number)))
+    link = f"{BRIDGE_PREFIX}1"
+    frame = Packet("udp", tunnelled_port, comes_by=TUNNEL, family="ip6")
+    return Drops(
+        ports={port: chain for port, chain in found.items() if chain},
+        names=tables.dropping("input", Packet("udp", RESOLVER_PORT, comes_by=link)),
+        outwards=tables.dropping("forward", Packet("tcp", 443, comes_by=link)),
+        encrypted=tables.dropping("input", frame) if tunnelled_port else "",
+    )
+
+
+def read_drops(
+    listing: str, ports: Iterable[str], *, has_iptables: bool, tunnelled_port: int = 0
+) -> Drops:
+    """`drops_of` for a listing.  The format varies with nft's version, so it may be unreadable."""
+    try:
+        return drops_of(Tables(listing, has_iptables=has_iptables), ports, tunnelled_port)
+    except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
+        return Drops(is_unreadable=True)

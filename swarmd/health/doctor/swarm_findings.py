@@ -1,0 +1,194 @@
+"""Derives findings from the nodes' reports about one another.  Pure."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from collections.abc import Set as AbstractSet
+
+import msgspec
+
+from swarmd.health.doctor.facts import Answered, Finding, Reach, Severity
+from swarmd.model.network import MTU_OPTION
+from swarmd.model.networking.devices import BRIDGE_PREFIX, RESOLVER_PORT
+
+#: Certificates and logs suffer from more.
+_APART_S = 5.0
+#: WireGuard's headers, and the longer IPv6 header inside it.
+_ENCRYPTION_BYTES = 100
+
+
+def told_apart(nodes: Sequence[Answered]) -> Sequence[Answered]:
+    """Add the node id to duplicate host names, which cloned machines often have."""
+    counts = Counter(node.hostname for node in nodes)
+    return [
+        msgspec.structs.replace(node, hostname=f"{node.hostname} ({node.node_id[:12]})")
+        if counts[node.hostname] > 1
+        else node
+        for node in nodes
+    ]
+
+
+def findings(nodes: Sequence[Answered]) -> list[Finding]:
+    """The findings for each node and each pair of nodes, in the nodes' order."""
+    return [*(finding for node in nodes for finding in _of(node)), *_of_pairs(nodes)]
+
+
+def down(
+    hostname: str, node_id: str, waiting: Sequence[str], *, is_manager: bool, advice: str = ""
+) -> Finding:
+    """The warning for a node that is down, and so was not checked.
+
+    `waiting` names sticky slots, and `advice` says how they get their data back.
+    """
+    held = (
+        f", and has the data of {', '.join(waiting)}, which cannot run without it"
+        if waiting
+        else ""
+    )
+    forget = f"`swarmd node rm --force {node_id}`"
+    if is_manager:
+        forget = f"`swarmd node demote {node_id}`, then {forget}"
+    steps = f"If both run, `swarmd doctor` there says why. If it is lost for good: {forget}"
+    if advice:
+        steps = f"{advice}. Then remove the node, and with it all data that has no backup: {forget}"
+    return Finding(
+        severity=Severity.WARNING,
+        text=f"{hostname or node_id} is down{held}: start the host, or its swarmd. {steps}.",
+    )
+
+
+def no_route_out(services: Sequence[str], entry: str) -> Finding:
+    """The warning for a node whose tasks cannot answer all clients that the node `entry` lets in."""
+    return Finding(
+        severity=Severity.WARNING,
+        text=f"This host has no default route, and {entry} has one. So its tasks of "
+        f"{', '.join(services)} cannot answer clients from other networks that enter at {entry}. Add "
+        "a route to those clients, or keep the tasks off this node with a constraint.",
+    )
+
+
+def unheard(node_id: str) -> Finding:
+    """The warning for a node that joined but has not described itself to the leader."""
+    return Finding(
+        severity=Severity.WARNING,
+        text=f"Node {node_id} has not reached the leader yet, and gets no tasks. If that lasts, the log of "
+        "its swarmd says why.",
+    )
+
+
+def _of(node: Answered) -> Iterator[Finding]:
+    if node.is_locked:
+        yield Finding(
+            severity=Severity.PROBLEM,
+            text="This manager waits for the swarm's unlock key; another manager shows it with "
+            "`swarmd swarm unlock-key`. Until then its containers keep running, but cannot "
+            "resolve names.",
+            remedy="swarmd swarm unlock",
+        )
+    if node.is_leaderless:
+        yield Finding(
+            severity=Severity.PROBLEM,
+            # No remedy: typed where only this host is cut off, `recover` would part it from the swarm.
+            text="The swarm has no leader, so nothing can be changed: more than half of the "
+            "managers must answer one another. Start those that are off, and check the "
+            "network to them. Only if they are lost for good, `swarmd recover` lets this one "
+            "continue alone.",
+        )
+    if node.examined is None:
+        yield Finding(
+            severity=Severity.PROBLEM,
+            text=f"{node.hostname} does not answer: run `swarmd doctor` on that host.",
+        )
+    elif abs(node.ahead_s) > _APART_S:
+        side = "ahead of" if node.ahead_s > 0 else "behind"
+        yield Finding(
+            severity=Severity.WARNING,
+            text=f"The clock of {node.hostname} is {abs(node.ahead_s):.0f} s {side} the one here.",
+            remedy="timedatectl set-ntp true",
+        )
+
+
+def _of_pairs(nodes: Sequence[Answered]) -> Iterator[Finding]:
+    names = {node.node_id: node.hostname for node in nodes}
+    broken = {node.node_id for node in nodes if _has_failures(node)}
+    missing = {
+        (node.hostname, names.get(reach.node_id, reach.hostname or reach.node_id)): text
+        for node in nodes
+        for reach in (node.examined.reaches if node.examined else ())
+        if (text := _missing(node, reach, broken))
+    }
+    for (one, other), text in missing.items():
+        if missing.get((other, one)) != text:
+            yield Finding(severity=Severity.PROBLEM, text=f"From {one} to {other}: {text}")
+        elif one < other:
+            yield Finding(severity=Severity.PROBLEM, text=f"Between {one} and {other}: {text}")
+
+
+def _has_failures(node: Answered) -> bool:
+    kept = node.examined.host.kept if node.examined else None
+    return kept is not None and bool(kept.failures)
+
+
+def _missing(node: Answered, reach: Reach, broken: AbstractSet[str]) -> str:
+    """`broken`: nodes that could not set up their networks, which looks like a closed port."""
+    overlay_port = node.examined.host.overlay_port if node.examined else 0
+    if reach.port_error:
+        return _port_problem(reach.port_error, reach.port)
+    if not reach.is_heard:
+        return "gossip does not arrive; open 7946/udp."
+    if reach.small is False:
+        advice = f"open {overlay_port}/udp"
+        if broken & {node.node_id, reach.node_id}:
+            advice = (
+                f"fix the hosts' own problems first, then check that {overlay_port}/udp is open"
+            )
+        return f"no packet of the overlay networks comes back; {advice}."
+    if reach.full is False:
+        return (
+            f"small packets of the overlay networks come back, those of {reach.full_bytes} bytes do "
+            f"not: the path's MTU is below the network card's. {_lowering(reach.largest_bytes)}"
+        )
+    if reach.has_tcp is False:
+        return (
+            "pings through the overlay networks come back, TCP does not. Some network cards "
+            "corrupt it, as VMware's vmxnet3 does: try `ethtool -K CARD tx-checksum-ip-generic "
+            f"off` on both hosts. Or a firewall there blocks the interfaces `{BRIDGE_PREFIX}*`: "
+            f"open {RESOLVER_PORT} on them, TCP and UDP."
+        )
+    return ""
+
+
+def _lowering(largest_bytes: int) -> str:
+    """The advice for a path that carries overlay packets up to this size."""
+    if not largest_bytes:  # An older swarmd does not measure it.
+        return "Lower the card's MTU to the path's."
+    return (
+        f"Lower the card's MTU, or create all networks with `--opt {MTU_OPTION}={largest_bytes}`, "
+        f"the ingress network too. Encrypted ones need {largest_bytes - _ENCRYPTION_BYTES}."
+    )
+
+
+def _port_problem(error: str, port: int) -> str:
+    if "certificate" in error:
+        return f"the swarm's port is open, but TLS fails ({error}); {_trusting(error)}."
+    return f"the swarm's port does not answer ({error}); {_opening(error, port)}."
+
+
+def _trusting(port_error: str) -> str:
+    """The advice for a certificate that was refused with this error."""
+    if "expired" in port_error or "not yet valid" in port_error:
+        return "check the clocks of both hosts, then run `swarmd doctor` on the other one"
+    return (
+        "the hosts have different root certificates. One is in another swarm, or a backup from "
+        "before a root rotation was restored. On the node that the swarm has lost, first run "
+        "`swarmd backup -o FILE` if it is a manager: it may have the only copy of a swarm's newest "
+        "state. Then run `swarmd swarm leave --force` there, and join again"
+    )
+
+
+def _opening(port_error: str, port: int) -> str:
+    """What lets a connection through that failed so."""
+    if "Network is unreachable" in port_error:
+        return "there is no route: see `ip address` and `ip route`"
+    if "refused" in port_error or "No route to host" in port_error:
+        return f"start the host and its swarmd, or open {port}/tcp"
+    return f"open {port}/tcp"

@@ -1,0 +1,122 @@
+"""The whole list of problems, and which one follows from which.  Pure."""
+
+from collections.abc import Iterator, Mapping
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.health import deployments, hosts, jobs, upkeep
+from swarmd.health.losses import find_losses
+from swarmd.health.problem import PLANNED, SLOW, Facts, Finding, Problem, Topic, of_service
+from swarmd.health.services import Examiner, service_key
+from swarmd.health.writers import find_foreign_writers, find_unchecked_nodes
+from swarmd.model.dependencies import awaited_names
+from swarmd.model.receiver import Severity
+from swarmd.model.settings import is_one_off
+from swarmd.ports import Crypto, Timestamp
+from swarmd.stacks.progress import Judge
+from swarmd.store.view import View
+
+#: A task's error or its health check's output may be long.
+_CAUSE_CHARS = 500
+_OF_TASKS = (Topic.REPLICAS, Topic.CRASH_LOOP)
+
+
+class Found(msgspec.Struct, frozen=True):
+    """What is wrong at one moment."""
+
+    #: by key; the worst first, each followed by those that it has caused
+    problems: Mapping[str, Problem]
+    #: the keys of all problems, and of those that may not be over
+    unresolved: frozenset[str]
+
+
+def find(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Found:
+    """Examine the whole swarm."""
+    findings = list(_findings(view, facts, crypto, now))
+    unresolved = frozenset(finding.key for finding in findings)
+    known = {finding.key: finding for finding in findings if isinstance(finding, Problem)}
+    causes = {key: _cause_of(view, problem, known) for key, problem in known.items()}
+    problems, undecided = {}, unresolved - known.keys()
+    for key, problem in known.items():
+        root, grace = _root(key, causes), problem.grace
+        if grace and problem.service_id and deployments.stack_key(problem.stack) in undecided:
+            grace = max(grace, SLOW)  # the deployment's verdict comes first
+        cause = problem.cause[:_CAUSE_CHARS]
+        problems[key] = replace(
+            problem, cause=cause, grace=grace, follows="" if root == key else root
+        )
+    for problem in [problem for problem in problems.values() if problem.follows]:
+        problems[problem.follows] = _worsened(problems[problem.follows], problem)
+
+    def order(problem: Problem) -> tuple[bool, str, str, bool, str]:
+        root = problems[problem.follows or problem.key]
+        return (
+            root.severity is Severity.WARNING,
+            root.title,
+            root.key,
+            root is not problem,
+            problem.title,
+        )
+
+    return Found(
+        {problem.key: problem for problem in sorted(problems.values(), key=order)}, unresolved
+    )
+
+
+def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterator[Finding]:
+    yield from hosts.findings(view, facts, now)
+    yield from find_losses(view, now)
+    yield from find_unchecked_nodes(view, facts)
+    judge = Judge(view, now)
+    examiner = Examiner(judge)
+    for service in view.services().values():
+        if service.is_stopped or is_one_off(view.spec(service).labels):
+            continue
+        is_work = view.spec(service).runs_to_completion
+        own = jobs.findings(view, service, examiner, now) if is_work else examiner.server(service)
+        for finding in (
+            *own,
+            *deployments.of_update(service, judge),
+            *find_foreign_writers(view, service, facts),
+        ):
+            yield of_service(view, service, finding) if isinstance(finding, Problem) else finding
+    for stack in view.stacks():
+        yield from deployments.of_stack(view, stack, now)
+    yield from upkeep.backups(view, now)
+    yield from upkeep.routes(view, crypto, now)
+    yield from upkeep.logins(view)
+    yield from upkeep.receivers(view)
+
+
+def _cause_of(view: View, problem: Problem, known: Mapping[str, Problem]) -> str:
+    """The key of the problem from which this one follows directly; empty if there is none."""
+    service, keys = view.service(problem.service_id), [problem.follows]
+    if service and problem.topic is Topic.DEPLOYMENT:
+        keys.append(deployments.stack_key(problem.stack))
+    elif service and problem.key == service_key(service.id):
+        status = service.update_status
+        if status and (status.state.is_paused or status.state.is_under_way):
+            keys.append(deployments.update_key(service.id))
+        needed = filter(None, map(view.service_named, awaited_names(view.spec(service))))
+        troubles = filter(None, (known.get(service_key(other.id)) for other in needed))
+        if problem.topic in _OF_TASKS:
+            keys += (trouble.key for trouble in troubles if trouble.severity is Severity.CRITICAL)
+    return next((key for key in keys if key in known), "")
+
+
+def _root(key: str, causes: Mapping[str, str]) -> str:
+    """The first cause.  In a cycle, which an older version may have stored, each is its own."""
+    root, seen = key, {key}
+    while causes[root]:
+        root = causes[root]
+        if root in seen:
+            return key
+        seen.add(root)
+    return root
+
+
+def _worsened(root: Problem, effect: Problem) -> Problem:
+    """An incident is as bad as its worst effect.  A drained node is missed once it has one."""
+    severity = Severity.CRITICAL if effect.severity is Severity.CRITICAL else root.severity
+    return replace(root, severity=severity, grace=PLANNED if root.grace is None else root.grace)

@@ -1,0 +1,116 @@
+"""Problems of nodes, managers and disks.  Pure."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.nodes import ENGINE_AWAY
+from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
+from swarmd.health.problem import PLANNED, Facts, Finding, Problem, Topic, Undecided
+from swarmd.lib.golang import size_text
+from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.receiver import Severity
+from swarmd.ports import Timestamp
+from swarmd.store.losses import list_stranded_slots
+from swarmd.store.view import View
+
+#: Percent of a disk: below the first it is well again, from the others on a warning, and critical.
+_ROOMY, _FILLING, _FULL = 85, 90, 97
+
+
+def node_key(node_id: str) -> str:
+    """The key of a node's outage."""
+    return f"node/{node_id}"
+
+
+def findings(view: View, facts: Facts, now: Timestamp | None = None) -> Iterator[Finding]:
+    """Nodes that are away, filling disks, and a manager too few."""
+    nodes = [node for node in view.nodes().values() if not node.status.has_left]
+    for node in nodes:
+        yield from _outage(view, node, facts, now)
+        yield from _disk(node, facts)
+    yield from _managers([one for one in nodes if one.member and not one.member.is_learner], facts)
+
+
+def _name(node: Node) -> str:
+    return node.hostname or node.id
+
+
+def _is_drained(node: Node) -> bool:
+    return node.spec.availability is Availability.DRAIN
+
+
+def _is_away(node: Node, facts: Facts) -> bool:
+    return node.status.state is NodeState.DOWN or node.id in facts.unreachable
+
+
+def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iterator[Finding]:
+    if not _is_away(node, facts):
+        return
+    name, is_down = _name(node), node.status.state is NodeState.DOWN
+    lacks_engine = is_down and node.status.message == ENGINE_AWAY
+    problem = Problem(
+        key=node_key(node.id),
+        topic=Topic.NODE,
+        severity=Severity.CRITICAL,
+        title=f"{name} is down" if is_down else f"the manager {name} is unreachable",
+        cause=node.status.message if is_down else "it has no connection to the leader",
+        command=f"swarmd doctor    # on {name}" if lacks_engine else "swarmd doctor",
+        since=node.status.since if is_down else 0,
+        node_id=node.id,
+    )
+    if _is_drained(node):
+        problem = replace(problem, severity=Severity.WARNING, cause="it is drained", grace=None)
+    slots = list_stranded_slots(view, node) if is_down and not lacks_engine else []
+    if advice := advise_if_lost(view, slots, now, hides_names=True):
+        problem = replace(problem, cause=". ".join(filter(None, (problem.cause, advice))))
+    yield problem
+
+
+def _managers(voters: list[Node], facts: Facts) -> Iterator[Finding]:
+    """One manager is a choice.  With more, the swarm should survive the loss of another."""
+    away = [node for node in voters if node.id in facts.unreachable]  # one without an engine votes
+    left = len(voters) - len(away)
+    if len(voters) == 1 or 2 * (left - 1) > len(voters):
+        return
+    if not away:
+        yield Problem(
+            key="managers",
+            topic=Topic.MANAGERS,
+            title="the swarm has two managers",
+            cause="it stops when either fails. Use three, or one",
+            command="swarmd node promote NODE",
+            grace=PLANNED,
+        )
+        return
+    lost = next((node for node in away if not _is_drained(node)), away[0])
+    yield Problem(
+        key="managers",
+        topic=Topic.MANAGERS,
+        title=f"{left} of {len(voters)} managers are left",
+        cause="the swarm has no leader if another one fails",
+        command="swarmd node ls",
+        since=lost.status.since if lost.status.state is NodeState.DOWN else 0,
+        follows=node_key(lost.id),
+    )
+
+
+def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
+    key, disk = f"disk/{node.id}", facts.disks.get(node.id)
+    if disk is None or not disk.total_bytes:
+        yield Undecided(key)
+        return
+    percent = 100 * disk.used_bytes // disk.total_bytes
+    if percent >= _FILLING:
+        yield Problem(
+            key=key,
+            topic=Topic.DISK,
+            severity=Severity.CRITICAL if percent >= _FULL else Severity.WARNING,
+            title=f"the disk of {_name(node)} is {percent}% full",
+            cause=f"{size_text(max(0, disk.total_bytes - disk.used_bytes))} are free for images, "
+            "volumes and logs",
+            command=f"docker system df    # on {_name(node)}",
+            node_id=node.id,
+        )
+    elif percent >= _ROOMY:
+        yield Undecided(key)

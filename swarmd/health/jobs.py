@@ -1,0 +1,83 @@
+"""Jobs and one-shot services whose work has failed, and schedules that missed a run.  Pure."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.control.jobs import LATE
+from swarmd.dispatcher.control.slots import current_tasks, key_of
+from swarmd.health.problem import (
+    CERTAIN,
+    MINUTE,
+    Finding,
+    Problem,
+    Topic,
+    Undecided,
+    called,
+    logs_command,
+)
+from swarmd.health.services import Examiner, service_key
+from swarmd.model.receiver import Severity
+from swarmd.model.schedule import schedule_of
+from swarmd.model.service import Service
+from swarmd.model.task import Task, TaskState, ending
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+
+
+def findings(view: View, service: Service, examiner: Examiner, now: Timestamp) -> Iterator[Finding]:
+    """A failure lasts until a later attempt or run has completed."""
+    tasks = _of_last_run(view, service)
+    done = {key_of(task) for task in tasks if task.state is TaskState.COMPLETE}
+    left = [task for task in tasks if key_of(task) not in done]
+    going = {key_of(task) for task in left if task.is_wanted}
+    base = Problem(
+        key=service_key(service.id),
+        topic=Topic.JOB,
+        title=f"the job {service.name} cannot start",
+        command=f"swarmd service explain {service.name}",
+    )
+    if failed := [task for task in left if task.has_failed or task.is_overdue]:
+        last = max(failed, key=lambda task: (key_of(task) not in going, task.created_at))
+        is_retried = key_of(last) in going
+        has_log = last.state is not TaskState.REJECTED
+        yield replace(
+            base,
+            severity=Severity.CRITICAL,
+            title=f"the job {service.name} failed",
+            cause=f"{called(view, last)} {ending(last)}" + "; it is tried again" * is_retried,
+            command=logs_command(last) if has_log else base.command,
+            since=min(task.observed_at for task in failed),
+            grace=2 * MINUTE if is_retried else CERTAIN,
+            task_id=last.id,
+        )
+    elif problem := examiner.waiting(service, base) or _missed(view, service, base, now):
+        yield problem
+    elif going or (service.job and not tasks):  # a run begins before it has tasks
+        yield Undecided(base.key)
+
+
+def _of_last_run(view: View, service: Service) -> list[Task]:
+    """A new spec of a scheduled job does not make up for the run that has failed."""
+    if service.job is None:
+        return current_tasks(view, service)
+    tasks = view.tasks_of(service.id).values()
+    return [task for task in tasks if task.job_iteration == service.job.iteration]
+
+
+def _missed(view: View, service: Service, base: Problem, now: Timestamp) -> Problem | None:
+    plan, job = schedule_of(view.spec(service).labels), service.job
+    if plan is None or job is None:
+        return None
+    due = plan.next_after(max(job.started_at, job.rescheduled_at))
+    if due is None or now <= due + LATE:
+        return None
+    is_busy = any(task.is_wanted for task in view.tasks_of(service.id).values())
+    why = "the run before has not ended" if is_busy else "the swarm could not start it in time"
+    return replace(
+        base,
+        title=f"the job {service.name} missed a run",
+        cause=f"it was due at {plan.told(due)}, and {why}",
+        command=f"swarmd service {'ps' if is_busy else 'run'} {service.name}",
+        since=due,
+    )

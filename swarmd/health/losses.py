@@ -1,0 +1,44 @@
+"""Slots that have lost their data.  Pure."""
+
+from collections.abc import Iterator
+
+from swarmd.dispatcher.scheduler.lost_data import (
+    advise_on_loss,
+    choose_restore_command,
+    summarize_loss,
+)
+from swarmd.health.problem import CERTAIN, Problem, Topic, of_service
+from swarmd.model.receiver import Severity
+from swarmd.model.settings import move_after
+from swarmd.ports import Timestamp
+from swarmd.store.losses import find_last_backup, find_returned_host, keeps_data
+from swarmd.store.view import View
+
+
+def loss_key(label: str) -> str:
+    """The key of the loss of the slot with this home label."""
+    return f"loss/{label}"
+
+
+def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:
+    """Slots that await their restore, or go on without their data, until a user decides."""
+    for loss in view.losses().values():
+        service, slot = view.service_named(loss.service), (loss.service, loss.slot)
+        if service is None or loss.is_accepted or not keeps_data(view, slot):
+            continue
+        spec, has_backup = view.scaled_spec(service), find_last_backup(view, slot) is not None
+        is_expected = move_after(spec.labels) is not None and not has_backup
+        is_urgent = loss.slot <= spec.replicas and not is_expected
+        needs_restore = has_backup and find_returned_host(view, loss) is None
+        explain = f"swarmd service explain {service.name}"
+        problem = Problem(
+            key=loss_key(loss.id),
+            topic=Topic.LOST_DATA,
+            severity=Severity.CRITICAL if is_urgent else Severity.WARNING,
+            title=summarize_loss(view, loss),
+            cause=advise_on_loss(view, loss, now),
+            command=choose_restore_command(view, slot) if needs_restore else explain,
+            since=loss.lost_at,
+            grace=CERTAIN,
+        )
+        yield of_service(view, service, problem)

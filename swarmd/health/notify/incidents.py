@@ -1,0 +1,123 @@
+"""Decides what each receiver is told, and when.
+
+A receiver's record has the incidents that it knows of, so a new leader repeats none.  Only the
+times are in memory: a new leader lets each grace time begin anew.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from collections.abc import Set as AbstractSet
+
+from msgspec.structs import replace
+
+from swarmd.health.find import Found
+from swarmd.health.notify.messages import alert, all_clear
+from swarmd.health.problem import MINUTE, Problem, Topic
+from swarmd.model.receiver import Incident, Notice, Receiver, Severity
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+
+#: An incident ends when its problem has been gone for this long.
+CALM = MINUTE
+#: Of one receiver.  What finds no room stays a problem, and is told later.
+MOST_INCIDENTS, MOST_NOTICES = 500, 50
+#: Incidents of one stack, and of all.  So no tenant takes the room of another, or that of a dead node.
+_OF_ONE_STACK, _OF_STACKS = 25, 400
+
+
+class Watch:
+    """Remembers since when each problem lasts, and when it was last seen."""
+
+    def __init__(self, now: Timestamp) -> None:
+        self._began = self._now = now
+        self._first: dict[str, Timestamp] = {}
+        self._last: dict[str, Timestamp] = {}
+        #: keys that each look has found unresolved since their problem; None before the first look
+        self._open: AbstractSet[str] | None = None
+        #: the problems that have outlasted their grace time, each before its effects
+        self._ripe: list[Sequence[Problem]] = []
+
+    def look(self, found: Found, now: Timestamp) -> None:
+        """Take the list of problems as of `now`."""
+        incidents = defaultdict[str, list[Problem]](list)
+        for one in found.problems.values():
+            incidents[one.follows or one.key].append(one)
+        self._now, self._first = now, {key: self._first.get(key, now) for key in incidents}
+        self._last = {key: at for key, at in self._last.items() if now - at < CALM}
+        # After a good run, the next one is no reason to hold back the all-clear.
+        before = found.unresolved if self._open is None else self._open
+        self._open = found.problems.keys() | (found.unresolved & before)
+        self._last.update(dict.fromkeys(self._open, now))
+        self._ripe = [
+            problems
+            for key, problems in incidents.items()
+            if (grace := problems[0].grace) is not None and now - self._first[key] >= grace
+        ]
+
+    def advanced(self, view: View, receiver: Receiver) -> Receiver:
+        """The receiver with a notice for each incident that has begun or ended."""
+        if receiver.heartbeat:
+            return receiver
+        incidents, outbox = dict(receiver.incidents), list[Notice](receiver.outbox)
+        for key, incident in receiver.incidents.items():
+            is_over = key not in self._last and self._now - self._began >= CALM
+            if is_over and len(outbox) < MOST_NOTICES:
+                outbox.append(all_clear(key, incident, self._now - CALM, _fate(view, incident)))
+                del incidents[key]
+        ripe = () if self._now < receiver.muted_until else self._ripe
+        counts = Counter(one.stack for one in incidents.values())
+        for problem, *effects in filter(None, (_told(receiver, one) for one in ripe)):
+            known = incidents.get(problem.key)
+            is_new = _is_news(problem, known) if known else _fits(problem.stack, counts)
+            if is_new and len(outbox) < MOST_NOTICES:
+                since = problem.since or self._first[problem.follows or problem.key]
+                outbox.append(alert(problem, effects, since))
+                counts[problem.stack] += not known
+                incidents[problem.key] = Incident(
+                    title=problem.title,
+                    since=since,
+                    occasion=problem.occasion,
+                    severity=problem.severity,
+                    stack=problem.stack,
+                    service_id=problem.service_id,
+                    node_id=problem.node_id,
+                )
+        return replace(receiver, incidents=incidents, outbox=tuple(outbox))
+
+
+def _is_news(problem: Problem, known: Incident) -> bool:
+    has_worsened = (known.severity, problem.severity) == (Severity.WARNING, Severity.CRITICAL)
+    return has_worsened or problem.occasion != known.occasion
+
+
+def _fate(view: View, incident: Incident) -> str:
+    """How an incident has ended, if not by a recovery."""
+    if incident.node_id:
+        node = view.node(incident.node_id)
+        return "" if node and not node.status.has_left else "node removed"
+    if service := view.service(incident.service_id):
+        return "scaled to 0" if view.scaled_spec(service).slots == 0 else ""
+    return "service removed" if incident.service_id else ""
+
+
+def _fits(stack: str, counts: Counter[str]) -> bool:
+    """Whether there is room for another incident.  `counts` has the open ones by stack."""
+    if stack:
+        return counts[stack] < _OF_ONE_STACK and counts.total() < _OF_STACKS
+    return counts.total() < MOST_INCIDENTS
+
+
+def _told(receiver: Receiver, incident: Sequence[Problem]) -> Sequence[Problem]:
+    """The problems of an incident that the receiver is told of.  Another stack's stay hidden."""
+    root, *effects = incident
+    own = [one for one in effects if _concerns(receiver, one)]
+    if _concerns(receiver, root) or (own and root.topic is Topic.NODE):
+        return [root, *own]
+    return own
+
+
+def _concerns(receiver: Receiver, problem: Problem) -> bool:
+    is_bad_enough = receiver.severity is Severity.WARNING or problem.severity is Severity.CRITICAL
+    is_its_own = problem.key == f"receiver/{receiver.name}"
+    is_watched = not receiver.stacks or problem.stack in receiver.stacks
+    return is_bad_enough and is_watched and not is_its_own

@@ -1,0 +1,158 @@
+"""The leader's loop that stores notices and delivers them.
+
+A notice is stored before it is sent, and removed afterwards.  So none is lost with a leader; one is
+sent twice only if the leader fails between the receiver's answer and the removal.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncGenerator, Callable, Sequence
+from functools import partial
+
+from msgspec.structs import replace
+
+from swarmd.errors import PartlyDeliveredError, SwarmError, UnavailableError
+from swarmd.health.notify import messages
+from swarmd.health.notify.addresses import address_of
+from swarmd.health.notify.incidents import Watch
+from swarmd.health.survey import MEASURE_S, Survey
+from swarmd.model.assignment import LogBatch, LogOptions
+from swarmd.model.ids import RequestID, id_of
+from swarmd.model.receiver import Notice, Receiver
+from swarmd.model.spec import SECOND
+from swarmd.model.task import Task
+from swarmd.ports import Seconds, Timestamp
+from swarmd.ports.bundle import Ports
+from swarmd.store.entry import Change, PutReceiver
+from swarmd.store.sequencer import Write
+from swarmd.store.store import Store
+from swarmd.store.view import View
+
+log = logging.getLogger(__name__)
+
+#: `LogBroker.read`
+ReadLogs = Callable[
+    [str, Callable[[View], Sequence[Task]], LogOptions], AsyncGenerator[LogBatch, None]
+]
+
+PERIOD_S: Seconds = 1.0
+#: In a large swarm the pause grows, so that looking takes at most this share of the leader's time.
+_SHARE = 0.05
+_FIRST_RETRY_S: Seconds = 5.0
+_LAST_RETRY_S: Seconds = 300.0
+_LOGS_S: Seconds = 2.0
+
+
+class Notifications:
+    """Runs during one leadership term."""
+
+    def __init__(self, store: Store, survey: Survey, ports: Ports, logs: ReadLogs) -> None:
+        self._store, self._survey, self._ports, self._logs = store, survey, ports, logs
+
+    @property
+    def is_needed(self) -> bool:
+        """Whether the swarm has a receiver."""
+        return bool(self._store.glance().receivers())
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        watch, clock = Watch(self._store.now()), asyncio.get_running_loop().time
+        #: by the receiver's id; each has its own, so that a slow one holds up no other
+        couriers: dict[str, asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._measure())
+            while True:
+                took_s = 0.0
+                if self.is_needed:
+                    began = clock()
+                    watch.look(self._survey.found(), self._store.now())
+                    took_s = clock() - began
+                    view = self._store.view()
+                    for one in view.receivers().values():
+                        await self._update(one.name, partial(watch.advanced, view))
+                else:
+                    watch = Watch(self._store.now())
+                receivers = self._store.view().receivers()
+                for gone in couriers.keys() - receivers.keys():
+                    couriers.pop(gone).cancel()
+                for new in [one for one in receivers if one not in couriers]:
+                    couriers[new] = group.create_task(self._serve(new))
+                await asyncio.sleep(max(PERIOD_S, took_s / _SHARE))
+
+    async def _measure(self) -> None:
+        while True:
+            if self.is_needed:
+                await self._survey.measure()
+            await asyncio.sleep(MEASURE_S)
+
+    async def _update(self, name: str, change: Callable[[Receiver], Receiver]) -> bool:
+        """Change a receiver; False if that may not have been written.  All would not fit one write."""
+
+        def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+            pairs = ((one, change(one)) for one in view.receivers().values() if one.name == name)
+            return [PutReceiver(record=new) for old, new in pairs if new != old]
+
+        if decide(self._store.glance(), 0):
+            write = Write(request_id=RequestID(""), principal="notifications", decide=decide)
+            try:
+                await self._store.write(write)
+            except SwarmError as error:
+                log.warning("could not store notifications", extra={"reason": str(error)})
+                return False
+        return True
+
+    async def _serve(self, receiver_id: str) -> None:
+        retry_s = _FIRST_RETRY_S
+        while receiver := self._store.glance().receivers().get(receiver_id):
+            is_muted = self._store.now() < receiver.muted_until
+            if not receiver.heartbeat and (is_muted or not receiver.outbox):
+                await asyncio.sleep(PERIOD_S / 2)
+                continue
+            notices = messages.next_notices(receiver.outbox)
+            is_sent, problem = await self._send(receiver, notices)
+            outcome = partial(_after, notices if is_sent else (), problem)
+            # Until it is stored, or the message would be sent again.
+            while not await self._update(receiver.name, outcome):  # noqa: ASYNC110
+                await asyncio.sleep(PERIOD_S)
+            period_s = receiver.heartbeat / SECOND
+            await asyncio.sleep(period_s if is_sent else min(retry_s, period_s or retry_s))
+            retry_s = _FIRST_RETRY_S if is_sent else min(2 * retry_s, _LAST_RETRY_S)
+
+    async def _send(self, receiver: Receiver, notices: Sequence[Notice]) -> tuple[bool, str]:
+        """Whether the message has arrived, and what went wrong."""
+        if receiver.heartbeat:
+            message = messages.heartbeat(receiver)
+        else:
+            logs = await self._last_lines(notices, receiver.log_lines) if receiver.log_lines else {}
+            message = messages.message(receiver, notices, logs)
+        try:
+            await self._ports.notifier.send(address_of(self._ports.crypto, receiver), message)
+        except UnavailableError as error:
+            extra = {"receiver": receiver.name, "reason": str(error)}
+            log.warning("could not send a notification", extra=extra)
+            # A retry would repeat it to the other targets, for as long as one is wrong.
+            return isinstance(error, PartlyDeliveredError), str(error)
+        return True, ""
+
+    async def _last_lines(self, notices: Sequence[Notice], count: int) -> dict[str, list[str]]:
+        """By task id, as far as the nodes answer in time."""
+        tasks = list(filter(None, (self._store.view().task(one.task_id) for one in notices)))
+        found: dict[str, list[str]] = {task.id: [] for task in tasks}
+        awaited, identity = set(found), id_of(self._ports.random.token(16))
+        reading = self._logs(identity, lambda _: tasks, LogOptions(tail=str(count)))
+        with contextlib.suppress(TimeoutError, SwarmError):
+            async with asyncio.timeout(_LOGS_S), contextlib.aclosing(reading):
+                while awaited:
+                    batch = await anext(reading)
+                    awaited -= {*batch.ended, *batch.errors}
+                    for line in batch.messages:
+                        text = line.data.decode(errors="replace").rstrip("\r\n")
+                        found[line.task_id] = [*found[line.task_id], text][-count:]
+        return found
+
+
+def _after(sent: Sequence[Notice], problem: str, receiver: Receiver) -> Receiver:
+    """The receiver after an attempt to reach it."""
+    is_still_there = receiver.outbox[: len(sent)] == tuple(sent)
+    return replace(receiver, outbox=receiver.outbox[len(sent) * is_still_there :], problem=problem)

@@ -1,0 +1,112 @@
+"""The words of notifications.  Pure.
+
+Text from containers and users stays text: it has no control characters, and no chat reads a
+mention or a disguised link in it.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import accumulate
+
+from swarmd.health.problem import Problem
+from swarmd.lib.golang import duration_text
+from swarmd.lib.printable import one_line
+from swarmd.model.receiver import Incident, Notice, Receiver, Severity
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+from swarmd.ports.notifier import Message, MessageKind
+from swarmd.wire.times import rfc3339
+
+#: Effects that one notice names.
+_EFFECTS = 8
+_LOG_LINE_CHARS = 300
+#: Of the notices in one message, and of all its text.  Push services refuse more than 4 KiB.
+_NOTICE_BYTES, _MESSAGE_BYTES = 2000, 3600
+#: Chats read these in plain text too: `@here`, `<@id>`, `<!channel>`, `<url|text>` and `[text](url)`.
+_MARKUP = re.compile(r"(?<![^\W_])@(?=\S)|@(?=everyone|here)|<(?=[!@#]|\w+:)|\](?=\()")
+_ZERO_WIDTH_SPACE = "\u200b"
+#: By a notice's severity, the worst first.
+_KINDS: Mapping[Severity | None, MessageKind] = {
+    Severity.CRITICAL: "failure",
+    Severity.WARNING: "warning",
+    None: "success",
+}
+
+
+def alert(problem: Problem, effects: Sequence[Problem], since: Timestamp) -> Notice:
+    """The notice that an incident has begun."""
+    lines = [*filter(None, [problem.cause]), f"Next: {problem.command}"]
+    lines += (f"Because of it: {one.title}" for one in effects[:_EFFECTS])
+    if more := effects[_EFFECTS:]:
+        lines.append(f"`swarmd status` lists {len(more)} more effects")
+    return Notice(
+        key=problem.key,
+        severity=problem.severity,
+        title=problem.title,
+        lines=(*lines, f"Since {_time(since)}"),
+        task_id=problem.task_id,
+    )
+
+
+def all_clear(key: str, incident: Incident, ended_at: Timestamp, fate: str) -> Notice:
+    """The notice that an incident is over.  `fate` is empty if its service or node has recovered."""
+    lasted = duration_text(max(1, (ended_at - incident.since) // SECOND) * SECOND)
+    line = f"It ended at {_time(ended_at)}, after {lasted}"
+    title = f"{fate or 'resolved'}: {incident.title}"
+    return Notice(key=key, severity=None, title=title, lines=(line,))
+
+
+def next_notices(outbox: Sequence[Notice]) -> Sequence[Notice]:
+    """The first ones that fit into a message; at least one."""
+    return outbox[: max(1, _fitting(map(_size, outbox), _NOTICE_BYTES))]
+
+
+def message(
+    receiver: Receiver, notices: Sequence[Notice], logs: Mapping[str, Sequence[str]]
+) -> Message:
+    """One message for all these notices.  `logs` has the last lines by task id."""
+    blocks = []
+    logged = sum(bool(logs.get(notice.task_id)) for notice in notices)
+    room = (_MESSAGE_BYTES - sum(map(_size, notices))) // max(1, logged)
+    for notice in notices:
+        lines = list(map(_plain, [notice.title] * (len(notices) > 1) + list(notice.lines)))
+        last = [f"  {_plain(line)[:_LOG_LINE_CHARS]}" for line in logs.get(notice.task_id, ())]
+        if count := _fitting((len(line.encode()) + 1 for line in reversed(last)), room):
+            lines += ["Last log lines:", *last[-count:]]
+        blocks.append("\n".join(lines))
+    more = f" (and {len(notices) - 1} more)" if notices[1:] else ""
+    worst = min(notices, key=lambda notice: list(_KINDS).index(notice.severity))
+    return Message(
+        title=_plain(f"{receiver.prefix}: {worst.title}{more}"),
+        body="\n\n".join(blocks),
+        kind=_KINDS[worst.severity],
+    )
+
+
+def heartbeat(receiver: Receiver) -> Message:
+    """The sign that the swarm has a leader."""
+    title = _plain(f"{receiver.prefix}: heartbeat")
+    return Message(title=title, body="The swarm has a leader.", kind="info")
+
+
+def trial(receiver: Receiver) -> Message:
+    """What `notify test` sends."""
+    body = f"The swarm can reach the receiver {receiver.name}."
+    return Message(title=_plain(f"{receiver.prefix}: test"), body=body, kind="info")
+
+
+def _size(notice: Notice) -> int:
+    return sum(len(_plain(line).encode()) + 1 for line in (notice.title, *notice.lines))
+
+
+def _fitting(sizes: Iterable[int], room: int) -> int:
+    """How many of the first ones fit."""
+    return sum(total <= room for total in accumulate(sizes))
+
+
+def _plain(text: str) -> str:
+    return _MARKUP.sub(rf"\g<0>{_ZERO_WIDTH_SPACE}", one_line(text))
+
+
+def _time(at: Timestamp) -> str:
+    return f"{rfc3339(at)[:19].replace('T', ' ')} UTC"

@@ -1,0 +1,121 @@
+"""`swarmd sender`: the process that hands one message to Apprise, or posts it to a plain URL.
+
+It reads `[address, message]` as JSON, and without a message only checks the address.  It prints
+the name of the service; or why it has failed, and then exits with `FAILED` or `PARTLY`.
+"""
+
+import json
+import logging
+import os
+import re
+import ssl
+import sys
+from collections.abc import Mapping
+from typing import NoReturn
+
+import apprise
+import requests
+
+from swarmd.health.notify.sending import FAILED, PARTLY
+
+#: Apprise and requests give the cause of a failed connection only together with the whole address.
+_CAUSES = re.compile(
+    r"Connection refused|Name or service not known|failure in name resolution|timed out"
+    r"|No route to host|Network is unreachable|certificate verify failed[\w :,-]*"
+    r"|STARTTLS extension not supported|WRONG_VERSION_NUMBER|unexpectedly closed"
+    r"|closed connection without response|\([45]\d\d, b'[^']*'"
+)
+_FORMS = "Apprise's forms are listed at https://github.com/caronc/apprise"
+_CONNECT_S, _READ_S = 15.0, 30.0
+#: They read Markdown even in plain text.  Apprise escapes it only for the format of that name.
+_MARKDOWN = ("Discord", "Guilded", "Mattermost", "Rocket.Chat", "Zulip")
+#: A service with a lower limit, such as SMS, gets the start of a message instead of many pieces.
+_PIECE_CHARS = 1000
+
+
+class _Complaints(logging.Handler):
+    """Collects why Apprise has failed."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.texts: dict[str, None] = {}
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.levelno >= logging.WARNING:
+            self.texts[record.getMessage().rstrip(".")] = None
+        elif cause := _CAUSES.search(record.getMessage()):
+            self.texts[cause[0]] = None
+
+
+def main() -> None:
+    """Run as the process."""
+    address, message = json.load(sys.stdin)
+    if trusted := ssl.get_default_verify_paths().cafile:  # else requests uses a list of its own
+        os.environ["REQUESTS_CA_BUNDLE"] = trusted
+    complaints, logger = _Complaints(), logging.getLogger("apprise")
+    logger.addHandler(complaints)
+    logger.setLevel(logging.DEBUG)
+    logger.propagate = False
+    service = _service(address)
+    if service is None and address.lower().startswith(("http://", "https://")):
+        _post(address, message)
+    # Apprise only warns of a topic or a chat that it cannot use.
+    if service is None or (message is None and complaints.texts):
+        _end(FAILED, f"{'; '.join(complaints.texts) or 'Apprise cannot read it'}. {_FORMS}")
+    complaints.texts.clear()
+    if message is not None and (status := _notify(service, address, message)):
+        _end(status, ": ".join(complaints.texts) or "the service did not take the message")
+    _end(0, str(service.service_name))
+
+
+def _service(address: str) -> apprise.NotifyBase | None:
+    """With defaults that the address can override."""
+    apprise.URLBase.socket_connect_timeout = _CONNECT_S
+    apprise.URLBase.socket_read_timeout = _READ_S
+    # A redirect turns a POST into a GET, which succeeds without the message.
+    asset = apprise.AppriseAsset(http_redirects=False)
+    service = apprise.Apprise.instantiate(address, asset)
+    if service is not None and str(service.service_name) in _MARKDOWN and "format=" not in address:
+        return _service(f"{address}{'&' if '?' in address else '?'}format=markdown")
+    return service
+
+
+def _notify(service: apprise.NotifyBase, address: str, message: Mapping[str, str]) -> int:
+    """The exit status."""
+    if "overflow=" not in address:
+        modes = apprise.OverflowMode
+        is_roomy = service.body_maxlen >= _PIECE_CHARS
+        service.overflow_mode = modes.SPLIT if is_roomy else modes.TRUNCATE
+    # Plugins call this for each target that has accepted.  The result tells only whether all have.
+    accepted = list[object]()
+    service.mark_delivered = lambda key, *_, **__: accepted.append(key)  # type: ignore[method-assign]
+    if apprise.Apprise(service).notify(
+        message["body"], message["title"], message["kind"], body_format=apprise.NotifyFormat.TEXT
+    ):
+        return 0
+    return PARTLY if accepted and len(service) > 1 else FAILED
+
+
+def _post(url: str, message: Mapping[str, str] | None) -> NoReturn:
+    """Post what Apprise's `json://` posts.  That form would rewrite the path and the query."""
+    try:
+        requests.Request("POST", url).prepare()
+    except requests.RequestException:
+        _end(FAILED, "it has no valid host and port")
+    if message is not None:
+        body = {"title": message["title"], "message": message["body"], "type": message["kind"]}
+        limits = (_CONNECT_S, _READ_S)
+        try:
+            got = requests.post(url, json=body, timeout=limits, allow_redirects=False, stream=True)
+        except requests.RequestException as error:
+            cause = _CAUSES.search(str(error))
+            _end(FAILED, cause[0] if cause else type(error).__name__)
+        if got.status_code // 100 != 2:
+            advice = ": give the address that it redirects to" if got.is_redirect else ""
+            _end(FAILED, f"it answered with the status {got.status_code}{advice}")
+    _end(0, "Webhook")
+
+
+def _end(status: int, text: str) -> NoReturn:
+    sys.stdout.buffer.write(text.encode(errors="replace"))
+    sys.exit(status)

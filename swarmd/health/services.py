@@ -1,0 +1,220 @@
+"""Services that lack replicas, or crash again and again.  Pure.
+
+Tasks that are merely starting are no problem, until that has taken very long.
+"""
+
+import itertools
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.control.restart import given_up_task
+from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
+from swarmd.dispatcher.control.versions import last_good
+from swarmd.dispatcher.scheduler.readiness import waits
+from swarmd.dispatcher.scheduler.stateful import homes, label_of
+from swarmd.explain.service import refusing_nodes
+from swarmd.health.hosts import node_key
+from swarmd.health.losses import loss_key
+from swarmd.health.problem import (
+    BRIEF,
+    CERTAIN,
+    MINUTE,
+    PLANNED,
+    SLOW,
+    Finding,
+    Problem,
+    Topic,
+    Undecided,
+    called,
+    logs_command,
+)
+from swarmd.health.shortages import phrase
+from swarmd.model.node import Node, NodeState
+from swarmd.model.project import is_compose
+from swarmd.model.receiver import Severity
+from swarmd.model.service import Service
+from swarmd.model.task import UNPLACED_STATES, Task, TaskState, ending
+from swarmd.stacks.progress import Judge, State
+from swarmd.stacks.stopped import find_stopped_servers
+
+#: So many tasks of a slot in a row that each ended within `SLOW` are a crash loop.
+_LOOP = 3
+#: Each diagnosis of waiting tasks examines every node, so one list has only this many.
+_DIAGNOSES = 5
+
+
+def service_key(service_id: str) -> str:
+    """The key of the trouble with a service's tasks, or with a job's runs."""
+    return f"service/{service_id}"
+
+
+class Examiner:
+    """Examines services at one moment."""
+
+    def __init__(self, judge: Judge) -> None:
+        self._view, self._now, self._judge = judge.view, judge.now, judge
+        self._diagnoses = 0
+
+    def server(self, service: Service) -> Iterator[Finding]:
+        """What is wrong with a service whose tasks should keep running."""
+        view, slots = self._view, defaultdict[SlotKey, list[Task]](list)
+        tasks = view.tasks_of(service.id).values()
+        for task in sorted(tasks, key=lambda one: one.created_at, reverse=True):
+            slots[key_of(task)].append(task)
+        ready = {key_of(task) for task in tasks if task.is_wanted and task.is_ready}
+        lacking = [one for key, one in slots.items() if key not in ready and one[0].is_wanted]
+        wanted = view.scaled_spec(service).slots
+        wanted = len(ready) + len(lacking) if wanted is None else wanted
+        base = Problem(
+            key=service_key(service.id),
+            topic=Topic.REPLICAS,
+            severity=Severity.WARNING if ready else Severity.CRITICAL,
+            title=f"{service.name} has {len(ready)} of {wanted} replicas",
+            command=f"swarmd service explain {service.name}",
+        )
+        loops = list(filter(None, (self._loop(service, base, one) for one in slots.values())))
+        problem = next((one for one in loops if isinstance(one, Problem)), None)
+        if problem is None and len(ready) < wanted:
+            problem = self.waiting(service, base) or self._lack(service, base, lacking)
+        if problem or loops or len(ready) < wanted:
+            yield problem or Undecided(base.key)
+        if service.scaling and service.scaling.problem:
+            yield Problem(
+                key=f"scaling/{service.id}",
+                topic=Topic.SCALING,
+                title=f"{service.name} cannot scale down",
+                cause=service.scaling.problem,
+                command=base.command,
+                grace=SLOW,
+            )
+
+    def _loop(self, service: Service, base: Problem, slot: Sequence[Task]) -> Finding | None:
+        """`slot` has the newest task first."""
+        task, view = slot[0], self._view
+        is_resumed = len(slot) > 1 and _was_cut_short(slot[1])
+        if not (task.is_wanted and (task.restarts or is_resumed)) or _is_pause(task, slot):
+            return None
+        clean = Cleanliness(view, service)
+        like = (one for one in slot[1:] if clean.is_clean(one) is clean.is_clean(task))
+        ended = list(itertools.takewhile(_is_crash, itertools.filterfalse(_was_cut_short, like)))
+        # With a short history of tasks, only the task itself knows of its predecessors.
+        is_long = task.tried_since and task.created_at - task.tried_since >= BRIEF
+        longest = max(
+            (one.observed_at - one.running_at for one in ended if one.running_at), default=0
+        )
+        has_recovered = task.is_running and self._now - task.running_at >= max(MINUTE, 2 * longest)
+        if has_recovered or not (len(ended) >= _LOOP or is_long):
+            return None
+        if is_resumed:
+            return Undecided(base.key)
+        has_started = not ended or ended[0].state is not TaskState.REJECTED
+        return replace(
+            base,
+            topic=Topic.CRASH_LOOP,
+            severity=Severity.CRITICAL,
+            title=f"{service.name} {'crashes again and again' if has_started else 'cannot start'}",
+            cause=f"{called(view, ended[0])} {ending(ended[0])}" if ended else "",
+            command=logs_command(ended[0]) if ended and has_started else base.command,
+            since=task.tried_since or ended[-1].observed_at,
+            grace=CERTAIN,
+            task_id=ended[0].id if ended else "",
+        )
+
+    def waiting(self, service: Service, base: Problem) -> Problem | None:
+        """The problem of tasks that the scheduler has tried, and cannot place."""
+        view, tasks = self._view, self._view.tasks_of(service.id).values()
+        waiting = [t for t in tasks if t.is_wanted and t.state in UNPLACED_STATES and t.status.err]
+        if not waiting:
+            return None
+        first = min(waiting, key=lambda task: (task.slot, task.id))
+        if self._awaits_first_start(service, first):
+            return None
+        self._diagnoses += 1
+        nodes = refusing_nodes(view, service, waiting) if self._diagnoses <= _DIAGNOSES else ()
+        verb = f"and {len(waiting) - 1} more wait" if waiting[1:] else "waits"
+        cause = f"{called(view, first)} {verb}: {phrase(nodes) or first.status.err}"
+        left = self._node_left_by(first)
+        is_held = any(one.service == service.name for one in view.open_operations().values())
+        # It may wait for something that is on its way, such as a dependency.
+        grace = BRIEF if self._judge.of(service).has_failed else SLOW
+        follows = node_key(left.id) if left and left.status.state is NodeState.DOWN else ""
+        if (loss := view.losses().get(label_of(view, service, first.slot))) and loss.awaits_restore:
+            follows = loss_key(loss.id)
+        return replace(
+            base,
+            cause=cause.replace(f"{verb}: waiting for ", f"{verb} for ", 1),
+            since=min(task.created_at for task in waiting),
+            grace=PLANNED if left or is_held else grace,
+            follows=follows,
+        )
+
+    def _awaits_first_start(self, service: Service, task: Task) -> bool:
+        """Whether a new service only waits for dependencies that are still being deployed."""
+        view = self._view
+        if last_good(view, service) or self._now - task.created_at >= SLOW:
+            return False
+        unmet = waits(view, view.current(service), task.created_at)
+        return bool(unmet) and all(
+            wait.service and self._is_starting(wait.service) for wait in unmet
+        )
+
+    def _is_starting(self, service: Service) -> bool:
+        is_retried = any(
+            task.tried_since for task in self._view.tasks_of(service.id).values() if task.is_wanted
+        )
+        return not is_retried and self._judge.of(service).state is State.WORKING
+
+    def _node_left_by(self, task: Task) -> Node | None:
+        """The node that is down or drained, and has the slot's data or had its last task."""
+        tasks = self._view.tasks_of(task.service_id).values()
+        placed = (one for one in tasks if one.node_id and key_of(one) == key_of(task))
+        last = max(placed, key=lambda one: one.created_at, default=None)
+        nodes = (*homes(self._view, task), self._view.node(last.node_id) if last else None)
+        return next((node for node in nodes if node and node.is_invalid), None)
+
+    def _lack(
+        self, service: Service, base: Problem, lacking: Sequence[Sequence[Task]]
+    ) -> Problem | None:
+        """Why slots that do not wait for a node have no ready task."""
+        view = self._view
+        is_project = is_compose(view.spec(service))
+        stopped = find_stopped_servers(view, service, self._now) if is_project else []
+        if task := given_up_task(view, service) or next(iter(stopped), None):
+            cause = (
+                f"{called(view, task)} {ending(task)}; its restart policy allows no other attempt"
+            )
+            return replace(base, cause=cause, since=task.observed_at, task_id=task.id)
+        for task, *before in lacking:
+            if task.status.is_unready:
+                cause = f"{called(view, task)} is {task.status.err}"
+                return replace(base, cause=cause, grace=MINUTE, task_id=task.id)
+            last = task if task.is_terminal else next(iter(before), None)
+            if last and _has_ended_by_itself(last) and not _is_pause(task, (task, *before)):
+                cause = f"{called(view, last)} {ending(last)}"
+                since = last.observed_at
+                return replace(base, cause=cause, since=since, grace=2 * MINUTE, task_id=last.id)
+            if self._now - max(task.created_at, task.not_before) >= SLOW:
+                cause = f"{called(view, task)} is still {task.state.value}"
+                return replace(base, cause=cause, since=task.created_at, task_id=task.id)
+        return None
+
+
+def _has_ended_by_itself(task: Task) -> bool:
+    return task.has_failed or task.state is TaskState.COMPLETE
+
+
+def _is_crash(task: Task) -> bool:
+    return _has_ended_by_itself(task) and task.ended_within(SLOW)
+
+
+def _was_cut_short(task: Task) -> bool:
+    """Its host or engine stopped before it could show whether it works."""
+    return task.status.is_interrupted and task.ended_within(SLOW)
+
+
+def _is_pause(task: Task, slot: Sequence[Task]) -> bool:
+    """A long restart delay after a success is how people run periodic work without a schedule."""
+    is_long = task.not_before - task.created_at >= MINUTE
+    return is_long and len(slot) > 1 and slot[1].state is TaskState.COMPLETE

@@ -1,0 +1,96 @@
+"""The leader's facts beside the records: the nodes' disks and writers, and which managers answer."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+
+from swarmd.autoscale.loop import CollectUsage
+from swarmd.health.find import Found, find
+from swarmd.health.problem import Facts
+from swarmd.health.writers import list_checkable_nodes, list_guarded_tasks
+from swarmd.model.ids import NodeID
+from swarmd.ports import Crypto, DiskSpace, Seconds
+from swarmd.ports.engine import Writer
+from swarmd.raft.interface import Raft
+from swarmd.store.store import Store
+from swarmd.store.view import View
+
+#: Nodes read their disks this often.
+MEASURE_S: Seconds = 30.0
+#: Callers share the nodes' lists of writers for this long.
+_WRITERS_MAX_AGE_S: Seconds = 5.0
+
+CollectWriters = Callable[[View, Collection[NodeID]], Awaitable[Mapping[NodeID, Sequence[Writer]]]]
+
+
+class Survey:
+    """Finds the problems during one leadership term.  It does nothing unless somebody asks."""
+
+    def __init__(
+        self,
+        store: Store,
+        raft: Raft,
+        usage: CollectUsage,
+        crypto: Crypto,
+        writers: CollectWriters | None = None,
+    ) -> None:
+        self._store, self._raft, self._usage, self._crypto = store, raft, usage, crypto
+        self._disks: Mapping[NodeID, DiskSpace] = {}
+        self._disks_fresh_until: Seconds = float("-inf")
+        self._collect_writers = writers
+        self._writers: Mapping[NodeID, Sequence[Writer]] = {}
+        self._writers_fresh_until: Seconds = float("-inf")
+        self._unchecked: frozenset[NodeID] = frozenset()
+        self._measuring = asyncio.Lock()
+
+    async def measure(self) -> None:
+        """Ask the nodes about their disks and writers, unless that was done lately.
+
+        A second caller waits for the answers too, or it would take their absence for an all-clear.
+        """
+        clock = asyncio.get_running_loop().time
+        async with self._measuring:
+            if (now := clock()) >= self._disks_fresh_until:
+                await self._measure_disks()
+                self._disks_fresh_until = now + MEASURE_S
+            if self._collect_writers and clock() >= self._writers_fresh_until:
+                await self._list_writers(self._collect_writers)
+                self._writers_fresh_until = clock() + _WRITERS_MAX_AGE_S
+
+    async def _list_writers(self, collect: CollectWriters) -> None:
+        view = self._store.view()
+        services = view.services().values()
+        node_ids = {
+            task.node_id for service in services for task in list_guarded_tasks(view, service)
+        }
+        answers = await collect(view, node_ids) if node_ids else {}
+        known = {**self._writers, **answers}  # a late answer is no all-clear
+        self._writers = {node_id: known[node_id] for node_id in node_ids & known.keys()}
+        # A worker behind NAT never answers, and a warning of that would never end.
+        reachable = node_ids & {*known, *self._disks}
+        silent = list_checkable_nodes(view, reachable - answers.keys())
+        self._unchecked = frozenset(node.id for node in silent)
+
+    async def _measure_disks(self) -> None:
+        self._disks = {
+            node_id: DiskSpace(
+                used_bytes=int(usage.disk_bytes), total_bytes=int(usage.disk_total_bytes)
+            )
+            for node_id, usage in (await self._usage(self._store.view())).items()
+        }
+
+    def found(self) -> Found:
+        """The problems as of now, with the disks as last measured."""
+        view, status = self._store.view(), self._raft.status()
+        lost = {peer.id for peer in status.members if peer.is_voter and not peer.is_connected}
+        unreachable = {
+            node.id
+            for node in view.nodes().values()
+            if node.member and node.member.raft_id in lost - {status.id}
+        }
+        facts = Facts(
+            disks=self._disks,
+            unreachable=unreachable,
+            writers=self._writers,
+            unchecked=self._unchecked,
+        )
+        return find(view, facts, self._crypto, self._store.now())

@@ -1,0 +1,122 @@
+"""Failures of what the swarm does by itself: backups, certificates, logins and notifications.  Pure."""
+
+from collections import Counter
+from collections.abc import Iterator
+
+from swarmd.dispatcher.control.published import find_route_blockers, list_route_ports
+from swarmd.health.hosts import node_key
+from swarmd.health.problem import CERTAIN, DAY, SLOW, Problem, Topic, of_service
+from swarmd.model.receiver import Severity
+from swarmd.model.storage.operation import Action
+from swarmd.ports import Crypto, Timestamp
+from swarmd.routes.report import certified
+from swarmd.routes.table import all_routes
+from swarmd.store.view import View
+from swarmd.volumes import status
+from swarmd.volumes.slots import homes_of
+from swarmd.wire.times import rfc3339
+
+#: A certificate that expires within this time needs the operator.
+_SOON = 14 * DAY
+
+
+def backups(view: View, now: Timestamp) -> Iterator[Problem]:
+    """Scheduled backups, trials and prunes that have failed, and overdue backups."""
+    for one, text in status.problems(view, now):
+        is_late = not one.has_ended and status.overdue(one, now)
+        homes = homes_of(view, one.service, one.slot)  # one that waits has no node yet
+        problem = Problem(
+            key=f"backup/{one.id}",
+            topic=Topic.BACKUP,
+            severity=Severity.WARNING if one.action is Action.PRUNE else Severity.CRITICAL,
+            title=f"the {one.title} {'is overdue' if is_late else 'failed'}",
+            cause=text if is_late else one.failure,
+            command="swarmd volume ps",
+            since=one.owed_since,
+            grace=CERTAIN,
+            follows=node_key(one.node_id or next((home.id for home in homes), "")),
+        )
+        service = view.service_named(one.service)
+        yield of_service(view, service, problem) if service else problem
+
+
+def _find_blocked_ports(view: View) -> Iterator[Problem]:
+    for service in find_route_blockers(view):
+        ports = " or ".join(map(str, list_route_ports(view.spec(service))))
+        problem = Problem(
+            key=f"route-ports/{service.id}",
+            topic=Topic.ROUTE,
+            title=f"no route is answered on port {ports}",
+            cause=f"{service.name} publishes it: give that service a route, or another port",
+            command="swarmd route ls",
+        )
+        yield of_service(view, service, problem)
+
+
+def routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Problem]:
+    """Routes that are closed, and certificates that are missing or about to expire."""
+    found = all_routes(view, crypto)
+    hosts = certified(view, crypto, found, now)
+    if found.entries:
+        yield from _find_blocked_ports(view)
+    faults = Counter(entry.route.service_id for entry in found.entries if entry.problem)
+    for entry in found.entries:
+        host, address, service_id = entry.route.host, entry.route.key[1], entry.route.service_id
+        if entry.problem and (count := faults.pop(service_id, 0)):
+            which = f"{count} routes" if count > 1 else f"the route {address}"
+            yield Problem(
+                key=f"route/{service_id}",
+                topic=Topic.ROUTE,
+                title=f"{which} of {entry.service} {'have' if count > 1 else 'has'} a fault",
+                cause=entry.problem,
+                command="swarmd route ls",
+                stack=entry.stack,
+                service_id=service_id,
+            )
+        if not entry.is_served or (one := hosts.pop(host, None)) is None:
+            continue
+        is_soon = one.expires_at and one.expires_at - now < _SOON
+        # An ACME certificate may live for less than that, and has a problem if it is not renewed.
+        if one.problem or (is_soon and host in found.certificates):
+            expires = (
+                f"it expires on {rfc3339(one.expires_at)[:10]}: put a new one into {one.issuer}"
+            )
+            yield Problem(
+                key=f"certificate/{host}",
+                topic=Topic.CERTIFICATE,
+                severity=Severity.CRITICAL if one.problem and is_soon else Severity.WARNING,
+                title=f"{host} needs a new certificate",
+                cause=one.problem or expires,
+                command="swarmd route ls",
+                grace=SLOW,
+                stack=entry.stack,
+                service_id=service_id,
+            )
+
+
+def logins(view: View) -> Iterator[Problem]:
+    """Logins whose program fails."""
+    for one in view.logins().values():
+        if one.problem:
+            yield Problem(
+                key=f"login/{one.scope}",
+                topic=Topic.LOGIN,
+                title=f"the login for {one.scope} is not renewed",
+                cause=one.problem,
+                command="swarmd registry ls",
+                grace=SLOW,
+            )
+
+
+def receivers(view: View) -> Iterator[Problem]:
+    """Receivers that cannot be reached.  The others are told."""
+    for one in view.receivers().values():
+        if one.problem:
+            yield Problem(
+                key=f"receiver/{one.name}",
+                topic=Topic.RECEIVER,
+                title=f"the receiver {one.name} misses messages",
+                cause=one.problem,
+                command=f"swarmd notify test {one.name}",
+                grace=SLOW,
+            )

@@ -1,0 +1,81 @@
+"""Containers outside the swarm that write to the data of a task.  Pure."""
+
+from collections.abc import Iterable, Iterator
+
+from swarmd.health.problem import CERTAIN, SLOW, Facts, Finding, Problem, Topic, Undecided, called
+from swarmd.model.features import WRITERS_LEVEL
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Node, NodeState
+from swarmd.model.receiver import Severity
+from swarmd.model.service import Service
+from swarmd.model.storage.writers import (
+    SIDECAR_LABEL,
+    build_stop_command,
+    describe_source,
+    find_conflicts,
+    needs_guard,
+)
+from swarmd.model.task import Task
+from swarmd.store.view import View
+
+
+def list_guarded_tasks(view: View, service: Service) -> list[Task]:
+    """The service's tasks whose nodes have to be asked for foreign writers."""
+    tasks = view.tasks_of(service.id).values() if needs_guard(view.spec(service)) else ()
+    return [task for task in tasks if task.node_id and task.is_wanted and not task.is_terminal]
+
+
+def list_checkable_nodes(view: View, node_ids: Iterable[NodeID]) -> list[Node]:
+    """Those of the nodes that should answer a question for their writers."""
+    return [
+        node
+        for node in filter(None, map(view.node, sorted(node_ids)))
+        if node.status.state is NodeState.READY and node.feature_level >= WRITERS_LEVEL
+    ]
+
+
+def find_unchecked_nodes(view: View, facts: Facts) -> Iterator[Problem]:
+    """A warning for each node that did not list its writers, unless it is known to be away."""
+    for node in list_checkable_nodes(view, facts.unchecked - facts.unreachable):
+        yield Problem(
+            key=f"writer/{node.id}",
+            topic=Topic.WRITER,
+            title=f"{node.hostname} did not list its containers in time",
+            cause="Its swarmd or engine is busy, or the leader cannot connect to it. Meanwhile a "
+            "container that writes to the data of its tasks goes unnoticed",
+            command="swarmd doctor",
+            grace=SLOW,
+            node_id=node.id,
+        )
+
+
+def find_foreign_writers(view: View, service: Service, facts: Facts) -> Iterator[Finding]:
+    """The service's problem on each node where a container has a conflict with one of its tasks."""
+    for task in list_guarded_tasks(view, service):
+        key, node = f"writer/{service.id}/{task.node_id}", view.node(task.node_id)
+        writers = facts.writers.get(task.node_id)
+        if writers is None or node is None:
+            yield Undecided(key)
+            continue
+        own = next((writer for writer in writers if writer.task_id == task.id), None)
+        conflicts = list(find_conflicts(own, view.spec(service).labels, writers)) if own else []
+        if not (own and conflicts):
+            continue
+        names = ", ".join(conflict.foreign.name for conflict in conflicts)
+        commands = (build_stop_command(conflict.foreign, writers) for conflict in conflicts)
+        effect = (
+            "Two writers damage a database: end the container, then check the data"
+            if own.is_running
+            else "The task starts once the container has stopped"
+        )
+        yield Problem(
+            key=key,
+            topic=Topic.WRITER,
+            severity=Severity.CRITICAL,
+            title=f"another container writes to the data of {called(view, task)}",
+            cause=f"{describe_source(conflicts[0].source)} is also mounted by {names}. {effect}. "
+            f"A deliberate sidecar needs the label {SIDECAR_LABEL}=yes, or a read-only mount",
+            command=f"{' && '.join(commands)}  # on {node.hostname}",
+            grace=CERTAIN,
+            node_id=node.id,
+        )

@@ -1,0 +1,139 @@
+"""What a host's own nftables drop, as `nft -j list ruleset` prints them."""
+
+import json
+
+import pytest
+
+from swarmd.health.doctor.facts import Drops
+from swarmd.health.doctor.nftables import Tables, drops_of, read_drops
+
+PORTS = ("2377/tcp", "7946/udp", "4789/udp")
+ALL = dict.fromkeys(PORTS, "inet filter input")
+
+
+def match(left: object, right: object, op: str = "==") -> dict[str, object]:
+    return {"match": {"op": op, "left": left, "right": right}}
+
+
+def port(number: object, protocol: str = "udp") -> dict[str, object]:
+    return match({"payload": {"protocol": protocol, "field": "dport"}}, number)
+
+
+def meta(key: str, value: object, op: str = "==") -> dict[str, object]:
+    return match({"meta": {"key": key}}, value, op)
+
+
+ACCEPT, DROP, SWARM = {"accept": None}, {"drop": None}, {"set": [2377, 4789, 7946]}
+NEW_STATES = {
+    "key": {"ct": {"key": "state"}},
+    "data": {"set": [["established", ACCEPT], ["invalid", DROP]]},
+}
+SENDER = match({"payload": {"protocol": "ip", "field": "saddr"}}, "@nodes")
+
+
+def tables(*rules: object, hook: str = "input", policy: str = "drop", table: str = "filter") -> str:
+    """One chain with these rules, and one that they may jump to."""
+    place = {"family": "inet", "table": table}
+    told: list[object] = [
+        {"metainfo": {"json_schema_version": 1}},
+        {"set": {**place, "name": "open", "elem": [22, {"range": [4000, 8000]}]}},
+        {"chain": {**place, "name": hook, "type": "filter", "hook": hook, "policy": policy}},
+        {"chain": {**place, "name": "more"}},
+        {
+            "rule": {
+                **place,
+                "chain": "more",
+                "expr": [port(SWARM, "th"), {"counter": None}, ACCEPT],
+            }
+        },
+        *({"rule": {**place, "chain": hook, "expr": rule}} for rule in rules),
+    ]
+    return json.dumps({"nftables": told})
+
+
+@pytest.mark.parametrize(
+    ("rules", "ports"),
+    [
+        ([], ALL),
+        # Debian's example of a workstation.
+        ([[{"vmap": NEW_STATES}], [meta("iif", "lo"), ACCEPT], [port({"set": [22, 80]}, "tcp"), ACCEPT]], ALL),
+        ([[port("@open"), ACCEPT]], {"2377/tcp": "inet filter input"}),
+        ([[port(SWARM, "th"), ACCEPT]], {}),
+        ([[{"jump": {"target": "more"}}]], {}),
+        ([[{"vmap": {"key": {"payload": {"protocol": "tcp", "field": "dport"}}, "data": {"set": [[2377, {"jump": {"target": "more"}}]]}}}]], {key: ALL[key] for key in PORTS[1:]}),
+        ([[SENDER, ACCEPT]], {}),
+        ([[meta("iifname", "eth1"), ACCEPT]], {}),
+        ([[meta("iifname", {"set": ["docker0", "br-*"]}), ACCEPT]], ALL),
+        ([[meta("l4proto", {"set": ["icmp", "ipv6-icmp"]}), ACCEPT]], ALL),
+        ([[match({"ct": {"key": "state"}}, ["established", "related"], "in"), ACCEPT]], ALL),
+        ([[match({"ct": {"key": "mark"}}, 7), ACCEPT]], ALL),
+    ],
+)  # fmt: skip
+def test_a_chain_that_drops_lets_in_what_its_rules_name(
+    rules: list[object], ports: dict[str, str]
+) -> None:
+    assert drops_of(Tables(tables(*rules), has_iptables=True), PORTS).ports == ports
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        [SENDER, DROP],
+        [{"limit": {"rate": 10, "per": "second", "inv": True}}, DROP],
+        [meta("iifname", "eth1", "!="), DROP],
+        [port(25, "tcp"), {"reject": None}],
+        [port(SWARM, "th"), ACCEPT],
+    ],
+)
+def test_who_drops_some_packets_lets_the_others_in(rule: list[object]) -> None:
+    open_chain = Tables(tables(rule, policy="accept"), has_iptables=True)
+    assert drops_of(open_chain, PORTS).ports == {}
+    last = Tables(tables(rule, [DROP], policy="accept"), has_iptables=True)
+    assert drops_of(last, PORTS).names == "inet filter input"
+
+
+def test_containers_are_kept_from_names_and_from_other_hosts() -> None:
+    questions = [meta("iifname", "swb*"), port(7953, "th"), ACCEPT]
+    assert drops_of(Tables(tables(questions), has_iptables=True), PORTS).names == ""
+    forward = Tables(
+        tables([meta("iifname", "docker0"), ACCEPT], hook="forward"), has_iptables=True
+    )
+    assert drops_of(forward, PORTS) == Drops(outwards="inet filter forward")
+    open_ = Tables(tables([meta("iifname", "swb*"), ACCEPT], hook="forward"), has_iptables=True)
+    assert drops_of(open_, PORTS) == Drops()
+
+
+def test_tables_of_swarmd_the_engine_and_iptables_are_not_judged() -> None:
+    for table in ("swarmd", "docker-bridges", "firewalld"):
+        assert drops_of(Tables(tables(table=table), has_iptables=True), PORTS) == Drops()
+    by_iptables = tables().replace("inet", "ip")
+    assert drops_of(Tables(by_iptables, has_iptables=True), PORTS) == Drops()
+    assert drops_of(Tables(by_iptables, has_iptables=False), PORTS).names == "ip filter input"
+    assert drops_of(Tables("", has_iptables=True), PORTS) == Drops()
+
+
+@pytest.mark.parametrize("listing", [tables()[:-9], tables([meta("iif", 7), ACCEPT])])
+def test_a_listing_that_cannot_be_parsed_is_reported(listing: str) -> None:
+    assert read_drops(listing, PORTS, has_iptables=False) == Drops(is_unreadable=True)
+
+
+@pytest.mark.parametrize(
+    ("rule", "chain"),
+    [
+        ([port(SWARM), ACCEPT], ""),
+        ([meta("iifname", "swg0"), port(4789), ACCEPT], ""),
+        ([meta("nfproto", "ipv6"), ACCEPT], ""),
+        ([SENDER, port(SWARM), ACCEPT], "inet filter input"),
+        ([meta("iifname", "eth1"), port(SWARM), ACCEPT], "inet filter input"),
+        ([meta("nfproto", "ipv4"), port(SWARM), ACCEPT], "inet filter input"),
+    ],
+)
+def test_encrypted_frames_arrive_over_ipv6_and_on_their_own_link(rule: object, chain: str) -> None:
+    host = Tables(tables(rule), has_iptables=True)
+    assert drops_of(host, PORTS, 4789).encrypted == chain
+    assert drops_of(host, PORTS).encrypted == ""
+
+
+def test_an_ipv6_table_drops_only_encrypted_frames() -> None:
+    host = Tables(tables(table="own").replace('"inet"', '"ip6"'), has_iptables=True)
+    assert drops_of(host, PORTS, 4789) == Drops(encrypted="ip6 own input")

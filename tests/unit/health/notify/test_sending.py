@@ -1,0 +1,99 @@
+"""The real sender, with a webhook and a mail server on the loopback."""
+
+import socket
+import ssl
+import subprocess
+import sys
+
+import pytest
+
+from swarmd.errors import PartlyDeliveredError, UnavailableError
+from swarmd.health.notify.sending import AppriseNotifier
+from swarmd.ports.notifier import Message
+from tests.real.receivers import mail_server, webhook
+from tools.lab.shell import sh
+
+pytestmark = pytest.mark.slow
+
+TEXT = Message(title="wéb is down", body="<b>bold</b> *star*\nNext: look", kind="failure")
+send, check = AppriseNotifier().send, AppriseNotifier().check
+
+
+async def test_a_plain_url_is_posted_to_as_it_was_written() -> None:
+    target = "/a%2Fb//c/?sig=x%2By&flag&format=json"
+    with webhook() as inbox:
+        await send(inbox.address.upper() + target, TEXT)
+    assert [one[:3] for one in inbox.letters] == [(TEXT.title, TEXT.body, target)]
+
+
+@pytest.mark.parametrize(
+    ("scheme", "status", "said"),
+    [("http", 500, "status 500"), ("http", 302, "that it redirects to"), ("json", 302, "302")],
+)
+async def test_only_a_success_counts_as_sent(scheme: str, status: int, said: str) -> None:
+    with webhook() as inbox, pytest.raises(UnavailableError, match=said):
+        await send(f"{inbox.address.replace('http', scheme)}/{status}", TEXT)
+
+
+async def test_https_trusts_what_the_host_trusts(tmp_path, monkeypatch) -> None:
+    certificate, key = tmp_path / "ca.crt", tmp_path / "key"
+    sh(
+        *("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=hook"),
+        *("-addext", "subjectAltName=IP:127.0.0.1", "-keyout", str(key), "-out", str(certificate)),
+    )
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    tls.load_cert_chain(certificate, key)
+    with webhook(tls=tls) as inbox:
+        with pytest.raises(UnavailableError, match="certificate verify failed"):
+            await send(inbox.address, TEXT)
+        monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
+        await send(inbox.address.replace("https", "jsons"), TEXT)
+    assert inbox.titles() == [TEXT.title]
+
+
+async def test_markup_stays_text_in_mail_and_chat() -> None:
+    with mail_server() as mail, webhook() as chat:
+        await send(mail.address, TEXT)
+        await send(f"{chat.address.replace('http', 'mmost')}/{'a' * 26}", TEXT)
+    (letter,) = mail.letters
+    assert letter.title == TEXT.title
+    assert letter.body.startswith("<b>bold</b> *star*")
+    assert r"\<b\>bold\</b\> \*star\*" in chat.letters[0].body
+
+
+async def test_a_refused_recipient_is_told_apart_from_a_message_that_nobody_got() -> None:
+    with mail_server() as inbox:
+        with pytest.raises(PartlyDeliveredError, match="550"):
+            await send(f"{inbox.address},nobody@shop.test", TEXT)
+        with pytest.raises(UnavailableError, match="550") as failure:
+            await send(inbox.address.replace("ops@", "nobody@"), TEXT)
+    assert failure.type is UnavailableError
+    assert [one.to for one in inbox.letters] == ["ops@shop.test"]
+
+
+@pytest.mark.parametrize("scheme", ["http", "json"])
+async def test_a_failure_names_its_cause_and_no_part_of_the_address(scheme: str) -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        with pytest.raises(UnavailableError, match="Connection refused") as failure:
+            await send(f"{scheme}://me:hunter2@127.0.0.1:{closed.getsockname()[1]}/hunter3", TEXT)
+    assert "hunter" not in str(failure.value)
+
+
+@pytest.mark.parametrize(
+    ("address", "said"),
+    [
+        ("gopher://hunter2", "Apprise's forms"),
+        ("ntfys://hunter2.test", "topic"),
+        ("https://hunter2:port/", "no valid host"),
+    ],
+)
+async def test_an_address_that_cannot_work_is_refused(address: str, said: str) -> None:
+    with pytest.raises(UnavailableError, match=said) as failure:
+        await check(address)
+    assert "hunter2" not in str(failure.value)
+
+
+def test_the_daemon_does_not_load_apprise() -> None:
+    script = "import sys, swarmd.daemon.main; sys.exit('apprise' in sys.modules)"
+    subprocess.run([sys.executable, "-c", script], check=True)
