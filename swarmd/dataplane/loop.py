@@ -34,10 +34,17 @@ from swarmd.ingress.virtual_ips.loop import VipLoop
 from swarmd.lib.repairs import Kept, Repairs
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
-from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork, PlaneNode
+from swarmd.model.networking.dataplane import (
+    DataPlane,
+    LocalTask,
+    PlaneNetwork,
+    PlaneNode,
+    PlanePort,
+)
 from swarmd.model.networking.devices import BRIDGE_PREFIX, VXLAN_PREFIX
 from swarmd.model.networking.segments import split
 from swarmd.model.project import is_compose, main_address
+from swarmd.model.routes import routes_of
 from swarmd.model.spec import ContainerSpec
 from swarmd.model.task import Task
 from swarmd.overlay.apply import leave as leave_overlay
@@ -460,4 +467,14 @@ def _local_task(container: LocalContainer) -> LocalTask:
             if not port.is_ingress
         ),
         main_address=main_address(task, container.spec) if is_compose(container.spec) else "",
+        mesh_ports=tuple(
+            PlanePort(
+                protocol=port.protocol or "tcp",
+                published_port=port.published_port,
+                target_port=port.target_port,
+            )
+            for port in container.spec.ports
+            if port.is_ingress
+        ),
+        routed_ports=tuple(route.port for route in routes_of(container.spec)),
     )

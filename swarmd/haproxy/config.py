@@ -13,11 +13,13 @@ from swarmd.haproxy.build import Lua
 from swarmd.haproxy.shares import Kind
 from swarmd.lib.sites import BEGINS, path_key, stem
 from swarmd.ports.acme import CHALLENGE_PATH
-from swarmd.ports.proxy import ProxyRoute, ProxyTable, Servers, Tasks
+from swarmd.ports.proxy import ProxyRoute, ProxyTable, RouteKey, Servers, Tasks
 
 CONFIG, WORKER_SOCKET, FRONTEND = "haproxy.cfg", "worker.sock", "routes"
 #: How long a request waits for a service at zero.
 WAKE_S = 60
+#: Ends the name of a slot that speaks h2c.  No command changes a slot's protocol.
+H2C_SUFFIX = "h"
 _HTTPS_PORT = 443
 _LEAST_SLOTS = 8
 _FORWARDED = "X-Forwarded-"
@@ -112,8 +114,13 @@ backend unknown
 
 def backend_name(route: ProxyRoute) -> str:
     """`SERVICE.HASH`; the same for as long as the route has its host and path."""
-    address = blake2b((route.host + route.path).encode(), digest_size=6).hexdigest()
-    return f"{route.service_id}.{address}"
+    return name_backend(route.key)
+
+
+def name_backend(key: RouteKey) -> str:
+    """The `backend_name` of the route with this key."""
+    service_id, address = key
+    return f"{service_id}.{blake2b(address.encode(), digest_size=6).hexdigest()}"
 
 
 def service_of(backend: str) -> str:
@@ -289,11 +296,19 @@ def _rules(route: ProxyRoute, folder: str, lua: Lua) -> Iterator[str]:
 
 
 def _slots(route: ProxyRoute, tasks: Tasks) -> dict[str, tuple[str, int] | None]:
-    """By name, the address and the weight of each; None if it is free."""
+    """By name, the address and the weight of each; None if it is free.
+
+    `Slots.follow` gives the tasks of other versions their ports and protocols, before `BEGIN_COMMAND`.
+    """
     kind = shares.kind_of(route)
     used = shares.weights_of(kind, tasks).items()
     free = [None] * (max(_LEAST_SLOTS, route.canary_room, 2 * len(used)) - len(used))
-    return {f"{kind}{number}": slot for number, slot in enumerate([*used, *free])}
+    protocols = dict.fromkeys((route.is_h2c, *(other.is_h2c for _, other in route.other_targets)))
+    return {
+        f"{kind}{number}{H2C_SUFFIX * is_h2c}": slot if is_h2c == route.is_h2c else None
+        for is_h2c in protocols
+        for number, slot in enumerate([*used, *free])
+    }
 
 
 def _map_entries(route: ProxyRoute, tasks: Tasks) -> dict[str, str]:
@@ -310,11 +325,11 @@ def _servers(route: ProxyRoute, tasks: Tasks) -> Iterator[str]:
         yield f"cookie {route.cookie} insert indirect nocache httponly dynamic"
         yield f"dynamic-cookie-key {route.service_id}"
     # Few servers take a WebSocket by HTTP/2.
-    protocol = " proto h2 ws h1" * route.is_h2c
+    h2c = " proto h2 ws h1"
     for name, slot in _slots(route, tasks).items():
         address, state = (slot[0], f"weight {slot[1]}") if slot else ("127.0.0.1", "disabled")
-        yield f"server {name} {address}:{route.port} {state}{protocol}"
+        yield f"server {name} {address}:{route.port} {state}{h2c * name.endswith(H2C_SUFFIX)}"
     if route.waits:
         # Nothing listens there.  HAProxy tries again each second, with a task if it has one.
         yield f"retries {WAKE_S}"
-        yield f"server asleep 127.0.0.1:1 backup{protocol}"
+        yield f"server asleep 127.0.0.1:1 backup{h2c * route.is_h2c}"

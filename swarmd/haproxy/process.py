@@ -26,7 +26,16 @@ from swarmd.linux import programs
 from swarmd.linux.background import STOPS_LAST, apart
 from swarmd.linux.memory_files import MountedFiles
 from swarmd.ports import Kernel, MemoryFile, Seconds
-from swarmd.ports.proxy import Counts, ProxyRoute, ProxyTable, RouteKey, Sample, Servers, Serving
+from swarmd.ports.proxy import (
+    Counts,
+    ProxyRoute,
+    ProxyTable,
+    RouteKey,
+    Sample,
+    Servers,
+    Serving,
+    Targets,
+)
 
 _MASTER_SOCKET, _SERVING, _TRIAL = "master.sock", "serving.json", "trial"
 _ANSWER_S: Seconds = 5.0
@@ -40,7 +49,7 @@ _MOST_GENERATIONS = 16
 _LEAVING_S: Seconds = 3600.0
 _OPEN = re.compile(rf"(?m)^{config.FRONTEND},FRONTEND,.*,(OPEN|FULL),")
 #: What `set server` answers if it succeeds.
-_SUCCESS = re.compile(r"|IP changed from .*|no need to change .*|nothing changed.*")
+_SUCCESS = re.compile(r"|(IP|port) changed from .*|no need to change .*|nothing changed.*")
 
 
 class _Generation:
@@ -105,7 +114,7 @@ class _Generation:
         with contextlib.suppress(ProcessLookupError):
             os.kill(int(self._pid), how)
 
-    async def follow(self, servers: Servers) -> bool:
+    async def follow(self, servers: Servers, targets: Mapping[str, Targets]) -> bool:
         """As `Proxy.set_servers`."""
         slots, self.slots = self.slots, None
         may_be_new = slots is None
@@ -114,7 +123,7 @@ class _Generation:
             if not state.startswith("1\n"):
                 raise ProgramError(f"HAProxy did not list its servers: {one_line(state[:200])}")
             slots = Slots(state, self.folder)
-        commands = slots.follow(servers)
+        commands = slots.follow(servers, targets)
         for first in range(0, len(commands), _BATCH):
             for line in (await self.ask(commands[first : first + _BATCH])).splitlines():
                 if not _SUCCESS.fullmatch(line):
@@ -146,6 +155,7 @@ class HAProxy:
         self._counting, self._following = asyncio.Lock(), asyncio.Lock()
         #: the newest that it was given
         self._servers: Servers = {}
+        self._targets: Mapping[str, Targets] = {}
         #: of the program as it was last found
         self._lua: Lua | None = None
 
@@ -240,6 +250,10 @@ class HAProxy:
         lua = await self._find_lua()
         return [WARNINGS[lua]] if lua in WARNINGS else []
 
+    def set_targets(self, targets: Mapping[RouteKey, Targets]) -> None:
+        """See `Proxy`."""
+        self._targets = {config.name_backend(key): value for key, value in targets.items()}
+
     async def set_servers(self, servers: Servers) -> bool:
         """See `Proxy`."""
         self._servers = servers
@@ -247,12 +261,12 @@ class HAProxy:
             return await self._follow(self._servers)
 
     async def _follow(self, servers: Servers) -> bool:
-        has_room, newest = True, self._newest()
+        has_room, newest, targets = True, self._newest(), self._targets
         for one in reversed(list((await self._generations()).values())):
             if one.is_ending or one.is_starting:
                 continue
             try:
-                has_room = (await one.follow(servers) or one is not newest) and has_room
+                has_room = (await one.follow(servers, targets) or one is not newest) and has_room
             except (OSError, ProgramError):
                 if await one.about() is not None:
                     raise

@@ -4,12 +4,13 @@ import csv
 import re
 from collections.abc import Collection, Iterator, Mapping
 
-from swarmd.haproxy.config import service_of
+from swarmd.haproxy.config import H2C_SUFFIX, service_of
 from swarmd.haproxy.shares import Kind, map_entries, map_file, weights_of
-from swarmd.ports.proxy import ANSWER_TIMES_MS, Counts, Sample, Servers, Tasks
+from swarmd.haproxy.unanswered import UNSAFE_SUFFIX
+from swarmd.ports.proxy import ANSWER_TIMES_MS, Counts, Sample, Servers, Targets, Tasks
 
 #: The columns of `show servers state`.
-_BACKEND, _SERVER, _ADDRESS, _ADMIN_STATE, _WEIGHT = 1, 3, 4, 6, 7
+_BACKEND, _SERVER, _ADDRESS, _ADMIN_STATE, _WEIGHT, _PORT = 1, 3, 4, 6, 7, 18
 #: The bit of the administrative state that `set server … state maint` sets.
 _MAINTENANCE = 1
 _KINDS = {kind.value: kind for kind in Kind}
@@ -30,6 +31,25 @@ class _Backend:
         self.wanted: Mapping[str, int] = {}
         #: of its map, as far as they are known
         self.entries: dict[str, str] = {}
+        #: None without a table; the slots then keep their ports
+        self.targets: Targets | None = None
+        #: by slot
+        self.ports: dict[str, int] = {}
+        #: whether its slots speak h2c; both values while its service's versions differ
+        self.protocols: set[bool] = set()
+
+    def fits(self, slot: str, address: str) -> bool:
+        """Whether the slot speaks the task's protocol, as far as there is a choice."""
+        if self.targets is None or len(self.protocols) == 1:
+            return True
+        return slot.endswith(H2C_SUFFIX) == self.targets.get(address).is_h2c
+
+    def update_port(self, slot: str, address: str) -> str:
+        """The end of the command that gives the slot the task's port; empty if it has that."""
+        if self.targets is None or self.ports.get(slot) == self.targets.get(address).port:
+            return ""
+        self.ports[slot] = self.targets.get(address).port
+        return f" port {self.ports[slot]}"
 
 
 class Slots:
@@ -41,6 +61,9 @@ class Slots:
         for row in map(str.split, state.splitlines()):
             if len(row) > _WEIGHT and row[0] != "#" and (kind := _KINDS.get(row[_SERVER][0])):
                 backend = self._backends.setdefault(row[_BACKEND], _Backend(kind))
+                backend.protocols.add(row[_SERVER].endswith(H2C_SUFFIX))
+                if len(row) > _PORT:
+                    backend.ports[row[_SERVER]] = int(row[_PORT])
                 if int(row[_ADMIN_STATE]) & _MAINTENANCE:
                     backend.free.append(row[_SERVER])
                 else:
@@ -49,13 +72,15 @@ class Slots:
         #: whether every task had a slot at the last `follow`
         self.has_room = True
 
-    def follow(self, servers: Servers) -> list[str]:
+    def follow(self, servers: Servers, targets: Mapping[str, Targets] | None = None) -> list[str]:
         """The commands after which the slots lead to `servers`.  It assumes that they succeed."""
         commands: list[str] = []
         self.has_room = True
         for name, backend in self._backends.items():
             tasks = servers.get(service_of(name), {})
-            if tasks != backend.tasks:
+            own = targets.get(name.removesuffix(UNSAFE_SUFFIX)) if targets else None
+            if (tasks, own) != (backend.tasks, backend.targets):
+                backend.targets = own
                 commands += _changes(name, backend, tasks, self._folder)
             self.has_room = self.has_room and len(backend.used) == len(backend.wanted)
         return commands
@@ -88,6 +113,7 @@ def _changes(name: str, backend: _Backend, tasks: Tasks, folder: str) -> Iterato
     """New tasks come before old ones go, so that no request finds the backend empty."""
     backend.tasks, wanted = tasks, weights_of(backend.kind, tasks)
     before, backend.wanted = backend.wanted, wanted
+    yield from _retarget(name, backend)
     changed = [one for one in backend.used if wanted.get(one, before[one]) != before[one]]
     weigh = {one: f"set server {name}/{backend.used[one]} weight {wanted[one]}" for one in changed}
     yield from (command for one, command in weigh.items() if wanted[one])
@@ -102,6 +128,17 @@ def _changes(name: str, backend: _Backend, tasks: Tasks, folder: str) -> Iterato
     yield from (command for one, command in weigh.items() if not wanted[one])
 
 
+def _retarget(name: str, backend: _Backend) -> Iterator[str]:
+    """A task in a slot of the wrong protocol leaves it, and then counts as new."""
+    for address in sorted(backend.used.keys() & backend.wanted.keys()):
+        slot = backend.used[address]
+        if not backend.fits(slot, address):
+            backend.free.append(backend.used.pop(address))
+            yield f"set server {name}/{slot} state maint"
+        elif port := backend.update_port(slot, address):
+            yield f"set server {name}/{slot} addr {address}{port}"
+
+
 def _mapped(name: str, backend: _Backend, folder: str) -> Iterator[str]:
     if backend.kind is Kind.SPLIT:
         for key, value in map_entries(backend.tasks or {}, backend.used).items():
@@ -111,10 +148,13 @@ def _mapped(name: str, backend: _Backend, folder: str) -> Iterator[str]:
 
 
 def _filled(name: str, backend: _Backend, new: list[str]) -> Iterator[str]:
-    while new and backend.free:
-        address, slot = new.pop(), backend.free.pop(0)
+    for address in reversed([address for address in new if address not in backend.used]):
+        slot = next((slot for slot in backend.free if backend.fits(slot, address)), None)
+        if slot is None:
+            continue
+        backend.free.remove(slot)
         backend.used[address] = slot
-        yield f"set server {name}/{slot} addr {address}"
+        yield f"set server {name}/{slot} addr {address}{backend.update_port(slot, address)}"
         yield f"set server {name}/{slot} weight {backend.wanted[address]}"
         yield f"set server {name}/{slot} state ready"
 

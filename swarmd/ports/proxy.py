@@ -15,6 +15,25 @@ Servers = Mapping[str, Tasks]
 ANSWER_TIMES_MS = tuple(25 << number for number in range(12))
 
 
+class Target(msgspec.Struct, frozen=True):
+    """How a route reaches a task."""
+
+    port: int
+    is_h2c: bool = False
+
+
+class Targets(msgspec.Struct, frozen=True):
+    """How a route reaches each of its tasks."""
+
+    default: Target
+    #: by the address of a task
+    exceptions: Mapping[str, Target] = {}
+
+    def get(self, address: str) -> Target:
+        """That of one task."""
+        return self.exceptions.get(address, self.default)
+
+
 class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One route with all that the proxy needs for it.  Its texts have been validated."""
 
@@ -45,6 +64,15 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_preview: bool = False
     #: set with `users`: the routes of a stack share the time for checking passwords
     stack: str = ""
+    #: (version, target) for the service's versions that have another port or protocol
+    other_targets: tuple[tuple[int, Target], ...] = ()
+
+    def find_targets(self, versions: Mapping[str, int]) -> Targets:
+        """`versions` has the version of each task, by its address."""
+        others = dict(self.other_targets)
+        tasks = versions.items() if others else ()
+        exceptions = {address: others[version] for address, version in tasks if version in others}
+        return Targets(Target(self.port, self.is_h2c), exceptions)
 
     @property
     def key(self) -> "RouteKey":
@@ -149,6 +177,10 @@ class Proxy(Protocol):
 
     async def list_warnings(self) -> Sequence[str]:
         """What the installed program cannot do for the routes, with the remedy."""
+        ...
+
+    def set_targets(self, targets: Mapping[RouteKey, Targets]) -> None:
+        """They hold from the next `set_servers` or `start` on, also for an earlier table's clients."""
         ...
 
     async def set_servers(self, servers: Servers) -> bool:

@@ -61,6 +61,8 @@ class ProxyLoop:
         self._plane: DataPlane | None = None
         #: of the routed services; replaced, never changed
         self._servers: Servers = {}
+        #: the version of each of their tasks, by service id and address
+        self._versions: dict[str, dict[str, int]] = {}
         self._published: Published | None = None
         #: it is known that no proxy runs, and none is wanted
         self._is_idle = False
@@ -83,19 +85,32 @@ class ProxyLoop:
 
     def follow(self, plane: DataPlane) -> None:
         """Take the newest data plane, without the backends that no longer serve."""
-        gone, come = map(_servers_in, changed_services(self._plane or DataPlane(), plane))
+        before, after = changed_services(self._plane or DataPlane(), plane)
+        gone, come, versions = _servers_in(before), _servers_in(after), _versions_in(after)
         is_first, self._plane = self._plane is None, plane
-        if gone == come and not (is_first and self._proxy.may_run()):
+        is_same = gone == come and _versions_in(before) == versions
+        if is_same and not (is_first and self._proxy.may_run()):
             return
         self.is_needed = True
         had_routes = bool(self._servers)
         self._servers = {i: one for i, one in self._servers.items() if i not in gone} | come
+        self._versions = {i: versions.get(i, self._versions.get(i, {})) for i in self._servers}
+        self._update_targets()
         if had_routes != bool(self._servers):
             self._published = None
             self._poll_bell.ring()
         self._settled.tell()
         self._tasks_bell.ring()
         self._bell.ring()
+
+    def _update_targets(self) -> None:
+        self._proxy.set_targets(
+            {
+                route.key: route.find_targets(self._versions.get(route.service_id, {}))
+                for route in self._routes
+                if not route.is_closed
+            }
+        )
 
     async def settled(self) -> None:
         """Wait until the proxy sends no new request to a backend that the newest plane lacks."""
@@ -195,6 +210,7 @@ class ProxyLoop:
                 if answer := await call:
                     self._published = unpack(answer, Published)
                     self._table_warnings = describe_slow_passwords(self._routes)
+                    self._update_targets()
                     self._bell.ring()
             except SwarmError as error:
                 log.debug("could not get the routes, asking again", extra={"reason": str(error)})
@@ -332,6 +348,17 @@ def _servers_in(plane: DataPlane) -> dict[str, Tasks]:
             for one in part.backends
             for address in one.addresses
             if ":" not in address
+        }
+        for service in plane.services
+        for part in service.networks
+        if part.routed_ports
+    }
+
+
+def _versions_in(plane: DataPlane) -> dict[str, dict[str, int]]:
+    return {
+        service.id: {
+            address: backend.version for backend in part.backends for address in backend.addresses
         }
         for service in plane.services
         for part in service.networks

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 import msgspec
 from msgspec.structs import replace
 
+from swarmd.dispatcher.feed.targets import find_other_targets
 from swarmd.errors import InvalidArgumentError
 from swarmd.model import routes, settings
 from swarmd.model.autoscale import policy_of
@@ -237,11 +238,13 @@ def _of_service(
                 f"`swarmd service update --force {service.name}`. "
                 "That replaces its tasks, and the new ones get empty anonymous volumes"
             )
+    others = find_other_targets(view, service)
     for route, router, why in found:
+        targets = tuple(sorted(others.get(route.key[1], {}).items()))
         entry = Entry(
             service=service.name,
             stack=stack,
-            route=replace(route, stack=stack) if route.users else route,
+            route=replace(route, stack=stack if route.users else "", other_targets=targets),
             problem=problem,
             router=router,
         )

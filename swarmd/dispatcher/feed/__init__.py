@@ -1,6 +1,7 @@
 """The leader's side of the data plane: from the committed state to each node's stream.
 
 build        builds the parts of a data plane from the state (pure)
+targets      the port and protocol at which routes reach each version of a service (pure)
 plane_log    tracks their changes (pure)
 planes       picks those that concern one node, for its session (pure)
 digests      computes the expected digest of each node's data plane (pure)

@@ -11,6 +11,7 @@ import msgspec
 from swarmd.defaults import TUNNEL_PORT
 from swarmd.dispatcher.assignments import is_assigned
 from swarmd.dispatcher.control.versions import canary_shares
+from swarmd.dispatcher.feed.targets import list_routed_ports
 from swarmd.model.autoscale import policy_of
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
@@ -35,7 +36,7 @@ from swarmd.model.networking.port_addresses import addresses_of, port_addresses
 from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.node import Node, NodeDescription, NodeState
 from swarmd.model.project import container_name
-from swarmd.model.routes import is_in_mesh, routes_of
+from swarmd.model.routes import is_in_mesh
 from swarmd.model.service import Service
 from swarmd.model.settings import EARLY_NAMES, has_ipv6_vip, is_stateful, port_map
 from swarmd.model.task import Attachment, Task, task_name
@@ -327,7 +328,7 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
         # A port that the spec has dropped is listed until the next allocation, without its addresses.
         and (addresses := addresses_of(asked, port)) is not None
     )
-    routed = tuple(sorted({route.port for route in routes_of(spec)}))
+    routed = list_routed_ports(view, service)
     for position, network_id in enumerate(wanted):
         if (network := view.network(network_id)) is None:
             continue
@@ -360,12 +361,14 @@ def backend(view: View, task: Task, network_id: NetworkID) -> Backend:
     service = view.service(task.service_id)
     assert attachment is not None
     assert service is not None
+    network = view.network(network_id)
     return Backend(
         addresses=_all(view, network_id, attachment.addresses),
         node_id=task.node_id,
         task_id=task.id,
         names=(task_name(task, service.name), *filter(None, _own_names(view, task, network_id))),
         canary_share=canary_shares(view, service).get(task.spec_version),
+        version=task.spec_version if network and network.is_ingress else 0,
     )
 
 

@@ -252,6 +252,8 @@ def _closed_ingress(plane: DataPlane, task: LocalTask, family: Family) -> Iterat
     ]
     # The engine leads its own to the network of the default route, and that is this one.
     ports += [f"{protocol} . {number}" for protocol, number in task.host_ports]
+    moved = _find_moved_ports(plane, task) if family is IPV4 else {}
+    ports += [f"{protocol} . {number}" for (protocol, _), number in moved.items()]
     to_us = f'{family.keyword} daddr {{ {", ".join(own)} }} ct state new iifname != "lo"'
     yield Set("published", "type inet_proto . inet_service", frozenset(ports))
     allowed = [f"{to_us} meta l4proto . th dport @published"]
@@ -259,11 +261,36 @@ def _closed_ingress(plane: DataPlane, task: LocalTask, family: Family) -> Iterat
         allowed += (f"{to_us} ip saddr @proxies tcp dport {port}" for port in routed)
     rules = (f"{match} accept" for match in allowed)
     yield Chain("guard_ingress", (*rules, f"{to_us} drop"), hook("filter", "input", 0))
+    if moved:
+        hosts = {"tcp": task.main_address}  # as below
+        translations = tuple(
+            f"{to_us} {protocol} dport {new} dnat to {hosts.get(protocol) or own[0]}:{old}"
+            for (protocol, new), old in moved.items()
+        )
+        yield Chain("to_own_port", translations, hook("nat", "prerouting", -120))
     if family is IPV4 and task.main_address and task.main_address not in own:
         # For a server that listens on its host name.  What is redirected passes the guard.  UDP is
         # not: a socket on all addresses would answer from the wrong one.
         redirects = (f"{match} ip protocol tcp dnat to {task.main_address}" for match in allowed)
         yield Chain("to_main_address", tuple(redirects), hook("nat", "prerouting", -110))
+
+
+def _find_moved_ports(plane: DataPlane, task: LocalTask) -> dict[tuple[str, int], int]:
+    """(protocol, target port of the newest spec) → the port at which this task listens instead."""
+    own = {(port.protocol, port.published_port): port.target_port for port in task.mesh_ports}
+    in_use = {
+        *((port.protocol, port.target_port) for port in task.mesh_ports),
+        *(("tcp", port) for port in task.routed_ports),
+        *task.host_ports,
+    }
+    return {
+        (port.protocol, port.target_port): own[port.protocol, port.published_port]
+        for service in plane.services
+        if service.id == task.service_id
+        for port in service.ports
+        if (port.protocol, port.published_port) in own
+        and (port.protocol, port.target_port) not in in_use
+    }
 
 
 def _loop_back(plane: DataPlane, task: LocalTask) -> Iterator[str]:

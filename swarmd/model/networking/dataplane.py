@@ -146,6 +146,8 @@ class Backend(Record, frozen=True, kw_only=True, gc=False):
     is_plain: bool = False
     #: of a canary: the percentage of new connections that its service's canaries get together
     canary_share: int | None = None
+    #: of its spec, which tells routes its port; only in the ingress network, and 0 from a leader of 0.3
+    version: int = 0
 
 
 class ServiceNetwork(Record, frozen=True, kw_only=True):
@@ -276,3 +278,6 @@ class LocalTask(Record, frozen=True, kw_only=True, gc=False):
     resolver: str = ""
     #: of a task with `swarmd.compose`: the address of its host name; else empty
     main_address: str = ""
+    #: the routing mesh's ports, and the ports of routes, as the task's own version has them
+    mesh_ports: tuple[PlanePort, ...] = ()
+    routed_ports: tuple[int, ...] = ()

@@ -13,6 +13,7 @@ from swarmd.ports.proxy import (
     Sample,
     Servers,
     Serving,
+    Targets,
 )
 
 START_S = 0.05
@@ -25,6 +26,7 @@ class ProxyState:
         self.serving: Serving | None = None
         self.table = ProxyTable()
         self.servers: Servers = {}
+        self.targets: Mapping[RouteKey, Targets] = {}
         self.counts: dict[RouteKey, Counts] = {}
         #: by (service id, address), for this process
         self.samples: dict[tuple[str, str], Sample] = {}
@@ -92,6 +94,11 @@ class SimProxy:
     async def list_warnings(self) -> Sequence[str]:
         """See `Proxy`."""
         return self._state.warnings
+
+    def set_targets(self, targets: Mapping[RouteKey, Targets]) -> None:
+        """See `Proxy`."""
+        if self._is_alive():
+            self._state.targets = targets
 
     async def set_servers(self, servers: Servers) -> bool:
         """See `Proxy`."""

@@ -14,11 +14,13 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.haproxy import config
 from swarmd.haproxy.build import Lua
-from swarmd.haproxy.slots import counts_in
-from swarmd.ports.proxy import ProxyRoute, ProxyTable, SiteCertificate
+from swarmd.haproxy.process import _SUCCESS
+from swarmd.haproxy.slots import Slots, counts_in
+from swarmd.ports.proxy import ProxyRoute, ProxyTable, SiteCertificate, Target
 from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
 from tests.real.routes.test_routes import SLOW_HASH
 
@@ -26,7 +28,14 @@ pytestmark = pytest.mark.real
 
 URL, PORT = "https://a.test", 8000
 VERSIONS = ("--http2", "--http1.1")
+#: The task is of version 1.
+MOVED = ProxyRoute(
+    service_id="a", host="a.test", path="/moved", port=9, other_targets=((1, Target(PORT)),)
+)
+MOVED_TO_H2C = replace(MOVED, path="/h2c", is_h2c=True, canary_room=8)
 ROUTES = (
+    MOVED,
+    MOVED_TO_H2C,
     ProxyRoute(service_id="a", host="a.test", port=PORT),
     ProxyRoute(service_id="a", host="a.test", path="/in", port=PORT, users=(("ann", SLOW_HASH),)),
     ProxyRoute(service_id="a", host="a.test", path="/closed", port=PORT, is_closed=True),
@@ -168,3 +177,18 @@ def test_each_build_serves_guards_and_limits_the_checks_of_passwords(lua: Lua) -
         assert statuses.count(401) <= 4 + 4 * (time.perf_counter() - began)
         assert {401} <= set(statuses) <= ({401, 429} if lua is Lua.NONE else {401})
         assert post("-uann:open", *[guarded] * 8) == [200] * 8
+
+
+def test_a_task_is_reached_at_the_port_and_by_the_protocol_of_its_version() -> None:
+    servers, routes = {"a": {"127.0.0.1": None}}, (MOVED, MOVED_TO_H2C)
+    targets = {config.backend_name(route): route.find_targets({"127.0.0.1": 1}) for route in routes}
+    with run_proxy() as folder:
+
+        def list_commands() -> list[str]:
+            slots = Slots(send_command(folder, "show servers state"), str(folder))
+            return slots.follow(servers, targets)
+
+        for command in list_commands():
+            assert _SUCCESS.fullmatch(send_command(folder, command).strip()), command
+        assert post(*(f"{URL}{route.path}/read/200" for route in routes)) == [200, 200]
+        assert not [command for command in list_commands() if command.startswith("set server")]

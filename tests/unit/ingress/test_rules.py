@@ -421,6 +421,19 @@ def test_only_what_the_guard_accepts_is_redirected_to_the_main_address() -> None
     assert "to_main_address" not in container_rules(plane(), WEB)
 
 
+def test_a_task_of_another_version_gets_published_connections_at_its_own_port() -> None:
+    replace = msgspec.structs.replace
+    ports = plane().services[0].ports
+    assert "to_own_port" not in container_rules(plane(), replace(WEB, mesh_ports=ports))
+    old = replace(WEB, mesh_ports=(replace(ports[0], target_port=3000),))
+    text = container_rules(plane(), old)
+    assert lines(text, "to_own_port", "tcp dport 80 dnat to 10.0.0.101:3000")
+    assert lines(text, "add element", "published", "tcp . 3000")
+    text = container_rules(plane(), replace(old, main_address="10.0.1.101"))
+    assert lines(text, "to_own_port", "tcp dport 80 dnat to 10.0.1.101:3000")
+    assert "to_own_port" not in container_rules(plane(), replace(old, routed_ports=(80,)))
+
+
 def test_its_own_vip_leads_to_a_task_of_up_until_it_is_a_backend() -> None:
     serving = plane()
     starting = msgspec.structs.replace(serving, services=without_tasks(serving, {WEB_1}).services)

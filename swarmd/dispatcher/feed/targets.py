@@ -1,0 +1,84 @@
+"""At which port, and by which protocol, a route reaches the tasks of each version.  Pure.
+
+Routes follow the newest spec at once, but a task listens where its own version said.  A change of
+labels alone replaces no task, so it corrects the port of those that run.
+"""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarmd.lib.memo import Memo
+from swarmd.model.routes import PROTOCOL, Route, has_traefik_routers, routes_of
+from swarmd.model.sameness import is_same_work
+from swarmd.model.service import Service
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.traefik.routers import leading_routers
+from swarmd.ports.proxy import Target
+from swarmd.store.view import View
+
+
+def find_other_targets(view: View, service: Service) -> dict[str, dict[int, Target]]:
+    """By a route's address and a version: the targets that differ from the current version's."""
+    spec = view.spec(service)
+    found: dict[str, dict[int, Target]] = {}
+    for version, other in _list_other_versions(view, service):
+        for route in routes_of(spec):
+            counterpart = _find_counterpart(route, spec, other)
+            if counterpart and counterpart.port:
+                target = _list_targets(other)[counterpart.address]
+                if target != _list_targets(spec)[route.address]:
+                    found.setdefault(route.address, {})[version] = target
+    return found
+
+
+def list_routed_ports(view: View, service: Service) -> tuple[int, ...]:
+    """The ports to which the proxies may send the service's requests."""
+    ports = {route.port for route in routes_of(view.spec(service))}
+    for targets in find_other_targets(view, service).values():
+        ports.update(target.port for target in targets.values())
+    return tuple(sorted(ports))
+
+
+def _list_other_versions(view: View, service: Service) -> Iterator[tuple[int, ServiceSpec]]:
+    """Each version that runs another container, with the last spec that has described it."""
+    spec, versions = view.spec(service), view.specs_of(service.id).values()
+    targets = _list_targets(spec)
+    if not targets or all(_list_targets(stored.spec) == targets for stored in versions):
+        return
+    for stored in versions:
+        if not _is_same_server(stored.spec, spec):
+            alike = (other for other in versions if _is_same_server(other.spec, stored.spec))
+            last = max(alike, key=lambda other: (other.proven_at or 0, other.version))
+            yield stored.version, last.spec
+
+
+def _is_same_server(first: ServiceSpec, second: ServiceSpec) -> bool:
+    """New constraints may replace no task either."""
+    placement = second.task_template.placement
+    if first.task_template.placement != placement:
+        first = replace(first, task_template=replace(first.task_template, placement=placement))
+    return is_same_work(first, second)
+
+
+def _find_counterpart(route: Route, spec: ServiceSpec, other: ServiceSpec) -> Route | None:
+    """A host that is new follows a route that shares its port, or else the only port there was."""
+    former = {candidate.address: candidate for candidate in routes_of(other)}
+    for sibling in (route, *routes_of(spec)):
+        if sibling.port == route.port and sibling.address in former:
+            return former[sibling.address]
+    if all(len({each.port for each in routes_of(side)}) == 1 for side in (spec, other)):
+        return routes_of(other)[0]
+    return None
+
+
+@Memo
+def _list_targets(spec: ServiceSpec) -> dict[str, Target]:
+    """By the address of each route."""
+    routers = leading_routers(spec) if spec.reads_traefik and has_traefik_routers(spec) else {}
+    by_h2c = {host + path for (host, path), (first, *_) in routers.items() if first.is_h2c}
+    is_h2c = spec.labels.get(PROTOCOL) == "h2c"
+    return {
+        route.address: Target(route.port, is_h2c or route.address in by_h2c)
+        for route in routes_of(spec)
+    }
