@@ -47,7 +47,15 @@ from swarmd.model.rollout import PULL_POLICY, PullPolicy
 from swarmd.model.settings import prune_threshold, shares_image, value
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.writers import needs_guard
-from swarmd.model.task import NOT_READY, ContainerStatus, HostPort, TaskState, TaskStatus
+from swarmd.model.task import (
+    NOT_READY,
+    STOPPED,
+    VACATED,
+    ContainerStatus,
+    HostPort,
+    TaskState,
+    TaskStatus,
+)
 from swarmd.ports import Container, Timestamp
 
 #: Between two kills of a container that does not die (a process stuck in the kernel).
@@ -56,8 +64,6 @@ KILL_AGAIN = SECOND
 FOREIGN_GRACE = 300 * SECOND
 
 DESTROYED = "dockerexec: container destroyed"
-STOPPED = "the engine shut down and stopped the task before it finished"
-VACATED = "swarmd stopped the task because its engine or host was about to stop"
 REBOOTED = "the host rebooted or lost power, which stopped the task"
 FENCED = "swarmd stopped the task because its node lost the managers, which may move the slot"
 

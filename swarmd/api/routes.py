@@ -142,6 +142,7 @@ _OURS = """
     POST   /swarmd/plan                            plan                 operate     own
     GET    /swarmd/services/{id}/explain           service_explain      read        service
     GET    /swarmd/services/{id}/runs              service_runs         read        service
+    GET    /swarmd/services/{id}/timeline          service_timeline     read        service
     GET    /swarmd/tasks/{id}/explain              task_explain         read        task
     POST   /swarmd/tasks/{id}/terminal             task_terminal        deploy      task
     POST   /swarmd/tasks/{id}/volumes              task_volume_name     deploy      task

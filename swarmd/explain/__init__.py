@@ -11,4 +11,5 @@ fields        shows specs as Compose keys
 history       searches the history, and rebuilds past states
 event_text    describes its events and reasons
 runs          reads the runs of a job from it
+timeline      reads a service's deployments and past tasks from it
 """

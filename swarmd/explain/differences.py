@@ -82,6 +82,8 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     quota: str = ""
     #: the percentage of connections for its canary; None without one
     canary_share: int | None = None
+    #: it is a server that ran and stays in the swarm, but none of its tasks would run
+    goes_down: bool = False
 
 
 def beyond(found: Sequence[Difference], usual: Sequence[Difference]) -> list[Difference]:
@@ -251,6 +253,7 @@ class _Service:
             capacity=self._capacity(found, tasks) if found else (),
             quota=summary(self._after, stack_of(named)) if named else "",
             canary_share=canary_share(self._after, found) if found else None,
+            goes_down=has_run and not runs and spec is not None and not spec.runs_to_completion,
         )
 
     def _capacity(self, service: Service, tasks: Sequence[TaskChange]) -> tuple[Capacity, ...]:

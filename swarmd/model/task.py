@@ -64,6 +64,9 @@ _WANTED = frozenset(state for state in TaskState if _RANK[state] <= _RANK[TaskSt
 
 _EXITED = re.compile(r"task: non-zero exit \((\d+)\)(?:: (.*))?", re.DOTALL)
 OVERDUE = "the job did not complete within its time limit"
+#: The errors of a task whose engine or host was shut down in an orderly way.
+STOPPED = "the engine shut down and stopped the task before it finished"
+VACATED = "swarmd stopped the task because its engine or host was about to stop"
 #: How the error of a task begins whose probe fails.
 NOT_READY, NOT_LIVE = "not ready", "not live"
 

@@ -1,4 +1,4 @@
-"""`GET /swarmd/history`: what happened.  Also the cluster as it was, and the runs of a job."""
+"""`GET /swarmd/history`: what happened.  Also past states, a job's runs and a service's timeline."""
 
 import asyncio
 import heapq
@@ -18,6 +18,8 @@ from swarmd.errors import BadRequestError
 from swarmd.explain.event_text import ShownEvent, shown
 from swarmd.explain.history import EventQuery, Objects, rewind, search
 from swarmd.explain.runs import beginnings, runs
+from swarmd.explain.timeline import find_deployments, find_past_tasks
+from swarmd.model.cluster import HOUR
 from swarmd.model.features import ACCESS_LEVEL, HISTORY_LEVEL
 from swarmd.model.history import (
     Event,
@@ -42,6 +44,8 @@ DEFAULT_LIMIT = 100
 MAX_LIMIT = 1_000
 #: The newest runs of a job that are listed, and the events of each kind that are read for that.
 MAX_RUNS, _RUN_EVENTS = 50, 5_000
+#: The events of each kind that are read for a timeline, and how far back its deployments go.
+_MAX_TIMELINE_EVENTS, _DEPLOYMENTS_PERIOD = 2_000, 24 * HOUR
 #: Events and objects described between two turns of the loop.
 _EVENTS_PER_TURN = 25
 _OBJECTS_PER_TURN = 2_000
@@ -97,6 +101,36 @@ async def job_runs(call: Call) -> Response:
     if len(of_tasks) == _RUN_EVENTS:
         known_from = max(known_from, of_tasks[0].number)
     return respond.json(runs(begun, of_tasks, known_from))
+
+
+async def _show_timeline(call: Call) -> Response:
+    """Respond with a service's last deployments, and the tasks that ran between its stored ones."""
+    now, view = await call.time(), _recording(call.view)
+    service = find_service(view, call.request.params["id"])
+
+    def is_own(event: Event) -> bool:
+        is_seen = not call.rights.stacks or sees_event(view, call.rights, event)
+        return is_seen and service.id in (event.subject.id, event.subject.service_id)
+
+    async def read(kind: Kind, since: Timestamp) -> list[Event]:
+        query = EventQuery(object=service.id, kinds=frozenset([kind]), since=since, is_seen=is_own)
+        return await newest(view, query, _MAX_TIMELINE_EVENTS)
+
+    stored = view.tasks_of(service.id)
+    oldest = min((task.created_at for task in stored.values()), default=now)
+    since = max(oldest, view.task_history.complete_since)
+    task_events = await read(Kind.TASK, since)
+    if len(task_events) == _MAX_TIMELINE_EVENTS:
+        since = task_events[0].time
+    service_events = await read(Kind.SERVICE, now - _DEPLOYMENTS_PERIOD)
+    return respond.json(
+        {
+            "Now": rfc3339(now),
+            "Deployments": list(find_deployments(service_events)),
+            "Tasks": find_past_tasks(task_events, stored),
+            "TasksSince": rfc3339(since),
+        }
+    )
 
 
 async def state(call: Call) -> Response:
@@ -238,6 +272,7 @@ HANDLERS: Mapping[str, CallHandler] = {
     "history": events,
     "history_state": state,
     "service_runs": job_runs,
+    "service_timeline": _show_timeline,
     "history_exec": record_exec,
     "history_backup": record_backup,
     "history_refusal": record_refusal,

@@ -19,7 +19,7 @@ OPEN = {
     "read": """any_logs problem_list search_logs
         container_logs container_stats history history_state* node_versions
         operation_list route_list service_explain service_logs service_usage service_versions
-        service_runs
+        service_runs service_timeline
         stack_history stack_list quota_list stack_quota swarm_volumes task_explain task_logs usage*""",
     "operate": """node_update* plan rebalance* service_rollback service_run service_update
         service_abort service_pause service_promote service_resume
