@@ -9,6 +9,10 @@ USER_HEADER = "x-swarmd-user"
 DEPLOYMENT_HEADER = "x-swarmd-deployment"
 #: In the answer to a ping: the feature level of the daemon.
 LEVEL_HEADER = "swarmd-feature-level"
+#: In a refusal: its `errors.ErrorCode`.  The body stays as Docker has it.
+ERROR_CODE_HEADER = "swarmd-error-code"
+#: In a refusal: the grants that would allow the request, one on each line, percent-encoded.
+MISSING_GRANTS_HEADER = "swarmd-missing-grants"
 #: The longest message of a deployment.
 MESSAGE_CHARS = 200
 

@@ -26,19 +26,70 @@
     ├── ProgramError              rsync, restic or a command in a task failed; says what to do
     └── StateError                this daemon's own files or environment: mend them, then start again
 
-Errors carry parts; `str()` makes the sentence, in Docker's words where Docker has them.
+Errors carry parts; `str()` makes the sentence, in Docker's words where Docker has them.  Programs
+decide by an error's class or `code`, which reach other nodes and clients, and never by its sentence.
 """
 
-#: Ends the managers' refusal of a removed node, which recognises it by these words.
+from enum import StrEnum
+from typing import Self
+
+#: Ends the managers' refusal of a removed node.  Before 0.4, nodes recognise it by these words.
 WAS_REMOVED = "was removed from the swarm"
+
+
+class ErrorCode(StrEnum):
+    """What went wrong, for programs.  The values are part of the API, and docs/api.md explains each."""
+
+    # The codes of the classes below.
+    UNKNOWN = "unknown"
+    INVALID_ARGUMENT = "invalid-argument"
+    NOT_FOUND = "not-found"
+    AMBIGUOUS = "ambiguous"
+    CONFLICT = "conflict"
+    ALREADY_EXISTS = "already-exists"
+    OUT_OF_SEQUENCE = "out-of-sequence"
+    FAILED_PRECONDITION = "failed-precondition"
+    NOT_PERMITTED = "not-permitted"
+    NOT_AUTHENTICATED = "not-authenticated"
+    UNSUPPORTED = "unsupported"
+    UNAVAILABLE = "unavailable"
+    NO_LEADER = "no-leader"
+    NO_QUORUM = "no-quorum"
+    NOT_MANAGER = "not-manager"
+    LOCKED = "locked"
+    OUTCOME_UNKNOWN = "outcome-unknown"
+    ENGINE = "engine"
+
+    # Single causes, on which a caller acts.
+    ADDRESS_NEEDED = "address-needed"
+    INVALID_JOIN_TOKEN = "invalid-join-token"  # noqa: S105 - no secret
+    NODE_DEMOTED = "node-demoted"
+    NODE_REMOVED = "node-removed"
+    NOT_RUNNING = "not-running"
+    QUORUM_AT_RISK = "quorum-at-risk"
+    STACK_NOT_FOUND = "stack-not-found"
+    TOO_OLD = "too-old"
+    UNKNOWN_CALL = "unknown-call"
+    UNREACHABLE = "unreachable"
+    UPGRADING = "upgrading"
+    VOLUME_IN_USE = "volume-in-use"
 
 
 class SwarmError(Exception):
     """Everything swarmd raises on purpose."""
 
+    code: ErrorCode = ErrorCode.UNKNOWN
+
+    def with_code(self, code: ErrorCode) -> Self:
+        """Give this error a more specific code than its class has, and return it."""
+        self.code = code
+        return self
+
 
 class InvalidArgumentError(SwarmError):
     """The request itself is wrong; repeating it unchanged fails again."""
+
+    code = ErrorCode.INVALID_ARGUMENT
 
 
 class BadRequestError(InvalidArgumentError):
@@ -56,14 +107,20 @@ class UnknownCodeError(UnclassifiedError):
 class NotFoundError(SwarmError):
     """No object matches `reference`.  The message is Docker's: "service web not found"."""
 
+    code = ErrorCode.NOT_FOUND
+
     def __init__(self, kind: str, reference: str, *, hint: str = "") -> None:
         super().__init__(f"{kind} {reference} not found" + (f": {hint}" if hint else ""))
         self.kind = kind
         self.reference = reference
+        if kind == "stack":
+            self.code = ErrorCode.STACK_NOT_FOUND
 
 
 class AmbiguousError(SwarmError):
     """`reference` is a prefix of several ids."""
+
+    code = ErrorCode.AMBIGUOUS
 
     def __init__(self, kind: str, reference: str, count: int) -> None:
         super().__init__(f"{kind} {reference} is ambiguous ({count} matches found)")
@@ -75,9 +132,13 @@ class AmbiguousError(SwarmError):
 class ConflictError(SwarmError):
     """The request conflicts with another object or another write."""
 
+    code = ErrorCode.CONFLICT
+
 
 class OnlyOneError(ConflictError):
     """Only one such object may exist, and it already does."""
+
+    code = ErrorCode.ALREADY_EXISTS
 
 
 class NameInUseError(OnlyOneError):
@@ -94,6 +155,8 @@ class NameInUseError(OnlyOneError):
 class SequenceError(ConflictError):
     """The object's spec changed since the version that the client named."""
 
+    code = ErrorCode.OUT_OF_SEQUENCE
+
     def __init__(self) -> None:
         super().__init__("update out of sequence")
 
@@ -101,13 +164,22 @@ class SequenceError(ConflictError):
 class PreconditionError(SwarmError):
     """The request is valid, but the cluster's current state does not allow it."""
 
+    code = ErrorCode.FAILED_PRECONDITION
+
 
 class NotPermittedError(SwarmError):
     """The caller's identity does not allow it."""
 
+    code = ErrorCode.NOT_PERMITTED
+
+    #: the grants that would allow it, one on each line.  Only texts and numbers reach other nodes
+    missing_grants = ""
+
 
 class NotAuthenticatedError(NotPermittedError):
     """The token is unknown, revoked or expired."""
+
+    code = ErrorCode.NOT_AUTHENTICATED
 
 
 class WrongKeyError(NotPermittedError):
@@ -117,9 +189,13 @@ class WrongKeyError(NotPermittedError):
 class UnsupportedError(SwarmError):
     """This version does not support the request, and refuses it instead of ignoring it."""
 
+    code = ErrorCode.UNSUPPORTED
+
 
 class UnavailableError(SwarmError):
     """The request cannot be served now, through no fault of its own."""
+
+    code = ErrorCode.UNAVAILABLE
 
 
 class PartlyDeliveredError(UnavailableError):
@@ -128,6 +204,8 @@ class PartlyDeliveredError(UnavailableError):
 
 class NoLeaderError(UnavailableError):
     """The cluster has no leader.  The message is Docker's."""
+
+    code = ErrorCode.NO_LEADER
 
     def __init__(self) -> None:
         super().__init__(
@@ -139,17 +217,25 @@ class NoLeaderError(UnavailableError):
 class NoQuorumError(UnavailableError):
     """This manager is the leader, but reaches too few managers to commit."""
 
+    code = ErrorCode.NO_QUORUM
+
 
 class NotManagerError(UnavailableError):
     """This node has no cluster state to answer from."""
+
+    code = ErrorCode.NOT_MANAGER
 
 
 class LockedError(NotManagerError):
     """This manager cannot read its cluster state until it gets the unlock key."""
 
+    code = ErrorCode.LOCKED
+
 
 class OutcomeUnknownError(UnavailableError):
     """The write may have been applied, or still be.  A retry with the same request id is safe."""
+
+    code = ErrorCode.OUTCOME_UNKNOWN
 
 
 class WireError(SwarmError):
@@ -162,6 +248,8 @@ class EngineError(SwarmError):
     Attributes:
         status: the HTTP status, or 0 when the engine could not be reached.
     """
+
+    code = ErrorCode.ENGINE
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)

@@ -49,6 +49,7 @@ _WAITING = (
     "cli.commands.swarm.manage",
     "cli.commands.volume.operations",
     "client.operations",
+    "client.polling",
     "deploy.down",
     "deploy.take_over.search",
     "deploy.take_over.switch",
@@ -158,7 +159,7 @@ class Terminal:
         stream = io.BytesIO(self.swarm.loop.run_until_complete(work))
         response = http.Response(stream, stream)
         if response.status >= 400:
-            raise http.ApiError(response.status, http._message(response))
+            raise http._read_error(response)
         return response
 
 

@@ -18,7 +18,7 @@ from swarmd.agent.logs import LogServer
 from swarmd.agent.waiting import SteadyClock, closing, first_end
 from swarmd.agent.worker import Worker
 from swarmd.config import AgentConfig
-from swarmd.errors import WAS_REMOVED, NotPermittedError, UnavailableError
+from swarmd.errors import ErrorCode, NotPermittedError, UnavailableError
 from swarmd.lib.backoff import Backoff
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import expire
@@ -124,7 +124,7 @@ class SessionLoop:
                 failure = await self._once(random, clock, on_session, on_assigned)
             except SESSION_ENDS as error:
                 failure = error
-            if isinstance(failure, NotPermittedError) and str(failure).endswith(WAS_REMOVED):
+            if isinstance(failure, NotPermittedError) and failure.code is ErrorCode.NODE_REMOVED:
                 self.is_removed, removed_at = True, clock.now()
             elif clock.now() - removed_at > _REMOVED_NS:
                 self.is_removed = False

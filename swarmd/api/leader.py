@@ -26,6 +26,7 @@ from swarmd.api.writes.levels import check_level, check_port_addresses
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import (
+    ErrorCode,
     NoLeaderError,
     NotFoundError,
     NotManagerError,
@@ -39,7 +40,6 @@ from swarmd.model.ids import RequestID, Version, id_from, id_of
 from swarmd.model.labels import TRAFFIC_LABELS
 from swarmd.model.settings import API_LABELS, PUBLISH_ON
 from swarmd.model.user import Caller
-from swarmd.peers.methods import FORWARD
 from swarmd.ports import Seconds
 from swarmd.raft.interface import Witness
 from swarmd.store.sequencer import Write, nothing
@@ -267,9 +267,10 @@ class Forwarder:
         except NotFoundError as error:
             if error.kind == _HANDLER:
                 error.args = (_OLD_LEADER,)  # still a 404, on which clients fall back
+                error.code = ErrorCode.TOO_OLD
             raise
         except NotPermittedError as error:
-            if str(error).endswith(f"may not call {FORWARD}"):  # not the handler's refusal
+            if error.code is ErrorCode.NODE_DEMOTED:  # not the handler's refusal
                 raise NotManagerError(_DEMOTED) from error
             raise
         if answered.index:

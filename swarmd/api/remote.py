@@ -81,7 +81,7 @@ class RemoteConnection(TLSProtocol):
         super().connection_lost(exc)
 
     def _note_failure(self, error: ConnectionError) -> None:
-        if "certificate is not accepted" in str(error):
+        if isinstance(error.__cause__, ssl.SSLCertVerificationError):
             self._api.gate.failed(self.host, str(error))
 
     def belongs_to(self, caller: Caller) -> bool:

@@ -1,14 +1,24 @@
 """Answers in Docker's form: JSON with a newline at its end, errors as `{"message": ...}`."""
 
 from collections.abc import AsyncGenerator
+from urllib.parse import quote
 
 import msgspec
 
 from swarmd.api.message import Response
-from swarmd.errors import SwarmError
+from swarmd.defaults import ERROR_CODE_HEADER, MISSING_GRANTS_HEADER
+from swarmd.errors import ErrorCode, NotPermittedError, SwarmError
 from swarmd.wire.errors import message_of, status_of
 
 _JSON = {"Content-Type": "application/json"}
+#: Clients and proxies refuse a response with long headers.
+_MAX_GRANTS_CHARS = 2000
+_CODES = {
+    400: ErrorCode.INVALID_ARGUMENT,
+    403: ErrorCode.NOT_PERMITTED,
+    404: ErrorCode.NOT_FOUND,
+    429: ErrorCode.UNAVAILABLE,
+}
 
 
 def json(value: object, *, status: int = 200) -> Response:
@@ -31,11 +41,25 @@ def stream(body: AsyncGenerator[bytes, None], content_type: str) -> Response:
     return Response(headers={"Content-Type": content_type}, body=body)
 
 
-def error(status: int, message: str) -> Response:
-    """An error response in Docker's format."""
-    return json({"message": message}, status=status)
+def error(status: int, message: str, code: ErrorCode | None = None) -> Response:
+    """An error response in Docker's format.  Without a `code`, the status implies one."""
+    code = code or _CODES.get(status, ErrorCode.UNKNOWN)
+    return add_code(json({"message": message}, status=status), code)
+
+
+def add_code(response: Response, code: ErrorCode) -> Response:
+    """Return the error response with its code in a header."""
+    return _add_header(response, ERROR_CODE_HEADER, code.value)
+
+
+def _add_header(response: Response, name: str, value: str) -> Response:
+    return msgspec.structs.replace(response, headers={**response.headers, name: value})
 
 
 def refusal(problem: SwarmError) -> Response:
     """The answer to a request that raised `problem`."""
-    return error(status_of(problem), message_of(problem))
+    response = error(status_of(problem), message_of(problem), problem.code)
+    grants = quote(str(problem.missing_grants)) if isinstance(problem, NotPermittedError) else ""
+    if 0 < len(grants) < _MAX_GRANTS_CHARS:
+        return _add_header(response, MISSING_GRANTS_HEADER, grants)
+    return response

@@ -35,7 +35,7 @@ from swarmd.api.socket_activation import Inherited
 from swarmd.api.versions import agreed, for_handler, split_version
 from swarmd.defaults import AS_HEADER
 from swarmd.engine.version import ApiVersion
-from swarmd.errors import BadRequestError, NotPermittedError, SwarmError
+from swarmd.errors import BadRequestError, ErrorCode, NotPermittedError, SwarmError
 from swarmd.model.user import Caller
 
 log = logging.getLogger(__name__)
@@ -177,7 +177,8 @@ class Server:
         asked, path = split_version(raw_path)
         match = routes.find(request.method, path)
         if match.kind is routes.Kind.UNKNOWN:
-            return await self._send(request, respond.error(404, "page not found"))
+            refusal = respond.error(404, "page not found", ErrorCode.UNKNOWN_CALL)
+            return await self._send(request, refusal)
         facts = self._upstream.facts
         # The engine may have been upgraded, and a client that keeps its version sends no ping.
         is_news = asked is not None and not facts.accepts(asked)

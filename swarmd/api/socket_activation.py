@@ -14,7 +14,8 @@ from collections.abc import Iterable, Mapping, MutableMapping
 from typing import NamedTuple
 
 from swarmd.api import listen
-from swarmd.errors import StateError
+from swarmd.defaults import ERROR_CODE_HEADER
+from swarmd.errors import ErrorCode, StateError
 
 #: Name of the socket that answers in place of the engine's (`swarmd front`).
 FRONT = "front"
@@ -87,6 +88,7 @@ def turn_away(held: Iterable[Inherited], reason: str) -> None:
     body = json.dumps({"message": reason}).encode()
     head = (
         "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\n"
+        f"{ERROR_CODE_HEADER}: {ErrorCode.NOT_RUNNING}\r\n"
         f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n"
     )
     for one in held:

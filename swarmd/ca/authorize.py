@@ -15,7 +15,7 @@ from collections.abc import Mapping
 import msgspec
 
 from swarmd.ca.former import is_former_manager, issued_at
-from swarmd.errors import WAS_REMOVED, NotPermittedError
+from swarmd.errors import WAS_REMOVED, ErrorCode, NotPermittedError
 from swarmd.model.cluster import HOUR, Cluster, Demoted
 from swarmd.model.spec import SECOND
 from swarmd.ports import Peer, Timestamp
@@ -100,7 +100,9 @@ def authorize(
     """
     access = policy.rules.get(method)
     if access is None:
-        raise NotPermittedError(f"nobody may call {method[:_SHOWN_CHARS]}")
+        raise NotPermittedError(f"nobody may call {method[:_SHOWN_CHARS]}").with_code(
+            ErrorCode.UNKNOWN_CALL
+        )
     if access is Access.ANYBODY:
         return
     is_late = access is Access.RETURNING and now < policy.readmits_until
@@ -109,7 +111,9 @@ def authorize(
         role = peer.role or "node without a role"
         raise NotPermittedError(f"a {role} may not call {method}: only {access.value} may")
     if access is Access.MANAGERS and not is_manager(peer, policy, standing):
-        raise NotPermittedError(f"node {peer.node_id} is a worker now: it may not call {method}")
+        raise NotPermittedError(
+            f"node {peer.node_id} is a worker now: it may not call {method}"
+        ).with_code(ErrorCode.NODE_DEMOTED)
 
 
 def authorize_server(
@@ -171,7 +175,9 @@ def _check_member(
     if peer.cluster_id != policy.cluster_id:
         raise NotPermittedError(f"node {peer.node_id} belongs to another swarm")
     if peer.node_id in policy.removed:
-        raise NotPermittedError(f"node {peer.node_id} {WAS_REMOVED}")
+        raise NotPermittedError(f"node {peer.node_id} {WAS_REMOVED}").with_code(
+            ErrorCode.NODE_REMOVED
+        )
     if _is_expired(peer, now) and not may_have_ended:
         raise NotPermittedError(f"the certificate of node {peer.node_id} has expired")
     if standing is not None and not standing.role and not _is_newer(peer, standing):

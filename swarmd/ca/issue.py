@@ -8,7 +8,7 @@ only a key; `Crypto.issue` checks it.
 import hmac
 
 from swarmd.ca.tokens import join_token
-from swarmd.errors import InvalidArgumentError
+from swarmd.errors import ErrorCode, InvalidArgumentError
 from swarmd.model.cluster import HOUR, Cluster
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Role
@@ -32,7 +32,9 @@ def role_of_token(token: str, cluster: Cluster) -> Role:
         expected = join_token(cluster.root_certificate, secret)
         if hmac.compare_digest(expected.encode(), token.strip().encode()):
             return role
-    raise InvalidArgumentError("A valid join token is necessary to join this cluster")
+    raise InvalidArgumentError("A valid join token is necessary to join this cluster").with_code(
+        ErrorCode.INVALID_JOIN_TOKEN
+    )
 
 
 def issue(request: str, facts: CertificateFacts, cluster: Cluster, crypto: Crypto) -> str:

@@ -11,7 +11,7 @@ import re
 
 import msgspec
 
-from swarmd.errors import BadRequestError
+from swarmd.errors import BadRequestError, ErrorCode
 from swarmd.lib.redact import redacted
 from swarmd.model.ids import base36
 
@@ -46,11 +46,11 @@ def join_token(root_certificate: str, secret: str) -> str:
 
 
 def parse_token(text: str) -> JoinToken:
-    """Parse a join token.  Raises BadRequestError("invalid join token")."""
+    """Parse a join token.  Raises BadRequestError("invalid join token").with_code(ErrorCode.INVALID_JOIN_TOKEN)."""
     match = _FORM.fullmatch(text.strip())
     number = int(match[1], 36) if match else 1 << 256
     if match is None or number >= 1 << 256:
-        raise BadRequestError("invalid join token")
+        raise BadRequestError("invalid join token").with_code(ErrorCode.INVALID_JOIN_TOKEN)
     return JoinToken(fingerprint=f"{number:064x}", secret=match[2])
 
 
@@ -59,4 +59,4 @@ def check_root(token: JoinToken, root_certificate: str) -> None:
     if hashlib.sha256(root_certificate.encode()).hexdigest() != token.fingerprint:
         raise BadRequestError(
             f"remote CA does not match fingerprint. Expected: {token.fingerprint}"
-        )
+        ).with_code(ErrorCode.INVALID_JOIN_TOKEN)

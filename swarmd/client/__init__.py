@@ -10,6 +10,7 @@
     payload_refs  finds the secrets and configs that services name
     services      reads a service's spec, and the warnings about it
     nodes         changes a node's spec, in spite of other writers
+    polling       the one way to wait, which outlasts a change of leader
     progress      reports on a step that takes long
     operations    chooses a backup by its time, and follows moves and restores
     files         the bytes of files that a user names

@@ -10,12 +10,13 @@ import itertools
 import json
 import os
 import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from io import BufferedReader
 from typing import TYPE_CHECKING, Any
 
-from swarmd.defaults import AS_HEADER, LEVEL_HEADER
+from swarmd.defaults import AS_HEADER, ERROR_CODE_HEADER, LEVEL_HEADER, MISSING_GRANTS_HEADER
 from swarmd.errors import (
+    ErrorCode,
     InvalidArgumentError,
     NotFoundError,
     PreconditionError,
@@ -24,6 +25,7 @@ from swarmd.errors import (
 )
 from swarmd.model.labels import TRAFFIC_LABELS
 from swarmd.model.settings import API_LABELS, PUBLISH_ON
+from swarmd.old_errors import infer_missing_grants, resolve_code
 
 if TYPE_CHECKING:
     from swarmd.client.duplex import Duplex
@@ -53,17 +55,28 @@ class ApiError(SwarmError):
     Attributes:
         status: the HTTP status.
         message: what the daemon said.
+        code: what the daemon sent, or what an older daemon's message implies.
+        missing_grants: likewise, the grants that would allow the request.
     """
 
-    def __init__(self, status: int, message: str) -> None:
+    def __init__(
+        self, status: int, message: str, code: str = "", missing_grants: Sequence[str] = ()
+    ) -> None:
         super().__init__(f"Error response from daemon: {message}")
         self.status = status
         self.message = message
+        self.code = resolve_code(code, message) or ErrorCode.UNKNOWN
+        self.missing_grants = tuple(missing_grants or infer_missing_grants(message))
 
     @property
     def is_not_found(self) -> bool:
         """True if the named object does not exist."""
         return self.status == 404
+
+    @property
+    def is_too_old(self) -> bool:
+        """True if the daemon or the swarm cannot do this before an upgrade has ended."""
+        return self.code in (ErrorCode.UNKNOWN_CALL, ErrorCode.TOO_OLD, ErrorCode.UPGRADING)
 
 
 class Response:
@@ -230,7 +243,7 @@ class Client:
                 ) from error
             raise
         if response.status >= 400:
-            raise ApiError(response.status, _message(response))
+            raise _read_error(response)
         return response
 
     @contextlib.contextmanager
@@ -254,7 +267,7 @@ class Client:
             stream.send(_head("POST", path, query, headers, len(data)) + data)
             response = Response(reader, stream.connection)
             if response.status >= 400:
-                raise ApiError(response.status, _message(response))
+                raise _read_error(response)
             try:
                 yield stream, iter(lambda: reader.read1(duplex.CHUNK_BYTES), b"")
             finally:
@@ -388,6 +401,14 @@ def _head(
     elif size or method == "POST":
         lines += [f"Content-Type: {kind}", f"Content-Length: {size}"]
     return "\r\n".join([*lines, "", ""]).encode("latin-1")
+
+
+def _read_error(response: Response) -> ApiError:
+    from urllib.parse import unquote  # noqa: PLC0415 - slow to import
+
+    code = response.headers.get(ERROR_CODE_HEADER, "")
+    grants = unquote(response.headers.get(MISSING_GRANTS_HEADER, "")).splitlines()
+    return ApiError(response.status, _message(response), code, grants)
 
 
 def _message(response: Response) -> str:

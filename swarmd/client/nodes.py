@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from swarmd.client.http import ApiError, Client, Json, path
-from swarmd.errors import SequenceError
+from swarmd.errors import ErrorCode
 
 _MAX_ATTEMPTS = 5
 
@@ -20,7 +20,7 @@ def update_node(client: Client, reference: str, make_spec: Callable[[Json], Json
         try:
             client.post(path("nodes", node["ID"], "update"), make_spec(node), query)
         except ApiError as error:
-            if attempt == _MAX_ATTEMPTS or str(SequenceError()) not in error.message:
+            if attempt == _MAX_ATTEMPTS or error.code is not ErrorCode.OUT_OF_SEQUENCE:
                 raise
             attempt += 1
         else:

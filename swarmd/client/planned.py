@@ -72,9 +72,8 @@ class PlannedClient(Client):
             later = [
                 other for _, other in self._foreseen if other["Status"] == answer["Status"] == 403
             ]
-            messages = dict.fromkeys(refusal["Body"]["message"] for refusal in (answer, *later))
             self._foreseen.clear()  # without this write, later ones make other ids
-            raise ApiError(answer["Status"], "\n".join(messages))
+            raise _merge_refusals([answer, *later])
         if is_write:
             self._written.append(asked)
         return JsonResponse(answer)
@@ -134,6 +133,12 @@ class PlannedClient(Client):
         )
         found: Json = json.loads(answer.read())
         return found
+
+
+def _merge_refusals(answers: Sequence[Json]) -> ApiError:
+    message = "\n".join(dict.fromkeys(answer["Body"]["message"] for answer in answers))
+    grants = [grant for answer in answers for grant in answer.get("MissingGrants", ())]
+    return ApiError(answers[0]["Status"], message, answers[0].get("Code", ""), grants)
 
 
 def _asked(write: Write) -> Json:

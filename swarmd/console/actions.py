@@ -11,6 +11,7 @@ import msgspec
 
 from swarmd.console.access import require
 from swarmd.console.client import ID, Client, HttpError, Json
+from swarmd.errors import ErrorCode
 from swarmd.model.settings import autoscaled_hint, is_autoscaled
 from swarmd.model.user import User, UserRole
 
@@ -63,7 +64,9 @@ async def plan(client: Client, user: User, action: Action) -> Json:
     planned = await client.post("/swarmd/plan", {"Requests": [request]})
     (answer,) = planned["Answers"]
     if answer["Status"] >= 400:
-        raise _explained(HttpError(answer["Status"], answer["Body"]["message"]))
+        raise _explained(
+            HttpError(answer["Status"], answer["Body"]["message"], answer.get("Code", ""))
+        )
     notes = (answer["Body"] or {}).get("Warnings") or []
     if not planned["IsExact"]:
         notes.append("Some tasks may start on other nodes than shown.")
@@ -88,7 +91,7 @@ async def apply(client: Client, user: User, action: Action) -> None:
 
 
 def _explained(error: HttpError) -> HttpError:
-    if "out of sequence" in str(error):
+    if error.code is ErrorCode.OUT_OF_SEQUENCE:
         return HttpError(409, "Somebody else has changed this meanwhile. Cancel and start again.")
     return error
 

@@ -10,9 +10,10 @@ from urllib.parse import urlsplit
 import aiohttp
 import msgspec
 
-from swarmd.defaults import AS_HEADER, USER_HEADER
-from swarmd.errors import SwarmError
+from swarmd.defaults import AS_HEADER, ERROR_CODE_HEADER, USER_HEADER
+from swarmd.errors import ErrorCode, SwarmError
 from swarmd.model.user import User, UserRole
+from swarmd.old_errors import resolve_code
 
 Json: TypeAlias = dict[str, Any]
 
@@ -26,9 +27,10 @@ _NO_TIMEOUT = aiohttp.ClientTimeout()
 class HttpError(SwarmError):
     """An error for the browser, with its HTTP status."""
 
-    def __init__(self, status: int, message: str) -> None:
+    def __init__(self, status: int, message: str, code: str = "") -> None:
         super().__init__(message)
         self.status = status
+        self.code = resolve_code(code, message) or ErrorCode.UNKNOWN
 
 
 def is_limited(user: User) -> bool:
@@ -127,7 +129,8 @@ class Client:
                 method, path, headers=self.headers, allow_redirects=False, **options
             ) as response:
                 if response.status >= 300:
-                    raise _refusal(response.status, await response.read())
+                    code = response.headers.get(ERROR_CODE_HEADER, "")
+                    raise _refusal(response.status, await response.read(), code)
                 yield response
         except (aiohttp.ClientError, TimeoutError) as error:
             raise self._unreachable() from error
@@ -136,10 +139,10 @@ class Client:
         return HttpError(503, f"The swarmd daemon at {self.host} does not answer.")
 
 
-def _refusal(status: int, body: bytes) -> HttpError:
+def _refusal(status: int, body: bytes, code: str = "") -> HttpError:
     try:
         message = str(msgspec.json.decode(body)["message"])
     except (msgspec.DecodeError, KeyError, TypeError):
         message = body.decode(errors="replace").strip()
     # To the browser, 401 means that its own session has ended.
-    return HttpError(502 if status == 401 or status < 400 else status, message)
+    return HttpError(502 if status == 401 or status < 400 else status, message, code)

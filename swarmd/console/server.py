@@ -11,6 +11,7 @@ import msgspec
 from aiohttp import WSMsgType, web
 from aiohttp.typedefs import Handler
 
+from swarmd.client.polling import is_outage
 from swarmd.console import actions, assets, details, logs, stacks, terminal, tokens
 from swarmd.console.access import Authenticator
 from swarmd.console.client import ID, Client, HttpError
@@ -174,7 +175,7 @@ class Console:
             try:
                 await self._access.authorize(token, role)
             except HttpError as error:
-                if error.status < 500:
+                if not is_outage(error):
                     raise
                 await asyncio.sleep(_RECHECK_S)
             else:

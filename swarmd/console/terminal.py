@@ -12,6 +12,7 @@ import msgspec
 from aiohttp import WSCloseCode, WSMsgType, web
 
 from swarmd.console.client import ID, Client, HttpError
+from swarmd.errors import ErrorCode
 from swarmd.model.user import User
 
 log = logging.getLogger(__name__)
@@ -19,13 +20,6 @@ log = logging.getLogger(__name__)
 #: Prints its pid first: the engine leaves a shell running when its client disconnects.
 _SHELL = "echo $$; command -v bash >/dev/null && exec bash; exec sh"
 _HANG_UP_S = 3
-#: How the refusal begins if this daemon, the leader or another manager has not been upgraded.
-#: Released versions give no error code, and other failures have the same statuses.
-_TOO_OLD = (
-    "page not found",
-    "the leader's swarmd is too old",
-    "rpc error: code = FailedPrecondition desc = the swarmd of these managers is too old",
-)
 
 
 async def run(client: Client, user: User, task_id: str, page: web.WebSocketResponse) -> None:
@@ -59,7 +53,7 @@ async def _record(client: Client, user: User, task_id: str) -> None:
     try:
         await client.post(f"/swarmd/tasks/{task_id}/terminal")
     except HttpError as error:
-        if not str(error).startswith(_TOO_OLD):
+        if error.code not in (ErrorCode.UNKNOWN_CALL, ErrorCode.TOO_OLD):
             raise
         log.warning("the history does not record this terminal: %s", error)
     log.info("%s opened a terminal in the task %s", user.name, task_id)

@@ -17,6 +17,7 @@ import msgspec
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.dispatcher.standalone import TOO_OLD
 from swarmd.errors import (
+    ErrorCode,
     InvalidArgumentError,
     NotPermittedError,
     PreconditionError,
@@ -62,8 +63,6 @@ ATTACH_S: Seconds = 20.0
 #: Between two tries to find a leader.
 RETRY_S: Seconds = 0.2
 
-#: What a leader says that is older than the call.
-_UNKNOWN_CALL = f"nobody may call {methods.ATTACH}"
 #: Docker's words.
 _FAILED = "attaching to network failed"
 _NEEDS_LEADER = "Only the swarm's leader can assign an address: run `swarmd doctor`"
@@ -313,7 +312,7 @@ class StandaloneLoop:
                     leader, methods.ATTACH, pack(request), timeout_s=CALL_S, is_write=True
                 )
             except NotPermittedError as error:
-                if str(error) == _UNKNOWN_CALL:
+                if error.code is ErrorCode.UNKNOWN_CALL:
                     raise PreconditionError(TOO_OLD) from error
                 raise
             attached = unpack(answer, Attached)

@@ -3,7 +3,6 @@
 import re
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from http import HTTPStatus
 from typing import Any
 
 from swarmd import compose
@@ -13,7 +12,7 @@ from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.up import relabel
-from swarmd.errors import NotPermittedError
+from swarmd.errors import ErrorCode, NotPermittedError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import home_service
@@ -113,9 +112,7 @@ def _remove(client: Client, volume: Json) -> None:
         try:
             client.delete(path("swarmd", "volumes", volume["Name"]), {"node": volume["NodeID"]})
         except ApiError as error:
-            if not (
-                left and error.status == HTTPStatus.CONFLICT and "a container" in error.message
-            ):
+            if not (left and error.code is ErrorCode.VOLUME_IN_USE):
                 raise
             time.sleep(_PAUSE_S)
         else:

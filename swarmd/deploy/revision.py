@@ -32,7 +32,7 @@ def has_progress(client: Client, stack: str) -> bool:
     try:
         return client.find(path("swarmd", "stacks", stack, "progress")) is not None
     except ApiError as error:
-        if "too old for" not in error.message:
+        if not error.is_too_old:
             raise
         return False
 
@@ -115,7 +115,7 @@ def apply_plan(client: Client, stack: str, plan_id: str, messages: Messages) -> 
     except ApiError as error:
         if error.is_not_found:
             advice = "A plan is kept for an hour and applies once: run `swarmd stack plan` again"
-            raise ApiError(error.status, f"{error.message}. {advice}") from error
+            raise ApiError(error.status, f"{error.message}. {advice}", error.code) from error
         raise
     return announce(stack, answer, messages)
 

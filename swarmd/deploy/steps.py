@@ -20,7 +20,7 @@ from swarmd.compose.unstartable import start_notes
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.remove import remove_all
 from swarmd.deploy.revision import has_progress
-from swarmd.errors import PreconditionError, SwarmError
+from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.names import NAMESPACE_LABEL
 
@@ -107,7 +107,8 @@ def _carried_out(
     try:
         return deployer.carry_out(operation)
     except SwarmError as error:
-        if not (isinstance(operation, compose.UpdateService) and "out of sequence" in str(error)):
+        is_stale = error.code is ErrorCode.OUT_OF_SEQUENCE
+        if not (is_stale and isinstance(operation, compose.UpdateService)):
             raise
         for again in plan():
             if isinstance(again, compose.UpdateService) and again.id == operation.id:
@@ -213,7 +214,8 @@ class _Deployer:
         try:
             return call()
         except ApiError as error:
-            raise self._specs.declared[what].error(f"failed to {verb} {what}: {error}") from error
+            located = self._specs.declared[what].error(f"failed to {verb} {what}: {error}")
+            raise located.with_code(error.code) from error
         except SwarmError as error:
             raise PreconditionError(f"failed to {verb} {what}: {error}") from error
 

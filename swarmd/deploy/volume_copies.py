@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from swarmd.client.http import ApiError, Client, Json
 from swarmd.client.operations import OPERATIONS, followed
 from swarmd.deploy.tar_streams import TarStream
-from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.errors import ErrorCode, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import in_values
 
 _POLL_INTERVAL_S, _PROGRESS_INTERVAL_S = 0.1, 1.0
@@ -90,7 +90,7 @@ class _Copy:
         try:
             self._id = json.loads(client.call("POST", OPERATIONS, body=request).read())["ID"]
         except ApiError as error:
-            if "Invalid enum value" not in error.message:
+            if error.code is not ErrorCode.UNKNOWN_CALL:
                 raise
             raise PreconditionError(
                 f"this swarm cannot {request['Action']} volumes: upgrade swarmd on all managers"

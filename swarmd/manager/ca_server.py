@@ -14,6 +14,7 @@ from swarmd.ca.issue import facts_of_node, role_of_token
 from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import (
     WAS_REMOVED,
+    ErrorCode,
     NoLeaderError,
     NotFoundError,
     NotPermittedError,
@@ -138,7 +139,9 @@ class Authority:
         def decide(view: View, decided_at: Timestamp) -> Sequence[Change]:
             known = view.node(peer.node_id)
             if known is None:
-                raise NotPermittedError(f"node {peer.node_id} {WAS_REMOVED}")
+                raise NotPermittedError(f"node {peer.node_id} {WAS_REMOVED}").with_code(
+                    ErrorCode.NODE_REMOVED
+                )
             if known.role is not node.role:
                 # The certificate that was made would outlive the role by months.
                 raise UnavailableError("the node's role has changed meanwhile: ask again")

@@ -23,6 +23,7 @@ from swarmd.errors import InvalidArgumentError, SwarmError, WireError
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.lib.redact import redacted
 from swarmd.net.frames import MAX_FRAME_BYTES
+from swarmd.old_errors import resolve_code
 
 #: How far a stream may be ahead of its reader.
 STREAM_WINDOW_BYTES = 1024 * 1024
@@ -151,18 +152,23 @@ def error_of(call_id: int, error: SwarmError) -> Error:
         for name, value in vars(error).items()
         if isinstance(value, str | int) and not name.startswith("_")
     }
+    parts["code"] = error.code.value
     return Error(id=call_id, code=code, message=str(error)[:MAX_ERROR_CHARS], details=parts)
 
 
 def raised_by(error: Error) -> SwarmError:
     """The exception for a received error; an unknown class becomes SwarmError."""
     kind = _CLASSES.get(error.code, SwarmError)
+    parts = dict(error.details)
+    code = resolve_code(parts.pop("code", ""), error.message[:MAX_ERROR_CHARS])
     # Not made by its own __init__, whose parts another version may have changed.
     raised = kind.__new__(kind, error.message)
     if kind is not SwarmError:
         vars(raised).update(
-            {name: value for name, value in error.details.items() if name and name[0] != "_"}
+            {name: value for name, value in parts.items() if name and name[0] != "_"}
         )
+    if code and code is not kind.code:
+        raised.code = code
     return raised
 
 

@@ -259,6 +259,7 @@ class TLSProtocol(asyncio.Protocol):
         """OpenSSL gave up: its alert is still sent, and nothing else."""
         if self._reason is None:
             self._reason = ConnectionAbortedError(self._in_words(error))
+            self._reason.__cause__ = error.with_traceback(None)
         self._flush()
         self._is_ending = self._is_closing = self._has_shut_down = True
 

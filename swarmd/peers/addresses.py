@@ -12,7 +12,7 @@ from types import MappingProxyType
 import msgspec
 
 from swarmd.defaults import LISTEN_ADDRESS, NODE_PORT
-from swarmd.errors import BadRequestError, InvalidArgumentError
+from swarmd.errors import BadRequestError, ErrorCode, InvalidArgumentError
 from swarmd.model.networking.devices import GOSSIP_PORT
 from swarmd.model.node import Node
 from swarmd.net.addresses import join_address, split_address
@@ -129,7 +129,9 @@ def resolve(
         if is_everywhere:
             host = _only_address(first) or _only_address(system)
     if not host:
-        raise BadRequestError("could not find the system's IP address")
+        raise BadRequestError("could not find the system's IP address").with_code(
+            ErrorCode.ADDRESS_NEEDED
+        )
     if ":" in host and listen_host == "0.0.0.0":  # noqa: S104  as clients say "everywhere"
         listen_host = "::"
     return join_address(listen_host, port), join_address(host, advertised_port)
@@ -226,5 +228,5 @@ def _only_address(system: Interfaces) -> str:
         raise BadRequestError(
             "could not choose an IP address to advertise since this system has multiple addresses "
             + where
-        )
+        ).with_code(ErrorCode.ADDRESS_NEEDED)
     return found[0][0]

@@ -16,7 +16,8 @@ from pathlib import Path
 
 import msgspec
 
-from swarmd.errors import NotPermittedError, SwarmError, UnavailableError
+from swarmd.defaults import ERROR_CODE_HEADER
+from swarmd.errors import ErrorCode, NotPermittedError, SwarmError, UnavailableError
 from swarmd.model.ids import NodeID
 from swarmd.peers import methods
 from swarmd.ports import Connection, Peer, Seconds
@@ -79,7 +80,7 @@ class ApiTunnels:
                 connection.close()
                 raise UnavailableError(refusal)
         except SwarmError as error:
-            writer.write(_refused(f"{UNREACHED}{error}"))
+            writer.write(_refused(f"{UNREACHED}{error}", ErrorCode.UNREACHABLE))
             writer.close()
             return
         await carry(connection, reader, writer, is_visitor=True)
@@ -164,12 +165,12 @@ async def _receive(connection: Connection, writer: asyncio.StreamWriter) -> None
     writer.write_eof()
 
 
-def _refused(message: str) -> bytes:
+def _refused(message: str, code: ErrorCode = ErrorCode.UNAVAILABLE) -> bytes:
     """An answer as the engine gives it."""
     status = HTTPStatus.SERVICE_UNAVAILABLE
     body = msgspec.json.encode({"message": message})
     head = (
-        f"HTTP/1.1 {status.value} {status.phrase}\r\n"
+        f"HTTP/1.1 {status.value} {status.phrase}\r\n{ERROR_CODE_HEADER}: {code}\r\n"
         f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n"
     )
     return head.encode() + body

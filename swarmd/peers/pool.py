@@ -7,7 +7,7 @@ otherwise a worker at a manager's old address could pose as that manager.
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 
-from swarmd.errors import NotPermittedError, UnavailableError
+from swarmd.errors import ErrorCode, NotPermittedError, UnavailableError
 from swarmd.model.node import Node
 from swarmd.net.addresses import join_address
 from swarmd.net.caller import RpcConnection
@@ -180,9 +180,11 @@ class ConnectionPool:
             async with asyncio.timeout(CONNECT_S):
                 connection = await self._network.connect(Address(address), self._credentials())
         except TimeoutError:
-            raise UnavailableError(f"{address} does not answer") from None
+            raise UnavailableError(f"{address} does not answer").with_code(
+                ErrorCode.UNREACHABLE
+            ) from None
         except ConnectionError as error:  # which names the address
-            raise UnavailableError(str(error)) from error
+            raise UnavailableError(str(error)).with_code(ErrorCode.UNREACHABLE) from error
         try:
             self._judge(connection.peer, address, node_id)
         except NotPermittedError as error:

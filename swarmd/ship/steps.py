@@ -14,7 +14,7 @@ from swarmd.compose.model import Model
 from swarmd.compose.relations import in_start_order
 from swarmd.engine.archive import digest_of, layers_of
 from swarmd.engine.built import count_known
-from swarmd.errors import PreconditionError, SwarmError
+from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import BUILT, built_name, is_image, is_mutable
 from swarmd.ship.archives import config_of, write_archive
@@ -104,7 +104,7 @@ def _known(client: Client, stack: str) -> set[str]:
     try:
         return set(client.get(path("swarmd", "stacks", stack, "layers"))["Chains"])
     except ApiError as error:
-        if error.message != "page not found":
+        if error.code is not ErrorCode.UNKNOWN_CALL:
             raise
         raise PreconditionError(
             f"the daemon at {client.host} takes no built images: upgrade swarmd on all managers"

@@ -8,7 +8,7 @@ from http import HTTPStatus
 import msgspec
 
 from swarmd.agent.folders import LocalFolders
-from swarmd.errors import ConflictError, EngineError, SwarmError, UnavailableError
+from swarmd.errors import ConflictError, EngineError, ErrorCode, SwarmError, UnavailableError
 from swarmd.model.features import (
     FOLDERS_LEVEL,
     IMAGE_VOLUMES_LEVEL,
@@ -170,7 +170,7 @@ class VolumeReports:
             raise ConflictError(
                 f"a container on {node.hostname} has volume {name}: remove it first"
                 + ", or upgrade swarmd there" * (node.feature_level < RELEASE_VOLUME_LEVEL)
-            )
+            ).with_code(ErrorCode.VOLUME_IN_USE)
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
         """Whether to measure → this node's volumes."""

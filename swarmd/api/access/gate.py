@@ -13,7 +13,7 @@ from swarmd.api import respond
 from swarmd.api.access.credentials import Credentials, as_user
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.message import Request, Response
-from swarmd.errors import NotAuthenticatedError
+from swarmd.errors import ErrorCode, NotAuthenticatedError
 from swarmd.lib.api_tokens import digest_of
 from swarmd.lib.attempts import Attempts
 from swarmd.model.spec import SECOND
@@ -67,7 +67,8 @@ class Gate:
         else:
             # With the roots, a client can verify this server before it sends its token.
             roots = cluster.trusted if cluster else ""
-            return respond.json({"message": _NO_CREDENTIAL, "Roots": roots}, status=401)
+            refusal = respond.json({"message": _NO_CREDENTIAL, "Roots": roots}, status=401)
+            return respond.add_code(refusal, ErrorCode.NOT_AUTHENTICATED)
         try:
             token, caller = self._credentials.find(cluster, digest, now)
         except NotAuthenticatedError as error:

@@ -475,8 +475,11 @@ class _Check:
         ]
         if lines:
             more = f"\n  and {len(lines) - _MAX_GRANTS} more" * (len(lines) > _MAX_GRANTS)
-            raise NotPermittedError(
+            error = NotPermittedError(
                 f"{self._name} lacks rights for {what}:{''.join(lines[:_MAX_GRANTS])}{more}\n"
                 f"{remedy} for the grant (`swarmd token update` or `swarmd user update`, with "
                 "--grant-add)."
             )
+            grants = [need.grant for need in dict.fromkeys(lacking)][:_MAX_GRANTS]
+            error.missing_grants = "\n".join(filter(str.isprintable, filter(None, grants)))
+            raise error

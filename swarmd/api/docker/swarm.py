@@ -16,6 +16,7 @@ from swarmd.ca.rotate import KEY_ALONE
 from swarmd.errors import (
     BadRequestError,
     ConflictError,
+    ErrorCode,
     InvalidArgumentError,
     SwarmError,
     UnavailableError,
@@ -116,7 +117,9 @@ class SwarmHandlers:
         if not asked.remote_addrs:
             raise BadRequestError("at least 1 RemoteAddr is required to join")
         if not asked.join_token:
-            raise BadRequestError("A valid join token is necessary to join this cluster")
+            raise BadRequestError("A valid join token is necessary to join this cluster").with_code(
+                ErrorCode.INVALID_JOIN_TOKEN
+            )
         await self._cluster.join(asked)
         return respond.empty()
 
@@ -128,7 +131,9 @@ class SwarmHandlers:
         if standing.state == "locked" and not request.flag("force"):
             raise UnavailableError(_LOCKED)
         if (standing.is_manager or standing.has_log) and not request.flag("force"):
-            raise UnavailableError(_LEAVING + self._what_is_lost())
+            loss = self._what_is_lost()
+            code = ErrorCode.FAILED_PRECONDITION if loss is _LAST else ErrorCode.QUORUM_AT_RISK
+            raise UnavailableError(_LEAVING + loss).with_code(code)
         await self._cluster.leave()
         return respond.empty()
 

@@ -20,7 +20,8 @@ from swarmd.api.message import Handler, Request, Response
 from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.read import read_number, read_time
 from swarmd.config import DaemonConfig
-from swarmd.errors import EngineError, NotManagerError, UnavailableError
+from swarmd.defaults import ERROR_CODE_HEADER
+from swarmd.errors import EngineError, ErrorCode, NotManagerError, UnavailableError
 from swarmd.health.doctor import log_files
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.linux.thread import CallThread
@@ -148,7 +149,7 @@ class NodeLogs:
             reason = msgspec.json.decode(answer.body, type=dict[str, str]).get("message", "")
         except UNREADABLE as error:
             raise _silent(node, "its answer cannot be read") from error
-        if reason.startswith(UNREACHED):
+        if answer.headers.get(ERROR_CODE_HEADER) == ErrorCode.UNREACHABLE:
             raise _silent(node, reason.removeprefix(UNREACHED)[:_REASON_CHARS])
         raise UnavailableError(f"{name}: {reason[:_REASON_CHARS]}")
 

@@ -17,7 +17,8 @@ from swarmd.api.message import Request, Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.quota import check_quotas
 from swarmd.api.writes.transaction import releasing_ports
-from swarmd.errors import BadRequestError, SwarmError
+from swarmd.defaults import ERROR_CODE_HEADER
+from swarmd.errors import BadRequestError, NotPermittedError, SwarmError
 from swarmd.explain.differences import Difference, beyond, differences
 from swarmd.explain.fast_forward import fast_forwarded
 from swarmd.explain.forecast import HORIZON, Forecast
@@ -52,11 +53,14 @@ class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     seed: str = ""
 
 
-class Answer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+class Answer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", omit_defaults=True):
     """The response that a request would get."""
 
     status: int
     body: msgspec.Raw | None
+    #: of a refusal
+    code: str = ""
+    missing_grants: tuple[str, ...] = ()
 
 
 class Planned(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -135,14 +139,18 @@ class Planning:
     async def _answer(
         self, call: Call, forecast: Forecast, request_id: RequestID, asked: Asked
     ) -> Answer:
+        grants: tuple[str, ...] = ()
         try:
             handler, request = self.route(call.request, asked)
             response = await handler(_PlannedCall(call.cluster, request, request_id, forecast))
         except SwarmError as error:
             response = respond.refusal(error)
+            if isinstance(error, NotPermittedError):
+                grants = tuple(error.missing_grants.splitlines())
         assert isinstance(response.body, bytes)
         body = msgspec.Raw(response.body) if response.body.strip() else None
-        return Answer(status=response.status, body=body)
+        code = response.headers.get(ERROR_CODE_HEADER, "")
+        return Answer(status=response.status, body=body, code=code, missing_grants=grants)
 
     def route(self, around: Request, asked: Asked) -> tuple[CallHandler, Request]:
         """The handler and the request for one part of a plan.  Raises SwarmError."""

@@ -1,6 +1,6 @@
 """Refuse what the cluster's older managers cannot read."""
 
-from swarmd.errors import PreconditionError
+from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.model.features import PORT_ADDRESSES_LEVEL
 from swarmd.store.entry import level_of
 from swarmd.store.view import View
@@ -13,7 +13,7 @@ def check_nodes(view: View, needed: int, what: str) -> None:
         raise PreconditionError(
             f"the swarmd of these nodes is too old for {what}, or has not reported its version "
             f"yet: {', '.join(old)}. Upgrade it there, or remove the nodes, then try again"
-        )
+        ).with_code(ErrorCode.TOO_OLD)
 
 
 def check_level(view: View, needed: int, what: str) -> None:
@@ -29,10 +29,10 @@ def check_level(view: View, needed: int, what: str) -> None:
         raise PreconditionError(
             f"the swarmd of these managers is too old for {what}: {', '.join(old)}. Upgrade it "
             "there, then try again"
-        )
+        ).with_code(ErrorCode.TOO_OLD)
     raise PreconditionError(
         f"the last manager that was too old for {what} has just been upgraded: try again in a minute"
-    )
+    ).with_code(ErrorCode.UPGRADING)
 
 
 def check_port_addresses(view: View) -> None:

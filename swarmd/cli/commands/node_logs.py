@@ -11,7 +11,13 @@ import click
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.flags import parse
 from swarmd.client.http import ApiError, Client, Json, path
-from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, UnavailableError
+from swarmd.errors import (
+    ErrorCode,
+    InvalidArgumentError,
+    PreconditionError,
+    SwarmError,
+    UnavailableError,
+)
 from swarmd.lib.printable import one_line
 
 SELF = "self"
@@ -70,7 +76,7 @@ def fetch(client: Client, node: str, query: Mapping[str, str]) -> Json:
     try:
         return client.get(path("swarmd", "nodes", node, "logs"), query)
     except SwarmError as error:
-        if isinstance(error, ApiError) and error.message.startswith("page not found"):
+        if error.code is ErrorCode.UNKNOWN_CALL:
             raise PreconditionError(
                 "this daemon is too old to show logs: upgrade it, or run `journalctl -u swarmd` on "
                 "the node"
@@ -82,7 +88,7 @@ def fetch(client: Client, node: str, query: Mapping[str, str]) -> Json:
 
 def is_away(client: Client, error: SwarmError) -> bool:
     """Whether the error means that no daemon runs on this host."""
-    is_refused = isinstance(error, ApiError) and error.message.startswith("swarmd does not run")
+    is_refused = error.code is ErrorCode.NOT_RUNNING
     return client.host.startswith("unix://") and (is_refused or isinstance(error, UnavailableError))
 
 

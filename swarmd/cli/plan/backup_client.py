@@ -12,6 +12,7 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.cli.commands.backup import read_backup
 from swarmd.client.http import ApiError, Client, Response
 from swarmd.client.planned import JsonResponse, PlannedClient
+from swarmd.defaults import ERROR_CODE_HEADER
 from swarmd.engine.version import NEWEST_API
 from swarmd.errors import InvalidArgumentError, WireError
 from swarmd.store.apply import restore
@@ -46,7 +47,7 @@ class _OfflineClient(Client):
         assert isinstance(response.body, bytes), path
         found = json.loads(response.body)
         if response.status >= 400:
-            error = ApiError(response.status, found["message"])
+            error = ApiError(response.status, found["message"], response.headers[ERROR_CODE_HEADER])
             error.args = (f"{self.host}: {error.message}",)  # no daemon said it
             raise error
         return JsonResponse({"Status": response.status, "Body": found})

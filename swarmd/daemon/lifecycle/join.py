@@ -9,6 +9,7 @@ from swarmd.ca.tokens import JoinToken, check_root, parse_token
 from swarmd.daemon.node_runner import READY_S, NodeRunner
 from swarmd.errors import (
     BadRequestError,
+    ErrorCode,
     NoLeaderError,
     OutcomeUnknownError,
     UnavailableError,
@@ -100,7 +101,9 @@ async def join(joining: Joining, ports: Ports) -> Identity:
     if not joining.remote_addresses:
         raise BadRequestError("at least 1 RemoteAddr is required to join")
     if not joining.token:
-        raise BadRequestError("A valid join token is necessary to join this cluster")
+        raise BadRequestError("A valid join token is necessary to join this cluster").with_code(
+            ErrorCode.INVALID_JOIN_TOKEN
+        )
     token = parse_token(joining.token)
     request, key = ports.crypto.new_request()
     asked = JoinCall(token=joining.token, request=request, availability=joining.availability)

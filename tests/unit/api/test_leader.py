@@ -7,6 +7,7 @@ import pytest
 
 from swarmd.api.leader import LEADERLESS_S, ForwardedRequest, ForwardedResponse
 from swarmd.errors import (
+    ErrorCode,
     NoLeaderError,
     NotFoundError,
     NotPermittedError,
@@ -152,6 +153,7 @@ async def test_a_manager_that_was_demoted_while_it_was_cut_off_says_so(
     follower: Api, before: list[Exception], words: str
 ) -> None:
     refusal = NotPermittedError("node n2 is a worker now: it may not call api.forward")
+    refusal.code = ErrorCode.NODE_DEMOTED
     follower.cluster.failures = [*before, refusal]
     status, message = await follower.refused("service_create", body=service())
     assert status == 503

@@ -18,6 +18,7 @@ from swarmd.cli.commands.stack import wait as stack_wait
 from swarmd.cli.main import run
 from swarmd.client.http import ApiError, Client, Response
 from swarmd.client.planned import JsonResponse
+from swarmd.defaults import ERROR_CODE_HEADER
 from swarmd.deploy.steps import rehearse
 from swarmd.errors import SwarmError
 from swarmd.model.spec import ServiceSpec
@@ -153,7 +154,7 @@ class Shop:
             return SimpleNamespace(chunks=lambda: iter([response.body]))
         found = json.loads(response.body or b"null")
         if response.status >= 400:
-            raise ApiError(response.status, found["message"])
+            raise ApiError(response.status, found["message"], response.headers[ERROR_CODE_HEADER])
         return JsonResponse({"Status": response.status, "Body": found})
 
     async def _answer(self, name: str, request: message.Request) -> message.Response:

@@ -12,7 +12,7 @@ from swarmd.cli.command import Session, command
 from swarmd.cli.commands.daily.target import Target, warn
 from swarmd.client.duplex import CHUNK_BYTES, Duplex
 from swarmd.client.http import ApiError, path
-from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, SwarmError
 
 _LOOPBACK = "127.0.0.1"
 _MAX_PORT = 65535
@@ -64,7 +64,7 @@ def _check(target: Target, name: str, index: int, port: int) -> None:
         with target.client.upgrade(_locate(target, name, index), {"port": str(port)}):
             pass
     except ApiError as error:
-        if error.message != "page not found":
+        if error.code is not ErrorCode.UNKNOWN_CALL:
             raise
         raise PreconditionError("`swarmd forward` needs swarmd 0.4: upgrade the nodes") from error
 

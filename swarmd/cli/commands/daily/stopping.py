@@ -15,7 +15,7 @@ from swarmd.compose import model
 from swarmd.compose.relations import in_start_order
 from swarmd.compose.selection import chosen
 from swarmd.defaults import STOP_GRACE
-from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.settings import BACKUP, BACKUP_COMMAND
 
@@ -200,7 +200,7 @@ def _send(target: Target, service: Json, verb: str, flags: Mapping[str, Any]) ->
     try:
         target.client.post(path("swarmd", "services", service["ID"], verb))
     except ApiError as error:
-        if error.message != "page not found":
+        if error.code is not ErrorCode.UNKNOWN_CALL:
             raise
         raise PreconditionError(
             f"`swarmd {verb}` needs swarmd 0.4: upgrade the managers"

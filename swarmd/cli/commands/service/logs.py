@@ -19,7 +19,13 @@ from swarmd.cli.flags import parse
 from swarmd.cli.format.tables import Json, short_id
 from swarmd.cli.format.tasks import Names
 from swarmd.client.http import ApiError, Client, filters, path
-from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError, WireError
+from swarmd.errors import (
+    ErrorCode,
+    InvalidArgumentError,
+    PreconditionError,
+    UnavailableError,
+    WireError,
+)
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.labels import (
     NODE_ID_LABEL,
@@ -149,7 +155,7 @@ def _search(
     except ApiError as error:
         if not error.is_not_found:
             raise
-        if error.message.startswith("stack "):  # one that the caller does not see
+        if error.code is ErrorCode.STACK_NOT_FOUND:  # one that the caller does not see
             return 0
         if flags["grep"]:
             raise PreconditionError(

@@ -44,7 +44,7 @@ def _start(client: Client, service: Json, args: list[str]) -> None:
     try:
         client.post(path("swarmd", "services", service["ID"], "run"), {"Args": args})
     except ApiError as error:
-        if args or not (error.is_not_found or "too old for" in error.message):
+        if args or not (error.is_not_found or error.is_too_old):
             raise
         template = service["Spec"]["TaskTemplate"]
         template["ForceUpdate"] = template.get("ForceUpdate", 0) + 1

@@ -13,28 +13,18 @@ from swarmd.cli.commands.swarm.lock import show_unlock_key
 from swarmd.cli.flags.parse import unsigned
 from swarmd.client.http import ApiError, Client, path
 from swarmd.defaults import API_PROBLEM, LISTEN_ADDRESS
-from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
 
 #: A manager looks at the API's settings once a second.
 _BINDING_S = 1.3
-_NEEDS_ADDRESS = (
-    "could not choose an IP address to advertise",
-    "could not find the system's IP address",
-)
 _REACH_ADVICE = (
     "Give the address of a manager that is up, and allow this host to reach it on 2377/tcp, "
     "7946/udp and 4789/udp."
 )
 _COPY_ADVICE = "Copy the whole command that 'swarmd swarm join-token worker' prints on a manager."
-#: What helps, by words of the refusal.
-_JOIN_ADVICE = {
-    "join token": _COPY_ADVICE,
-    "does not match fingerprint": _COPY_ADVICE,  # another swarm's
-    "cannot connect to": _REACH_ADVICE,
-    "does not answer": _REACH_ADVICE,
-}
+_JOIN_ADVICE = {ErrorCode.INVALID_JOIN_TOKEN: _COPY_ADVICE, ErrorCode.UNREACHABLE: _REACH_ADVICE}
 _KEEP_QUORUM = (
     "To keep the quorum, do not use --force: run `swarmd node demote NODE` for each manager that is "
     "down, and then for this one. When it is a worker, run `swarmd swarm leave`."
@@ -140,9 +130,8 @@ def join(session: Session, args: list[str], **flags: str | None) -> None:
     try:
         session.client.post("/swarm/join", request)
     except ApiError as error:
-        for words, advice in _JOIN_ADVICE.items():
-            if words in error.message:
-                raise InvalidArgumentError(f"{error}\n{advice}") from error
+        if advice := _JOIN_ADVICE.get(error.code):
+            raise InvalidArgumentError(f"{error}\n{advice}") from error
         raise _with_advice(error) from error
     is_manager = session.client.get("/info")["Swarm"].get("ControlAvailable")
     click.echo(f"This node joined a swarm as a {'manager' if is_manager else 'worker'}.")
@@ -188,8 +177,8 @@ def leave(session: Session, args: list[str], *, force: bool, dry_run: bool, json
     try:
         session.client.post("/swarm/leave", query={"force": "1"} if force else None)
     except ApiError as error:
-        if "lost consensus" in error.message:  # Docker's text names only --force
-            raise ApiError(error.status, f"{error.message}\n{_KEEP_QUORUM}") from error
+        if error.code is ErrorCode.QUORUM_AT_RISK:  # Docker's text names only --force
+            raise ApiError(error.status, f"{error.message}\n{_KEEP_QUORUM}", error.code) from error
         raise
     click.echo("Node left the swarm.")
     return 0
@@ -225,7 +214,7 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
 
 
 def _with_advice(error: ApiError) -> SwarmError:
-    if any(words in error.message for words in _NEEDS_ADDRESS):
+    if error.code is ErrorCode.ADDRESS_NEEDED:
         return InvalidArgumentError(f"{error} - specify one with --advertise-addr")
     return error
 

@@ -15,7 +15,7 @@ UPDATE = f"POST /services/{service('night')['ID']}/update"
     [
         (Answer(b""), (), 0, 0),
         (Answer({"message": "page not found"}, 404), (), 0, 1),
-        (Answer({"message": "these managers is too old for runs"}, 400), (), 0, 1),
+        (Answer({"message": "the swarmd of these managers is too old for runs"}, 400), (), 0, 1),
         (Answer({"message": "page not found"}, 404), ("--", "true"), 1, 0),
         (Answer({"message": "the leader did not confirm it"}, 503), (), 1, 0),
     ],

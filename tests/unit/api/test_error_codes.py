@@ -1,0 +1,83 @@
+"""An error's code reaches the client from any node, whatever its message says."""
+
+import io
+import json
+
+import pytest
+
+from swarmd.api import respond
+from swarmd.client import http, planned
+from swarmd.errors import ErrorCode, NotPermittedError, PreconditionError, SwarmError
+from swarmd.net.rpc import Error, decode_answer, encode, error_of, raised_by
+
+
+def receive(error: SwarmError) -> http.ApiError:
+    """What a client makes of the daemon's response."""
+    sent = respond.refusal(error)
+    assert json.loads(sent.body).keys() == {"message"}
+    headers = "".join(f"{name}: {value}\r\n" for name, value in sent.headers.items())
+    stream = io.BytesIO(f"HTTP/1.1 {sent.status} -\r\n{headers}\r\n".encode() + sent.body)
+    return http._read_error(http.Response(stream, stream))
+
+
+@pytest.mark.parametrize("code", ErrorCode)
+def test_a_code_passes_two_nodes_and_outranks_the_message(code: ErrorCode) -> None:
+    error: SwarmError = PreconditionError("update out of sequence").with_code(code)
+    for _ in range(2):
+        error = raised_by(decode_answer(encode(error_of(1, error))))
+    assert receive(error).code is code
+
+
+@pytest.mark.parametrize("sent", ["of-a-later-version", "x\r\nSet-Cookie: a=b", 7])
+def test_an_unknown_code_of_a_peer_becomes_that_of_the_class(sent: str | int) -> None:
+    error = raised_by(Error(id=1, code="NotPermittedError", message="no", details={"code": sent}))
+    assert receive(error).code is NotPermittedError.code
+
+
+def test_missing_grants_pass_a_follower() -> None:
+    error = NotPermittedError("no")
+    error.missing_grants = "bind=/a b/ü\nmanagers"
+    assert receive(raised_by(error_of(1, error))).missing_grants == ("bind=/a b/ü", "managers")
+
+
+#: As version 0.3.0 words them, in part cut short.
+RELEASED = {
+    "page not found": "unknown-call",
+    "nobody may call dispatcher.attach": "unknown-call",
+    "invalid JSON: Invalid enum value 'import' - at `$.Action`": "unknown-call",
+    "the leader's swarmd is too old for this request: upgrade all managers": "too-old",
+    "rpc error: code = FailedPrecondition desc = the swarmd of these managers is too old": "too-old",
+    "the last manager that was too old for runs has just been upgraded": "upgrading",
+    "rpc error: code = Unknown desc = update out of sequence": "out-of-sequence",
+    "swarmd does not run: the port is taken": "not-running",
+    "stack shop not found": "stack-not-found",
+    "a container on h1 has volume data: remove it first": "volume-in-use",
+    "node n2 was removed from the swarm": "node-removed",
+    "node n2 is a worker now: it may not call api.forward": "node-demoted",
+    "could not find the system's IP address": "address-needed",
+    "invalid join token": "invalid-join-token",
+    "A valid join token is necessary to join this cluster": "invalid-join-token",
+    "remote CA does not match fingerprint. Expected: 0": "invalid-join-token",
+    "h1:2377 does not answer": "unreachable",
+    "The only way to restore a swarm that has lost consensus is": "quorum-at-risk",
+    "service page not found": "unknown",
+    "secret password was removed from the swarm": "unknown",
+}
+
+
+@pytest.mark.parametrize(("message", "code"), RELEASED.items())
+def test_an_older_daemon_or_leader_is_understood_by_its_message(message: str, code: str) -> None:
+    forwarded = raised_by(Error(id=1, code="SwarmError", message=message, details={}))
+    assert http.ApiError(500, message).code == receive(forwarded).code == code
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        {"Body": {"message": "no"}, "Code": "not-permitted", "MissingGrants": ["a=b c", "port=80"]},
+        {"Body": {"message": "no:\n  A needs the grant 'a=b c'\n  B needs the grant port=80\nAsk"}},
+    ],
+)
+def test_a_refused_plan_lists_the_missing_grants(answer: http.Json) -> None:
+    error = planned._merge_refusals([{"Status": 403, **answer}])
+    assert error.missing_grants == ("a=b c", "port=80")
