@@ -7,4 +7,5 @@ passwords   how it checks passwords without holding up other routes (pure)
 unanswered  how it keeps clients from repeating a request that a task has dropped (pure)
 slots    which of its server slots leads to which task (pure)
 process  starts it, and talks to it
+watchdog tells a hung process from a busy one
 """

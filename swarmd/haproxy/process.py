@@ -21,6 +21,7 @@ from swarmd.errors import ProgramError
 from swarmd.haproxy import config
 from swarmd.haproxy.build import WARNINGS, Lua, parse_build
 from swarmd.haproxy.slots import Slots, counts_in
+from swarmd.haproxy.watchdog import Silence, kill_processes, read_activity
 from swarmd.lib.printable import one_line
 from swarmd.linux import programs
 from swarmd.linux.background import STOPS_LAST, apart
@@ -40,6 +41,7 @@ from swarmd.ports.proxy import (
 _MASTER_SOCKET, _SERVING, _TRIAL = "master.sock", "serving.json", "trial"
 _ANSWER_S: Seconds = 5.0
 _AGAIN_S: Seconds = 0.02
+_CHECK_TIMEOUT_S: Seconds = 0.5
 #: Five times what `routes.start_budget` allows, for a slow or busy host.
 _START_TIMEOUT_S: Seconds = 300.0
 #: Commands in one line, which must fit into HAProxy's buffer.
@@ -66,6 +68,8 @@ class _Generation:
         #: it still reads its files, so it takes no commands
         self.is_starting = False
         self._pid = ""
+        #: None while it answers
+        self._silence: Silence | None = None
 
     async def ask(self, commands: Sequence[str]) -> str:
         """The worker's answers.  Raises OSError; ConnectionRefusedError if it has ended."""
@@ -93,6 +97,7 @@ class _Generation:
                     answer = ""
                 found = dict(re.findall(r"(?m)^(\w+): (.*)$", answer))
                 if "Pid" in found:
+                    self._silence = None
                     if self._pid != found["Pid"]:  # needrestart starts it again from its old files
                         self._pid, self.slots, self.counts = found["Pid"], None, {}
                     if self.left_at is None and not _OPEN.search(answer):
@@ -100,6 +105,21 @@ class _Generation:
                     self.is_ending = self.is_ending or found.get("Stopping") == "1"
                     return found
                 await asyncio.sleep(_AGAIN_S)  # the master is starting, or ending
+
+    async def kill_if_hung(self) -> bool:
+        """As `Proxy.kill_if_hung`."""
+        path, silence = f"{self.folder}/{config.CONFIG}", self._silence
+        if silence:  # before the question, which wakes the master
+            silence.record(await asyncio.to_thread(read_activity, path))
+        with contextlib.suppress(OSError):
+            async with asyncio.timeout(_CHECK_TIMEOUT_S):
+                await self.about()
+            return False
+        self._silence = self._silence or Silence()
+        if not self._silence.is_hung:
+            return False
+        self._silence = None
+        return await asyncio.to_thread(kill_processes, path)
 
     async def leave(self) -> None:
         """Have the worker accept no more connections, and close each after its next answer."""
@@ -188,6 +208,14 @@ class HAProxy:
             elif about.get("CurrConns") == "0":
                 one.end(signal.SIGUSR1)
         return newest.serving if newest else None
+
+    async def kill_if_hung(self) -> bool:
+        """See `Proxy`."""
+        generations = (self._known or {}).values()
+        started = [generation for generation in generations if not generation.is_starting]
+        async with asyncio.TaskGroup() as group:
+            checks = [group.create_task(generation.kill_if_hung()) for generation in started]
+        return any(check.result() for check in checks)
 
     async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
         """See `Proxy`."""

@@ -164,6 +164,13 @@ class Proxy(Protocol):
         """What it serves, also if an earlier swarmd started it; None if it does not run."""
         ...
 
+    async def kill_if_hung(self) -> bool:
+        """Kill the processes that neither answer nor work, and say if there were any.
+
+        Call it once a second, also while other calls wait: the verdict takes several checks.
+        """
+        ...
+
     async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
         """Serve this table instead of the last, and lose no request.  On failure the last stays.
 

@@ -43,6 +43,8 @@ log = logging.getLogger(__name__)
 LOOK_S: Seconds = 1.0
 #: The pause after a failed start, and after a failed call to the leader.
 RETRY_S, AGAIN_S = 5.0, 0.5
+#: So many hangs within so many minutes are a problem, although each was mended.
+_MAX_HANGS, _HANG_MINUTES = 3, 10
 
 _Item = ProxyRoute | SiteCertificate
 
@@ -72,6 +74,8 @@ class ProxyLoop:
         #: (what failed to start, when to try that again)
         self._failed: tuple[Serving, Seconds] | None = None
         self._problem = ""
+        #: when a hung proxy was killed, within the last `_HANG_MINUTES`
+        self._hangs: list[Seconds] = []
         self._taken: dict[int, str] = {}
         self._program_warnings: Sequence[str] = ()
         self._table_warnings: Sequence[str] = ()
@@ -130,7 +134,13 @@ class ProxyLoop:
             "label swarmd.proxy=no"
             for port, user in self._taken.items()
         )
-        return (*([f"the proxy of routes fails: {self._problem}"] if self._problem else []), *taken)
+        problem = self._problem
+        if not problem and len(self._hangs) >= _MAX_HANGS:
+            problem = (
+                f"it hung {len(self._hangs)} times in {_HANG_MINUTES} minutes, and was replaced "
+                "each time. Look for the cause in the system's log, and upgrade HAProxy"
+            )
+        return (*([f"the proxy of routes fails: {problem}"] if problem else []), *taken)
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -218,6 +228,23 @@ class ProxyLoop:
 
     async def run(self) -> None:
         """Supervise the proxy until cancelled; it goes on serving afterwards."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._watch_for_hangs())
+            await self._run_rounds()
+
+    async def _watch_for_hangs(self) -> None:
+        """Runs beside the rounds, because a hung proxy holds those up."""
+        while True:
+            await asyncio.sleep(LOOK_S)
+            now = asyncio.get_running_loop().time()
+            self._hangs = [at for at in self._hangs if now - at < 60 * _HANG_MINUTES]
+            if await self._proxy.kill_if_hung():
+                log.warning("the proxy of routes hung, and was killed: starting another")
+                self._hangs.append(now)
+                self._failed = None
+                self._bell.ring()
+
+    async def _run_rounds(self) -> None:
         while True:
             if self.is_needed:
                 number = self._settled.begin()

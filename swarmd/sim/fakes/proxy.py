@@ -17,6 +17,7 @@ from swarmd.ports.proxy import (
 )
 
 START_S = 0.05
+_MAX_SILENT_CHECKS = 6
 
 
 class ProxyState:
@@ -32,8 +33,9 @@ class ProxyState:
         self.samples: dict[tuple[str, str], Sample] = {}
         self.starts = 0
         self.start_s = START_S
-        #: faults: no proxy is installed; it refuses the open routes of these hosts
+        #: faults: no proxy is installed; it hangs; it refuses the open routes of these hosts
         self.is_missing = False
+        self.is_hung = False
         self.refused_hosts: set[str] = set()
         self.warnings: Sequence[str] = ()
 
@@ -55,6 +57,7 @@ class ProxyState:
     def end(self) -> None:
         """The process exits."""
         self.serving, self.table, self.servers = None, ProxyTable(), {}
+        self.is_hung = False
         self.samples = {}
 
 
@@ -63,6 +66,7 @@ class SimProxy:
 
     def __init__(self, state: ProxyState, is_alive: Callable[[], bool]) -> None:
         self._state, self._is_alive = state, is_alive
+        self._silent_checks = 0
         self._servers: Servers = {}
 
     def may_run(self) -> bool:
@@ -71,7 +75,17 @@ class SimProxy:
 
     async def serving(self) -> Serving | None:
         """See `Proxy`."""
+        if self._state.is_hung:
+            raise TimeoutError
         return self._state.serving
+
+    async def kill_if_hung(self) -> bool:
+        """See `Proxy`."""
+        self._silent_checks = self._silent_checks + 1 if self._state.is_hung else 0
+        if self._silent_checks < _MAX_SILENT_CHECKS or not self._is_alive():
+            return False
+        self._state.end()
+        return True
 
     async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
         """See `Proxy`."""

@@ -88,6 +88,17 @@ def test_no_task_is_signalled_while_a_proxy_leads_to_it(shop: Shop, is_starting:
     assert [(proxy.starts, len(proxy.servers[web])) for proxy in proxies(shop)] == [(1, 3)] * 3
 
 
+def test_a_hung_proxy_is_replaced_and_reported_only_if_it_keeps_hanging(shop: Shop):
+    do(shop, create("web", "--route shop.test:80"))
+    proxy = proxies(shop)[1]
+    for hangs in (1, 2, 3):
+        proxy.is_hung = True
+        shop.wait(10)
+        assert (proxy.is_hung, proxy.starts) == (False, hangs + 1)
+        problems = shop.swarm.second.daemon.node.planes.proxy.problems
+        assert ["it hung 3 times" in text for text in problems] == [True] * (hangs == 3)
+
+
 def test_a_host_belongs_to_one_stack_also_after_a_rollback(shop: Shop):
     shop.deploy({"web": {"deploy": {"labels": {"swarmd.route": "shop.test:80"}}}})
     assert "host shop.test belongs to stack shop" in shop(create("x", "--route shop.test/x:80")).err

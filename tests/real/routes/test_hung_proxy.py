@@ -1,0 +1,108 @@
+"""The node's loop around the installed HAProxy, in an empty network namespace."""
+
+import asyncio
+import contextlib
+import os
+import signal
+import subprocess
+import time
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from swarmd.haproxy import config, process, watchdog
+from swarmd.linux.kernel import LinuxKernel
+from swarmd.model.networking.dataplane import DataPlane, PlaneService, ServiceNetwork
+from swarmd.ports.proxy import ProxyRoute, ProxyTable
+from swarmd.routes.feed import Published
+from swarmd.routes.loop import ProxyLoop
+from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
+
+pytestmark = pytest.mark.real
+
+TABLE = ProxyTable(routes=(ProxyRoute(service_id="a", host="a.test", port=8000),))
+NETWORK = ServiceNetwork(network_id="n", routed_ports=(8000,))
+PLANE = DataPlane(services=(PlaneService(id="a", name="a", networks=(NETWORK,)),))
+
+
+async def is_answered() -> bool:
+    with contextlib.suppress(OSError):
+        async with asyncio.timeout(0.5):
+            reader, writer = await asyncio.open_connection("127.0.0.1", 80)
+            with contextlib.closing(writer):
+                writer.write(b"GET / HTTP/1.0\r\nHost: unknown.test\r\n\r\n")
+                return b"404" in await reader.readline()
+    return False
+
+
+def find_processes(root: Path) -> dict[int, int]:
+    return watchdog.find_processes(f"{root}/1/{config.CONFIG}")
+
+
+@contextlib.asynccontextmanager
+async def run_loop(root: Path) -> AsyncIterator[process.HAProxy]:
+    """Like a run of swarmd, it leaves the proxy running."""
+    kernel = LinuxKernel()
+    with contextlib.closing(process.HAProxy(kernel, root)) as proxy:
+        loop = ProxyLoop(proxy, kernel, None)
+        loop.follow(PLANE)
+        loop._published = Published(digest="1", table=TABLE)
+        async with asyncio.timeout(60), asyncio.TaskGroup() as group:
+            task = group.create_task(loop.run())
+            while not (loop._serving and await is_answered()):  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+            yield proxy
+            task.cancel()
+
+
+@pytest.fixture
+def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    # A unit of systemd would be outside the namespace.
+    monkeypatch.setattr(process, "apart", lambda *_: asyncio.sleep(0, ()))
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    yield tmp_path / "p"
+    watchdog.kill_processes(f"{tmp_path}/p/1/{config.CONFIG}")
+    subprocess.run(["umount", "--lazy", tmp_path / "p"], check=True)
+
+
+@pytest.mark.parametrize("stopped", ["worker", "master"])
+def test_it_is_replaced_within_ten_seconds(root: Path, stopped: str) -> None:
+    async def story() -> None:
+        async with run_loop(root):
+            old = find_processes(root)
+            (pid,) = (pid for pid in old if (old[pid] in old) == (stopped == "worker"))
+            os.kill(pid, signal.SIGSTOP)
+            began = time.perf_counter()
+            while old.keys() & find_processes(root) or not await is_answered():  # noqa: ASYNC110
+                await asyncio.sleep(0.25)
+            assert time.perf_counter() - began < 10
+
+    asyncio.run(story())
+
+
+def test_a_new_swarmd_replaces_one_that_never_answered_it(root: Path) -> None:
+    async def story() -> None:
+        async with run_loop(root):
+            old = find_processes(root)
+        for pid in old:
+            os.kill(pid, signal.SIGSTOP)
+        async with run_loop(root):
+            assert len(find_processes(root).keys() - old) == 2
+
+    asyncio.run(story())
+
+
+def test_one_that_serves_clients_and_has_no_time_for_commands_stays(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def story() -> None:
+        async with run_loop(root):
+            old = find_processes(root)
+            monkeypatch.setattr(process._Generation, "ask", lambda *_: asyncio.Future())
+            for _ in range(40):
+                await is_answered()
+                await asyncio.sleep(0.2)
+            assert (len(old), find_processes(root)) == (2, old)
+
+    asyncio.run(story())
