@@ -15,6 +15,7 @@ from swarmd.dispatcher.swarm_logins import header, login_of
 from swarmd.errors import SwarmError
 from swarmd.explain.forecast import Forecast
 from swarmd.lib.bell import Bell
+from swarmd.lib.tasks import convert_bugs
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
@@ -98,7 +99,9 @@ class PrePulls:
         async def work() -> None:
             for node in nodes:
                 try:
-                    if error := await self._pull_on(node, pull):
+                    if error := await convert_bugs(
+                        self._pull_on(node, pull), SwarmError, SwarmError
+                    ):
                         errors.append(f"{node.hostname}: {error}"[:_ERROR_CHARS])
                 except SwarmError as failure:
                     extra = {"service": service.name, "node": node.id, "reason": str(failure)}

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from swarmd.dispatcher.swarm_logins import account_of, sealed, server_of
 from swarmd.errors import ProgramError
 from swarmd.lib.bell import Bell
+from swarmd.lib.tasks import convert_bugs
 from swarmd.model.ids import RequestID, id_of
 from swarmd.model.login import Login
 from swarmd.model.payload import KEY_BYTES
@@ -80,7 +81,8 @@ class Renewal:
         ports = self._ports
         try:
             async with asyncio.timeout(_PROGRAM_S):
-                account = await ports.registries.ask_program(old.program, server_of(old.scope))
+                asking = ports.registries.ask_program(old.program, server_of(old.scope))
+                account = await convert_bugs(asking, ProgramError, ProgramError, TimeoutError)
         except (ProgramError, TimeoutError) as error:
             problem = str(error) or f"docker-credential-{old.program} did not answer in time"
             log.warning("could not renew a login", extra={"registry": old.scope, "reason": problem})

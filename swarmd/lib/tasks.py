@@ -16,10 +16,13 @@ import asyncio
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 from swarmd.lib.backoff import Backoff
 
 log = logging.getLogger(__name__)
+
+_T = TypeVar("_T")
 
 #: A loop keeps crashing if it crashed so often within so many minutes.
 _OFTEN, _MINUTES = 3, 10
@@ -81,6 +84,34 @@ async def supervise(
         if asyncio.get_running_loop().time() - began > backoff.most_s:
             backoff.reset()
         await asyncio.sleep(backoff.next_s())
+
+
+async def convert_bugs(
+    work: Awaitable[_T], into: Callable[[str], Exception], *expected: type[Exception]
+) -> _T:
+    """Await one operation, and raise `into(text)` for any exception that is not `expected`.
+
+    The operation then fails in its usual way.  Otherwise its loop would crash, take the other
+    operations along, and begin the same work again without end.
+    """
+    try:
+        return await asyncio.ensure_future(work)  # noqa: TID251 - as in `supervise`
+    except expected:
+        raise
+    except Exception as error:
+        _check_cancelled()
+        if all(isinstance(leaf, expected) for leaf in leaves(error)):
+            raise leaves(error)[0] from error
+        raise into(log_bug(error)) from error
+
+
+def log_bug(error: Exception) -> str:
+    """Log an unexpected exception.  Returns a text for users, without the exception's own."""
+    log.error("internal error in an operation", exc_info=error)
+    return (
+        f"internal error ({type(leaves(error)[0]).__name__}): find its traceback with "
+        "`swarmd node logs`, and report it as a bug"
+    )
 
 
 def _check_cancelled() -> None:

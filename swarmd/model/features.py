@@ -149,3 +149,7 @@ FOLDERS_LEVEL = 9
 IMAGE_VOLUMES_LEVEL = 9
 #: A node shows what Docker Compose has made, and takes it over.
 TAKE_OVER_LEVEL = 9
+#: An operation of a schedule counts how often it was interrupted.
+OPERATION_RETRIES_LEVEL = 9
+#: Managers compare their clocks, and the swarm's time can be reset.
+CLOCKS_LEVEL = 9

@@ -11,8 +11,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from swarmd.errors import InvalidArgumentError, SequenceError, UnavailableError
+from swarmd.errors import InvalidArgumentError, SequenceError, SwarmError, UnavailableError
 from swarmd.lib.bell import Bell
+from swarmd.lib.tasks import convert_bugs
 from swarmd.model.certificate import Certificate
 from swarmd.model.cluster import HOUR
 from swarmd.model.ids import RequestID
@@ -150,7 +151,7 @@ class Ordering:
         await self._await_proxies([host for host in hosts if host not in self._checks], thumbprint)
         async with asyncio.TaskGroup() as group:
             checked = hosts if wish.checks else ()
-            checks = {h: group.create_task(self._acme.check(h, thumbprint)) for h in checked}
+            checks = {h: group.create_task(self._check(h, thumbprint)) for h in checked}
         begun: dict[str, Account] = {}
         for host in hosts:
             view = self._store.view()
@@ -161,19 +162,25 @@ class Ordering:
             elif certificates.paused_until(self._record(ACCOUNT), wish) <= self._store.now():
                 self._checks.pop(host, None)
                 try:
-                    begun[host] = await self._begin(host, wish)
+                    begun[host] = await convert_bugs(self._begin(host, wish), AcmeError, SwarmError)
                 except AcmeError as error:
                     await self._record_outcome({host: error}, wish)
             if len(begun) == _MAX_PARALLEL_ORDERS or (begun and host == hosts[-1]):
                 await self._finish_all(begun, wish)
                 begun = {}
 
+    async def _check(self, host: str, thumbprint: str, address: str = "") -> str:
+        try:
+            return await convert_bugs(self._acme.check(host, thumbprint, address), AcmeError)
+        except AcmeError as error:
+            return str(error)
+
     async def _await_proxies(self, hosts: Sequence[str], thumbprint: str) -> None:
         """The CA may ask any node, and each has to reload first."""
 
         async def await_one(address: str) -> None:
             for host in hosts:
-                while await self._acme.check(host, thumbprint, address):  # noqa: ASYNC110
+                while await self._check(host, thumbprint, address):  # noqa: ASYNC110
                     await asyncio.sleep(0.5)
 
         view = self._store.view()
@@ -230,7 +237,7 @@ class Ordering:
 
         async def finish_one(host: str) -> None:
             try:
-                await self._finish(host, begun[host])
+                await convert_bugs(self._finish(host, begun[host]), AcmeError, SwarmError)
             except AcmeError as error:
                 errors[host] = await self._diagnose(host, error) if wish.checks else error
             except (UnavailableError, SequenceError) as error:  # the group would wrap it
@@ -292,7 +299,9 @@ class Ordering:
         for record in waiting[:BATCH]:
             chain = opened(self._crypto, record).pem.partition("-----BEGIN PRIVATE")[0]
             try:
-                renew_s, again_s = await self._acme.hint(account, chain)
+                renew_s, again_s = await convert_bugs(
+                    self._acme.hint(account, chain), AcmeError, AcmeError
+                )
             except AcmeError as error:
                 log.info("the CA gave no hint for renewals", extra={"reason": str(error)})
                 self._hints |= {one.id: now + HOUR for one in waiting}

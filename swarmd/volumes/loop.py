@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
+from swarmd.lib.tasks import log_bug
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.spec import SECOND
 from swarmd.ports import Crypto, Peer, Seconds, Timestamp
@@ -64,12 +65,13 @@ class Operations:
 
     async def _look(self) -> None:
         now = self._store.now()
+        # First, so that a crash in the schedules keeps no slot stopped.
+        if self._store.glance().open_operations() and self._advance(self._store.view(), now):
+            await self._write(self._advance)
         if now >= self._due_at:
             if due(self._store.view(), now):
                 await self._write(due)
             self._due_at = (now // _MINUTE + 1) * _MINUTE
-        if self._store.glance().open_operations() and self._advance(self._store.view(), now):
-            await self._write(self._advance)
 
     def _advance(self, view: View, now: Timestamp) -> Sequence[Change]:
         return advance(view, now, NodeID(self._store.node_id))
@@ -89,5 +91,14 @@ class Operations:
     async def report(self, peer: Peer, payload: bytes) -> bytes:
         """Report → empty, once committed."""
         report = unpack(payload, Report)
-        await self._write(lambda view, now: accepted(view, peer.node_id, report, now))
+
+        def decide(view: View, now: Timestamp) -> Sequence[Change]:
+            try:
+                return accepted(view, peer.node_id, report, now)
+            except Exception as error:  # the node would repeat its report without end
+                why = f"its report caused the leader an {log_bug(error)}"
+                failure = Report(id=report.id, run=report.run, phase=report.phase, error=why)
+                return accepted(view, peer.node_id, failure, now)
+
+        await self._write(decide)
         return b""

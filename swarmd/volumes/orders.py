@@ -28,7 +28,7 @@ from swarmd.ports import Crypto, Timestamp
 from swarmd.ports.volumes import Repository
 from swarmd.store.entry import Change, PutOperation, level_of
 from swarmd.store.view import View
-from swarmd.volumes.phases import failed
+from swarmd.volumes.phases import fail_or_hold, failed, retry_or_fail
 from swarmd.volumes.repository import SNAPSHOT_ID, location_of, repository_of
 from swarmd.volumes.requests import describe_outdated_node
 from swarmd.volumes.slots import list_dumped_volumes, name_of
@@ -68,6 +68,8 @@ class Report(Record, frozen=True, kw_only=True):
     backup: Backup | None = None
     kept: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    #: the error is a restart of swarmd
+    is_interrupted: bool = False
 
 
 def _awaiting(view: View, node_id: str, report: Report) -> Operation | None:
@@ -117,10 +119,9 @@ def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequen
         return ()
     if report.error:
         why = f"on {name_of(node)}: {one_line(report.error)}"[:_PROBLEM_CHARS]
-        if not operation.must_finish:
-            return failed(view, operation, why, now)
-        why += f". Some volumes may be switched: to go on anyway, run `swarmd volume cancel {operation.subject}`"
-        return [PutOperation(record=msgspec.structs.replace(operation, problem=why))]
+        if report.is_interrupted or _has_lost_task(view, operation):
+            return retry_or_fail(view, operation, why, now)
+        return fail_or_hold(view, operation, why, now)
     changed = msgspec.structs.replace(
         operation,
         done_bytes=_bounded(report.done_bytes),
@@ -146,6 +147,15 @@ def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequen
         if operation.mode is Mode.DUMP and (why := describe_outdated_node(view, operation, node)):
             return failed(view, changed, f"the dump is saved, but {why}", now)
     return () if changed == operation else [PutOperation(record=changed)]
+
+
+def _has_lost_task(view: View, operation: Operation) -> bool:
+    """Whether the task in which it makes or loads a dump was stopped, as by an update."""
+    return bool(operation.container_id) and not any(
+        task.is_wanted and task.status.container.container_id == operation.container_id
+        for task in view.tasks_on(operation.node_id).values()
+        if task.status.container and task.is_running
+    )
 
 
 def _bounded(size_bytes: int) -> int:

@@ -22,9 +22,10 @@ from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.control.slots import new_task
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.golang import duration_text
+from swarmd.lib.tasks import log_bug
 from swarmd.model.cluster import HOUR
-from swarmd.model.features import LOSSES_LEVEL
-from swarmd.model.ids import NodeID
+from swarmd.model.features import LOSSES_LEVEL, OPERATION_RETRIES_LEVEL
+from swarmd.model.ids import NodeID, id_from
 from swarmd.model.node import NodeState, Role
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
@@ -48,7 +49,7 @@ from swarmd.store.losses import end_loss, record_new_home
 from swarmd.store.view import View
 from swarmd.volumes import scratch
 from swarmd.volumes.archive_requests import check_unmounted
-from swarmd.volumes.requests import WaitError, planned, sharer_names, volumes_for
+from swarmd.volumes.requests import WaitError, planned, queued, sharer_names, volumes_for
 from swarmd.volumes.slots import (
     absence,
     find_slot,
@@ -65,7 +66,12 @@ HOLD_LIMIT = HOUR
 #: The longest phase of a scheduled operation, and the longest start of a scratch service.
 _PHASE_LIMIT, _START_LIMIT = 24 * HOUR, HOUR // 4
 _ORDER = list(Action)
+_MAX_RETRIES = 3
 replace = msgspec.structs.replace
+
+
+class _InterruptedError(PreconditionError):
+    """Something else has happened to the swarm, and another attempt may well succeed."""
 
 
 def advance(view: View, now: Timestamp, leader: NodeID) -> list[Change]:
@@ -76,8 +82,12 @@ def advance(view: View, now: Timestamp, leader: NodeID) -> list[Change]:
             changes = list(_step(draft.after, operation, now, leader))
         except WaitError as error:
             changes = [PutOperation(record=replace(operation, problem=str(error)))]
+        except _InterruptedError as error:
+            changes = retry_or_fail(draft.after, operation, str(error), now)
         except SwarmError as error:
             changes = failed(draft.after, operation, str(error), now)
+        except Exception as error:  # its bug must not hold up the others, nor keep its slot stopped
+            changes = fail_or_hold(draft.after, operation, f"on the leader: {log_bug(error)}", now)
         draft.add(change for change in changes if change != PutOperation(record=operation))
     return draft.changes()
 
@@ -98,6 +108,25 @@ def failed(view: View, operation: Operation, why: str, now: Timestamp) -> list[C
     return [*_without_scratch(view, operation), PutOperation(record=ended)]
 
 
+def fail_or_hold(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
+    """End the operation, unless its slot would then start on a mix of old and new volumes."""
+    if not operation.must_finish:
+        return failed(view, operation, why, now)
+    why += f". Some volumes may be switched: to go on anyway, run `swarmd volume cancel {operation.subject}`"
+    return [PutOperation(record=replace(operation, problem=why))]
+
+
+def retry_or_fail(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
+    """Queue interrupted work of a schedule again, unless each attempt is an outage."""
+    is_spent = operation.retries >= _MAX_RETRIES or level_of(view.cluster) < OPERATION_RETRIES_LEVEL
+    if operation.is_requested or operation.has_stopped or is_spent:
+        return fail_or_hold(view, operation, why, now)
+    run = id_from("retry", operation.run, now)
+    retry = queued(view, operation.action, operation.service, operation.slot, run, now)
+    retry = replace(retry, backup=retry.backup or operation.backup, retries=operation.retries + 1)
+    return [*_without_scratch(view, operation), PutOperation(record=retry)]
+
+
 def _without_scratch(view: View, operation: Operation) -> list[Change]:
     identity = scratch.scratch_id(operation)
     return [Delete(kind=Kind.SERVICE, id=identity)] if view.service(identity) else []
@@ -106,7 +135,7 @@ def _without_scratch(view: View, operation: Operation) -> list[Change]:
 def _step(view: View, operation: Operation, now: Timestamp, leader: NodeID) -> Iterator[Change]:
     """Raises WaitError while it cannot go on, and another SwarmError if it never will."""
     if view.cluster and operation.queued_at < view.cluster.begun_at and not operation.must_finish:
-        raise PreconditionError("the swarm was restored or recovered meanwhile")
+        raise _InterruptedError("the swarm was restored or recovered meanwhile")
     if operation.phase is Phase.QUEUED:
         yield from _next(view, _begun(view, operation, leader), now)
         return
@@ -175,7 +204,7 @@ def _check(view: View, operation: Operation, now: Timestamp) -> None:
     needed = (node, view.node(operation.source) if operation.action is Action.MOVE else None)
     for one in filter(None, needed):
         if one.status.state is NodeState.DOWN:
-            raise PreconditionError(f"{name_of(one)} went down")
+            raise _InterruptedError(f"{name_of(one)} went down")
     limit = HOLD_LIMIT if operation.holds_slot else None if operation.is_requested else _PHASE_LIMIT
     if limit and now - operation.since > limit:
         is_copy = operation.holds_slot and operation.action is Action.BACKUP
@@ -184,7 +213,7 @@ def _check(view: View, operation: Operation, now: Timestamp) -> None:
     if operation.service:
         _check_slot(view, operation)
     elif node.role is not Role.MANAGER:
-        raise PreconditionError(f"{name_of(node)} is no longer a manager")
+        raise _InterruptedError(f"{name_of(node)} is no longer a manager")
 
 
 def _check_home(view: View, operation: Operation) -> None:
@@ -192,7 +221,7 @@ def _check_home(view: View, operation: Operation) -> None:
     may_lack_home = operation.action is Action.RESTORE or operation.has_archive
     is_source_gone = may_lack_home and view.node(operation.source) is None
     if [node.id for node in homes] != ([] if is_source_gone else [operation.source]):
-        raise PreconditionError(f"the home of {operation.subject} changed meanwhile")
+        raise _InterruptedError(f"the home of {operation.subject} changed meanwhile")
     if operation.is_for_lost_home and homes and not absence(homes[0]):
         raise PreconditionError(f"{name_of(homes[0])} is back with the data of {operation.subject}")
 
@@ -208,13 +237,13 @@ def _check_slot(view: View, operation: Operation) -> None:
     service, slot = find_slot(view, operation.subject)
     _check_home(view, operation)
     if not set(sharer_names(view, service, slot)) <= set(operation.sharers):
-        raise PreconditionError(
+        raise _InterruptedError(
             f"another service shares the home of {operation.subject} now: try again"
         )
     if operation.volumes and not operation.has_archive:
         names = {one.name for one in volumes_for(view, operation, service)}
         if not names <= {one.name for one in operation.volumes}:
-            raise PreconditionError(f"{operation.subject} got another volume meanwhile: try again")
+            raise _InterruptedError(f"{operation.subject} got another volume meanwhile: try again")
 
 
 def _with_scratch_task(view: View, operation: Operation, now: Timestamp) -> Operation:

@@ -18,6 +18,7 @@ from swarmd.errors import (
     UnavailableError,
 )
 from swarmd.lib.bell import Bell
+from swarmd.lib.tasks import convert_bugs
 from swarmd.model.ids import NodeID
 from swarmd.model.names import short_image
 from swarmd.model.storage.operation import Action, Operation, Phase
@@ -132,13 +133,11 @@ class Runner:
         if (
             is_final_copy or operation.phase is Phase.LOADING
         ) and operation.run not in self._prepared:
+            step.update(is_interrupted=True)
             return _RESTARTED
         while True:
             try:
-                order = await self._order(step)
-                for pulls in order.images:
-                    await self._fetch_image(pulls)
-                await step.run(order)
+                await convert_bugs(self._attempt(step), SwarmError, SwarmError, OSError)
             except (SwarmError, OSError) as error:
                 why = str(error) or type(error).__name__
             else:
@@ -147,6 +146,12 @@ class Runner:
                 return why
             step.update(error=why)  # the leader shows it, and keeps holding the slot
             await asyncio.sleep(_TIDY_AGAIN_S)
+
+    async def _attempt(self, step: Step) -> None:
+        order = await self._order(step)
+        for pulls in order.images:
+            await self._fetch_image(pulls)
+        await step.run(order)
 
     async def _fetch_image(self, pulls: Sequence[Pull]) -> None:
         """Raises PreconditionError if none of the pulls brings it."""

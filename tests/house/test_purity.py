@@ -64,7 +64,7 @@ IO = {
     "dns": "forward probe server sockets standby",
     "engine": "calls content log_settings registries",
     "gossip": "loop",
-    "haproxy": "process",
+    "haproxy": "watchdog process",
     "health": "survey",
     "health.doctor": "checks collect echo limits log_files",
     "health.notify": "loop sender sending",

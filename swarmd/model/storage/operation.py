@@ -146,6 +146,8 @@ class Operation(Record, frozen=True, kw_only=True):
     may_replace: bool = False
     #: an import or export: no service mounts its volume, and `service` need not exist
     is_unmounted: bool = False
+    #: how often it was interrupted and queued again; from `features.OPERATION_RETRIES_LEVEL` on
+    retries: int = 0
 
     @property
     def has_archive(self) -> bool:

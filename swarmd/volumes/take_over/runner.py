@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from swarmd.errors import ConflictError, EngineError, PreconditionError, SwarmError
 from swarmd.lib.bell import Bell, Broadcast
+from swarmd.lib.tasks import convert_bugs
 from swarmd.model.base import Record
 from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Installation, Order, Phase, Status
 from swarmd.ports import Seconds
@@ -165,13 +166,13 @@ class _Job:
     async def run(self) -> None:
         if not self._is_resumed:
             try:
-                await self._copy()
-                await self._stop()
+                await _convert_bugs(self._copy())
+                await _convert_bugs(self._stop())
             except (SwarmError, OSError) as error:
                 self._error = str(error)
         while self.phase.is_committed:
             try:
-                await self._follow_commit()
+                await _convert_bugs(self._follow_commit())
             except (SwarmError, OSError) as error:
                 log.warning("could not complete a take-over", extra={"reason": str(error)})
                 await self._ordered.wait(_TIDY_INTERVAL_S)
@@ -283,7 +284,7 @@ class _Job:
         attempts, reason = 0, ""
         while attempts < _MAX_REVERT_ATTEMPTS:
             try:
-                return await step()
+                return await _convert_bugs(step())
             except (SwarmError, OSError) as error:
                 attempts += not (isinstance(error, EngineError) and error.is_unreachable)
                 reason = str(error)
@@ -291,3 +292,7 @@ class _Job:
         log.error("could not revert a take-over", extra={"stack": self._project, "reason": reason})
         self._revert_error = reason
         return None
+
+
+async def _convert_bugs(step: Awaitable[None]) -> None:
+    await convert_bugs(step, SwarmError, SwarmError, OSError)

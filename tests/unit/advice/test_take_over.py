@@ -327,3 +327,12 @@ def test_a_task_that_starts_just_before_the_way_back_keeps_its_data(
     assert "Compose stays stopped" in blog.user.refused(blog.manager, f"{TAKE_OVER} --timeout 5s")
     blog.user.wait(10)
     blog.check_is_taken_over()
+
+
+def test_a_bug_after_the_stop_brings_compose_back_and_is_named(
+    blog: Blog, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("swarmd.volumes.take_over.copies.Copies.publish", None)
+    monkeypatch.setattr("swarmd.lib.tasks.log.disabled", True)
+    assert "internal error (TypeError)" in blog.user.refused(blog.manager, TAKE_OVER)
+    blog.check_is_back()
