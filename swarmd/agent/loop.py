@@ -8,7 +8,7 @@ the state writer run beside it.  All share the worker, on one thread and never a
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 
 import msgspec
@@ -16,6 +16,7 @@ import msgspec
 from swarmd.agent.actions import Lost, Remove
 from swarmd.agent.description import NodeFacts, describe
 from swarmd.agent.executor import Executor, NodeNetworks
+from swarmd.agent.faults import StandingFaults
 from swarmd.agent.files import TaskFiles
 from swarmd.agent.folders import LocalFolders
 from swarmd.agent.homes import HomeMemory
@@ -39,6 +40,7 @@ from swarmd.engine.version import parse_version
 from swarmd.errors import EngineError, UnavailableError
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.model.assignment import PayloadData, SessionMessage, StatusUpdate
+from swarmd.model.faults import Fault, NodeHealth
 from swarmd.model.ids import ClusterID, NodeID, TaskID
 from swarmd.model.node import NodeDescription
 from swarmd.model.spec import ServiceSpec
@@ -97,6 +99,8 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     on_standalone: Callable[[], None]
     #: awaited before a container is removed, with its id; returns within half a minute
     before_removal: Callable[[str], Awaitable[None]]
+    #: what is wrong with the daemon's other parts; asked before each heartbeat
+    list_faults: Callable[[], Iterable[Fault]] = tuple
 
 
 class Agent:
@@ -116,6 +120,8 @@ class Agent:
         self._watch = EngineWatch(
             ports.engine, config, ports.random, cluster_id, hooks.on_standalone
         )
+        self.oom_kills = self._watch.oom_kills
+        self._faults = StandingFaults()
         self._homes = HomeMemory(ports.disk, cluster_id)
         self._leases = LeaseKeeper(ports.disk, cluster_id)
         #: rung when the worker was told something
@@ -366,9 +372,17 @@ class Agent:
             describe=self._describe,
             is_engine_reachable=self._takes_tasks,
             on_answer=self._leases.renew,
+            check_health=self._check_health,
         )
         logs = LogServer(self._ports.engine, self._ports.clock, self._config, find_container)
         return SessionLoop(worker, self._hooks.connect, node, logs, self._config)
+
+    def _check_health(self) -> NodeHealth:
+        now = asyncio.get_running_loop().time()
+        # Without an engine much fails.  That must not count as standing once it is back.
+        faults = (*self._hooks.list_faults(), *self.oom_kills.list_faults(now))
+        standing = self._faults.select(faults if self._watch.is_reachable else (), now)
+        return NodeHealth(wall=self._ports.clock.wall(), faults=standing)
 
     def _on_session(self, message: SessionMessage) -> None:
         if self._hooks.on_session(message):

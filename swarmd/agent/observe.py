@@ -10,6 +10,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 
+from swarmd.agent.faults import OomKills
 from swarmd.agent.task import signalled
 from swarmd.agent.waiting import SteadyClock, closing, first_end
 from swarmd.agent.worker import Worker
@@ -17,8 +18,8 @@ from swarmd.config import AgentConfig
 from swarmd.errors import EngineError
 from swarmd.lib.backoff import Backoff
 from swarmd.lib.bell import Bell
-from swarmd.model.ids import ClusterID, TaskID
-from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.ids import ClusterID, ServiceID, TaskID
+from swarmd.model.labels import SERVICE_ID_LABEL, TASK_ID_LABEL
 from swarmd.ports import Engine, EngineEvent, EngineInfo, Random, Timestamp
 from swarmd.wire.container import CLUSTER_LABEL
 
@@ -60,6 +61,7 @@ class EngineWatch:
         #: set after the first call to the engine, successful or not
         self.was_asked = asyncio.Event()
         self._suspicion = Bell()
+        self.oom_kills = OomKills()
 
     def suspect(self) -> None:
         """Schedule a health check of the engine, because a call got no response."""
@@ -151,10 +153,19 @@ class EngineWatch:
         async with closing(self._engine.events()) as events:
             async for event in events:
                 if self._is_telling(event):
+                    self._count_oom_kills(event)
                     _pass_on(event, worker, clock.now())
                     changed()
                 elif event.action in _PLAIN and TASK_ID_LABEL not in event.labels:
                     self._on_standalone()
+
+    def _count_oom_kills(self, event: EngineEvent) -> None:
+        task_id = TaskID(event.labels[TASK_ID_LABEL])
+        if event.action == "oom":
+            service_id = ServiceID(event.labels.get(SERVICE_ID_LABEL, ""))
+            self.oom_kills.record(service_id, task_id, asyncio.get_running_loop().time())
+        elif event.action in ("die", "destroy"):
+            self.oom_kills.forget(task_id)
 
     def _is_telling(self, event: EngineEvent) -> bool:
         return (

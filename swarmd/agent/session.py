@@ -31,6 +31,7 @@ from swarmd.model.assignment import (
     StatusReport,
     StatusUpdate,
 )
+from swarmd.model.faults import NodeHealth
 from swarmd.model.ids import TaskID
 from swarmd.model.node import NodeDescription
 from swarmd.ports import Random, Timestamp
@@ -57,6 +58,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     is_engine_reachable: Callable[[], bool]
     #: called when the leader has answered, with the time at which it was asked
     on_answer: Callable[[Timestamp], None] = lambda _: None
+    check_health: Callable[[], NodeHealth | None] = lambda: None
 
 
 class _Session:
@@ -177,6 +179,7 @@ class SessionLoop:
                 description=self._node.describe(),
                 engine_reachable=self._node.is_engine_reachable(),
                 interrupted=tuple(_as_shown(u, clock) for u in queued if u.status.is_interrupted),
+                health=self._node.check_health(),
             )
             sent_at = clock.now()
             async with closing(client.open(request)) as stream:
@@ -232,7 +235,11 @@ class SessionLoop:
             self._node.on_answer(sent_at)
 
     def _beat_of(self, session: _Session) -> Heartbeat:
-        return Heartbeat(session_id=session.id, engine_reachable=self._node.is_engine_reachable())
+        return Heartbeat(
+            session_id=session.id,
+            engine_reachable=self._node.is_engine_reachable(),
+            health=self._node.check_health(),
+        )
 
     async def _follow_assignments(
         self,

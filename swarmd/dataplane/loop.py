@@ -7,7 +7,7 @@ leader answers, the node keeps its last data plane.
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Collection, Iterable, Sequence, Set
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence, Set
 from functools import partial
 
 import msgspec
@@ -33,6 +33,7 @@ from swarmd.ingress.virtual_ips.ipv6_nat import IPv6Nat
 from swarmd.ingress.virtual_ips.loop import VipLoop
 from swarmd.lib.repairs import Kept, Repairs
 from swarmd.model.assignment import SessionMessage
+from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.networking.dataplane import (
     DataPlane,
@@ -342,6 +343,15 @@ class DataPlanes:
         loops = (self._mesh, self._overlay, self._prober, self._tunnel_prober, self._resolver)
         known = [warning for one in (*loops, self._ipv6_nat) for warning in one.warnings]
         return (*self._repairs.warnings(known), *self.proxy.warnings)
+
+    def list_faults(self) -> Iterator[Fault]:
+        """The warnings about networks and ports that can make clients fail."""
+        for prober in (self._prober, self._tunnel_prober):
+            yield from prober.list_faults(self._delivery.is_behind_nat)
+        known = (*self._mesh.port_warnings, *self._resolver.warnings)
+        if warnings := self._repairs.warnings(known):
+            detail = "; ".join(warning.removeprefix("WARNING: ") for warning in warnings)
+            yield Fault(kind=FaultKind.NETWORK, detail=detail)
 
     @property
     def kept(self) -> Kept:

@@ -13,6 +13,7 @@ Pure:
 
     sessions       tracks which nodes are alive
     session_facts  managers, roles and periods, from the records
+    reports        the nodes' standing faults and clocks
     clones         detects hosts that share a node identity
     nodes          updates node records from sessions
     assignments    the tasks that each node must have

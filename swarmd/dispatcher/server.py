@@ -29,6 +29,7 @@ from swarmd.dispatcher.nodes import (
     without_engine,
 )
 from swarmd.dispatcher.payloads import payload_for
+from swarmd.dispatcher.reports import NodeReports
 from swarmd.dispatcher.session_facts import (
     heartbeat_period_s,
     held_lost,
@@ -101,6 +102,7 @@ class Dispatcher:
         self._slowdown = 1
         self._sessions = Sessions(self._period_s(store.view()))
         self._clones = Clones()
+        self.reports = NodeReports()
         #: called when a node is no longer silent
         self.on_heard: Callable[[], None] = lambda: None
         #: the streams of the data plane, which tasks anywhere may change, and all others
@@ -178,6 +180,7 @@ class Dispatcher:
             expired = self._sessions.expire(self._clock.monotonic())
             for one in expired:
                 self._clones.forget(one.node_id)
+                self.reports.forget(one.node_id)
                 self._probed.discard(one.node_id)
             if self._sessions.is_in_doubt and not was_in_doubt:
                 log.warning(
@@ -269,6 +272,7 @@ class Dispatcher:
         node_id = NodeID(peer.node_id)
         session_id = id_of(self._random.token(16))
         old = self._sessions.register(node_id, session_id, self._clock.monotonic())
+        self.reports.record(node_id, request.health, self._store.now())
         if old:
             # Its streams find that they are not current any more, and end.
             self._streams.wake(node_id)
@@ -304,6 +308,7 @@ class Dispatcher:
         was_silent = self.is_silent(node_id)
         if not self._sessions.beat(node_id, beat.session_id, self._clock.monotonic()):
             raise NotPermittedError("session invalid")
+        self.reports.record(node_id, beat.health, self._store.now())
         if was_silent:
             self.on_heard()
         node = self._store.view().node(node_id)

@@ -3,6 +3,8 @@
 problem      what a problem is
 find         the whole list, and which problem follows from which
 hosts        nodes, managers and disks
+node_faults  what nodes report: proxies, networks, crashing loops, OOM kills
+paths        blocked paths of the overlay networks
 services     missing replicas and crash loops
 losses       slots that have lost their data
 deployments  failed updates and deployments

@@ -7,6 +7,8 @@ from msgspec.structs import replace
 
 from swarmd.health import deployments, hosts, jobs, upkeep
 from swarmd.health.losses import find_losses
+from swarmd.health.node_faults import find_node_faults, list_reported
+from swarmd.health.paths import find_blocked_paths
 from swarmd.health.problem import PLANNED, SLOW, Facts, Finding, Problem, Topic, of_service
 from swarmd.health.services import Examiner, service_key
 from swarmd.health.writers import find_foreign_writers, find_unchecked_nodes
@@ -68,6 +70,9 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
     yield from hosts.findings(view, facts, now)
     yield from find_losses(view, now)
     yield from find_unchecked_nodes(view, facts)
+    reported = list_reported(view, facts)
+    yield from find_node_faults(view, reported)
+    yield from find_blocked_paths(view, reported)
     judge = Judge(view, now)
     examiner = Examiner(judge)
     for service in view.services().values():

@@ -6,6 +6,7 @@ from enum import StrEnum
 
 import msgspec
 
+from swarmd.dispatcher.reports import NodeReport
 from swarmd.model.cluster import HOUR
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL
@@ -41,6 +42,11 @@ class Topic(StrEnum):
     LOGIN = "login"
     RECEIVER = "receiver"
     WRITER = "writer"
+    PROXY = "proxy"
+    NETWORK = "network"
+    DAEMON = "daemon"
+    MEMORY = "memory"
+    TOKEN = "token"  # noqa: S105
 
 
 class Problem(msgspec.Struct, frozen=True, kw_only=True):
@@ -89,6 +95,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     writers: Mapping[NodeID, Sequence[Writer]] = {}
     #: the nodes that were asked for their writers, and have not answered
     unchecked: AbstractSet[NodeID] = frozenset()
+    #: from the last heartbeats; older nodes have none
+    reports: Mapping[NodeID, NodeReport] = {}
 
 
 def stack_of(view: View, service: Service) -> str:

@@ -1,9 +1,10 @@
-"""The leader's facts beside the records: the nodes' disks and writers, and which managers answer."""
+"""The leader's facts beside the records: the nodes' disks, writers and faults, and which managers answer."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 
 from swarmd.autoscale.loop import CollectUsage
+from swarmd.dispatcher.reports import NodeReports
 from swarmd.health.find import Found, find
 from swarmd.health.problem import Facts
 from swarmd.health.writers import list_checkable_nodes, list_guarded_tasks
@@ -32,7 +33,9 @@ class Survey:
         usage: CollectUsage,
         crypto: Crypto,
         writers: CollectWriters | None = None,
+        reports: NodeReports | None = None,
     ) -> None:
+        self._reports = reports or NodeReports()
         self._store, self._raft, self._usage, self._crypto = store, raft, usage, crypto
         self._disks: Mapping[NodeID, DiskSpace] = {}
         self._disks_fresh_until: Seconds = float("-inf")
@@ -92,5 +95,6 @@ class Survey:
             unreachable=unreachable,
             writers=self._writers,
             unchecked=self._unchecked,
+            reports=self._reports.by_node,
         )
         return find(view, facts, self._crypto, self._store.now())

@@ -104,6 +104,11 @@ class HostMesh:
         return (*self._reservations.warnings, *([unguarded] if self._ipv6_problem else []))
 
     @property
+    def port_warnings(self) -> tuple[str, ...]:
+        """Warnings about published ports that other programs use."""
+        return self._reservations.warnings
+
+    @property
     def lacks_ports(self) -> bool:
         """Whether other programs use some published ports."""
         return self._reservations.lacks_ports

@@ -64,6 +64,11 @@ class MeshLoop:
         """Warnings about published ports that this node does not serve."""
         return (*self._host.warnings, *self.relaying.warnings)
 
+    @property
+    def port_warnings(self) -> tuple[str, ...]:
+        """Those of the warnings that concern IPv4 clients."""
+        return self._host.port_warnings
+
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane, which must exclude backends known to be dead."""
         before, self._plane = self._plane, plane

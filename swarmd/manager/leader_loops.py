@@ -54,7 +54,9 @@ class LeaderLoops:
         #: rung when a loop that has not started may have work
         self._need = Bell()
         self._ordering = Ordering(store, ports, self.routes.take_certificates, self._need.ring)
-        self.survey = Survey(store, raft, node.usage, ports.crypto, node.writers)
+        self.survey = Survey(
+            store, raft, node.usage, ports.crypto, node.writers, reports=self.dispatcher.reports
+        )
         self._notifications = Notifications(store, self.survey, ports, self.dispatcher.logs.read)
         self._supervise = ports.supervise
 

@@ -41,6 +41,7 @@ The other packages share these types.
     payload            secrets and configs
     limits             their maximum sizes
     stack              revisions of stacks, and saved plans
+    faults             what a node reports of its own faults
     assignment         messages between dispatcher and agent
 
     validation/        checks of a spec

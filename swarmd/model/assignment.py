@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
 from swarmd.model.cluster import Demoted
+from swarmd.model.faults import NodeHealth
 from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import Availability, NodeDescription, Role
 from swarmd.model.service import StoredSpec
@@ -45,6 +46,7 @@ class SessionRequest(Record, frozen=True, kw_only=True):
     engine_reachable: bool = True
     #: unreported ends of tasks that the host stopped: the leader must not take them for running
     interrupted: tuple[StatusUpdate, ...] = ()
+    health: NodeHealth | None = None
 
 
 class SessionMessage(Record, frozen=True, kw_only=True):
@@ -82,10 +84,11 @@ class SessionMessage(Record, frozen=True, kw_only=True):
 
 
 class Heartbeat(Record, frozen=True, kw_only=True):
-    """Sent every period; also says whether the engine answers."""
+    """Sent every period; also says whether the engine answers, and what else is wrong."""
 
     session_id: str
     engine_reachable: bool
+    health: NodeHealth | None = None
 
 
 class Assignments(Record, frozen=True, kw_only=True):

@@ -1,14 +1,25 @@
-"""What the daemon knows of its node, for the node's description."""
+"""What the daemon knows of its node, for the node's description and its heartbeats."""
+
+from collections.abc import Iterator
 
 import msgspec
 
 from swarmd.agent.description import NodeFacts
 from swarmd.dataplane.loop import DataPlanes
+from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.node import TLSInfo
 from swarmd.net.addresses import split_address
 from swarmd.peers.identity import Identity
 from swarmd.ports import Address, Crypto
+from swarmd.ports.bundle import Ports
 from swarmd.store.entry import FEATURE_LEVEL
+
+
+def list_faults(ports: Ports, planes: DataPlanes) -> Iterator[Fault]:
+    """What is wrong with the node's own parts at this moment."""
+    if crashing := ports.crashing():
+        yield Fault(kind=FaultKind.CRASHING_LOOP, detail="; ".join(crashing))
+    yield from planes.list_faults()
 
 
 def current_facts(

@@ -37,7 +37,7 @@ from swarmd.net.addresses import join_address
 from swarmd.net.serve import Handler, serve
 from swarmd.node.certificate_renewal import CertificateRenewal
 from swarmd.node.container_inventory import InventoryCache, InventorySource
-from swarmd.node.facts import current_facts
+from swarmd.node.facts import current_facts, list_faults
 from swarmd.node.gossip_setup import new_gossip, seeds
 from swarmd.node.gossip_verdicts import Liveness
 from swarmd.node.identity_writer import IdentityWriter
@@ -159,6 +159,7 @@ class Node:
                 on_engine=self._on_engine,
                 on_standalone=self._on_standalone,
                 before_removal=self.keeper.before_removal,
+                list_faults=partial(list_faults, ports, self.planes),
             ),
             settings.agent,
             node_id=identity.node_id,

@@ -3,12 +3,13 @@
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Set
+from collections.abc import Callable, Iterator, Set
 
 from swarmd.lib.bell import Bell
 from swarmd.lib.layered import Members
+from swarmd.model.faults import MAX_FAULTS_PER_KIND, Fault, FaultKind
 from swarmd.model.ids import NodeID
-from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.dataplane import DataPlane, PlaneNode
 from swarmd.model.networking.dataplane_diff import is_same_but_tasks, narrowed
 from swarmd.overlay.reachability import Reachability, addresses_of
 from swarmd.ports.resolver import Probe
@@ -58,19 +59,37 @@ class Prober:
             return ()
         first = min(nodes, key=lambda node: node.data_path)
         others = f" and {len(nodes) - 1} more" if len(nodes) > 1 else ""
+        warning = (
+            f"WARNING: no packet of the {self._kind} networks comes back from {first.data_path}{others}: "
+            f"this node prefers tasks on other nodes. {self._advise(first)}"
+        )
+        return (warning,)
+
+    def list_faults(self, is_behind_nat: Callable[[PlaneNode | None], bool]) -> Iterator[Fault]:
+        """Faults for the nodes that do not answer probes, as many as a report can hold."""
+        plane = self._plane
+        silent = sorted(
+            filter(None, map(plane.node, self._silent)),
+            key=lambda node: (is_behind_nat(node), node.id),
+        )
+        for node in silent[:MAX_FAULTS_PER_KIND]:
+            ends = (plane.node_id, node.id)
+            yield Fault(
+                kind=FaultKind.ENCRYPTED_PATH if self._is_encrypted else FaultKind.OVERLAY_PATH,
+                subject=node.id,
+                detail=self._advise(node),
+                behind_nat=tuple(end for end in ends if is_behind_nat(plane.node(end))),
+            )
+
+    def _advise(self, node: PlaneNode) -> str:
+        if not self._is_encrypted and node.id not in self._plane.direct_paths():
+            return _OTHER_FAMILY
         port, advice = (
-            (first.tunnel_port, _BOTH_BEHIND_NAT)
+            (node.tunnel_port, _BOTH_BEHIND_NAT)
             if self._is_encrypted
             else (self._plane.vxlan_port, _BEHIND_NAT)
         )
-        remedy = f"Open {port}/udp between the hosts, in both directions. {advice}"
-        if not self._is_encrypted and first.id not in self._plane.direct_paths():
-            remedy = _OTHER_FAMILY
-        warning = (
-            f"WARNING: no packet of the {self._kind} networks comes back from {first.data_path}{others}: "
-            f"this node prefers tasks on other nodes. {remedy}"
-        )
-        return (warning,)
+        return f"Open {port}/udp between the hosts, in both directions. {advice}"
 
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane."""

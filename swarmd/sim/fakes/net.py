@@ -33,6 +33,8 @@ class Fabric:
         self.loop, self.chance, self.trace = loop, chance, trace
         #: (from host, to host): nothing passes
         self.cut: set[tuple[str, str]] = set()
+        #: pairs of hosts between which only the overlay networks are blocked
+        self.blocked_overlays: set[frozenset[str]] = set()
         #: chance of a datagram to be lost, doubled, late
         self.loss = self.double = self.late = 0.0
         self.listeners: dict[tuple[str, int], _Listener] = {}

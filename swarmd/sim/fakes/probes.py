@@ -48,6 +48,8 @@ class Probes:
             target = kernel.forwarding.get((device, mac))
             if known == address and device.startswith(VXLAN_PREFIX) and target is not None:
                 there = self._host.world_host(target)
+                if {self._host.name, there.name} in self._fabric.blocked_overlays:
+                    break
                 is_open = passes(self._host.name, there.name) and passes(
                     there.name, self._host.name
                 )

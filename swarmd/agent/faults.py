@@ -1,0 +1,71 @@
+"""Decides which of a node's faults the leader is told of, and counts OOM kills.
+
+Times are on the event loop's clock.
+"""
+
+import itertools
+from collections import Counter, deque
+from collections.abc import Iterable, Iterator
+
+from msgspec.structs import replace
+
+from swarmd.model.faults import MAX_DETAIL_CHARS, MAX_FAULTS_PER_KIND, Fault, FaultKind
+from swarmd.model.ids import ServiceID, TaskID
+from swarmd.ports import Seconds
+
+#: Most faults pass sooner, such as those of a restart.  It is a little under two heartbeats.
+_MIN_AGE_S: Seconds = 9.0
+#: OOM kills are a fault for twice the longest pause between them, within these bounds.
+_MIN_OOM_S, _MAX_OOM_S = 90.0, 3600.0
+_MAX_KILL_TIMES = 100
+
+
+class StandingFaults:
+    """Remembers since when each fault lasts, so that a new leader need not wait for it again."""
+
+    def __init__(self) -> None:
+        self._since: dict[tuple[str, str], Seconds] = {}
+
+    def select(self, faults: Iterable[Fault], now: Seconds) -> tuple[Fault, ...]:
+        """Take all current faults, and return those to report."""
+        current = {(fault.kind, fault.subject): fault for fault in faults}
+        self._since = {key: self._since.get(key, now) for key in current}
+        selected, counts = [], Counter[str]()
+        for key, fault in current.items():
+            age_s = now - self._since[key]
+            if age_s >= _MIN_AGE_S and counts[fault.kind] < MAX_FAULTS_PER_KIND:
+                counts[fault.kind] += 1
+                detail = fault.detail[:MAX_DETAIL_CHARS]
+                selected.append(replace(fault, detail=detail, age_s=int(age_s)))
+        return tuple(selected)
+
+
+class OomKills:
+    """Counts the engine's `oom` events.  A container survives the kill of a child process."""
+
+    def __init__(self) -> None:
+        #: since the daemon started, with the kills of main processes
+        self.totals = Counter[ServiceID]()
+        self._counts = Counter[TaskID]()
+        self._times: dict[TaskID, deque[Seconds]] = {}
+
+    def record(self, service_id: ServiceID, task_id: TaskID, now: Seconds) -> None:
+        """Count one kill."""
+        self.totals[service_id] += 1
+        self._counts[task_id] += 1
+        self._times.setdefault(task_id, deque(maxlen=_MAX_KILL_TIMES)).append(now)
+
+    def forget(self, task_id: TaskID) -> None:
+        """Drop a task whose container has ended.  Its status tells of that."""
+        self._times.pop(task_id, None)
+        self._counts.pop(task_id, None)
+
+    def list_faults(self, now: Seconds) -> Iterator[Fault]:
+        """A fault for each task whose kills may not be over."""
+        for task_id, times in list(self._times.items()):
+            quiet_s = now - times[-1]
+            pause_s = max((last - first for first, last in itertools.pairwise(times)), default=0)
+            if quiet_s >= _MAX_OOM_S:
+                self.forget(task_id)
+            elif quiet_s < max(_MIN_OOM_S, 2 * pause_s):
+                yield Fault(kind=FaultKind.OOM_KILLS, subject=task_id, count=self._counts[task_id])

@@ -1,0 +1,160 @@
+"""The faults that nodes report of their proxies, networks, loops and containers.  Pure.
+
+A node's own words go only into causes.  Titles and commands are made from the records.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from swarmd.dispatcher.control.published import find_route_blockers
+from swarmd.health.problem import CERTAIN, Facts, Problem, Topic, called, logs_command, of_service
+from swarmd.lib.golang import size_text
+from swarmd.model.faults import Fault, FaultKind
+from swarmd.model.ids import ServiceID, TaskID
+from swarmd.model.node import Node, NodeState
+from swarmd.model.receiver import Severity
+from swarmd.model.routes import is_in_mesh
+from swarmd.model.settings import is_one_off
+from swarmd.model.spec import SECOND
+from swarmd.model.task import Task
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+
+#: The grace time of a reported fault, which has lasted for ten seconds already.
+REPORTED = 15 * SECOND
+
+
+class Reported(NamedTuple):
+    """A fault, the node that has it, and when it began."""
+
+    node: Node
+    fault: Fault
+    since: Timestamp
+
+
+class _Wording(NamedTuple):
+    topic: Topic
+    severity: Severity
+    #: `{}` stands for the node's name
+    title: str
+    #: `{}` stands for the node's id
+    command: str
+
+
+_OF_NODES = {
+    FaultKind.PROXY: _Wording(
+        Topic.PROXY, Severity.CRITICAL, "the proxy of {} fails", "swarmd node logs --tail 50 {}"
+    ),
+    FaultKind.PROXY_PORT: _Wording(
+        Topic.PROXY, Severity.WARNING, "the proxy of {} lacks a port", "swarmd route ls"
+    ),
+    FaultKind.NETWORK: _Wording(
+        Topic.NETWORK, Severity.WARNING, "{} cannot set up a network or port", "swarmd doctor"
+    ),
+    FaultKind.CRASHING_LOOP: _Wording(
+        Topic.DAEMON,
+        Severity.CRITICAL,
+        "a part of swarmd keeps crashing on {}",
+        "swarmd node logs --tail 50 {}",
+    ),
+}
+
+
+def is_working(node: Node) -> bool:
+    """Whether a node's swarmd and engine are up.  Otherwise its outage explains its faults."""
+    return node.status.state is NodeState.READY and node.status.engine_reachable
+
+
+def list_reported(view: View, facts: Facts) -> list[Reported]:
+    """The faults of all working nodes, by host name."""
+    reported = [
+        Reported(node, fault, report.received_at - fault.age_s * SECOND)
+        for node_id, report in facts.reports.items()
+        if report.faults and (node := view.node(node_id)) and is_working(node)
+        for fault in report.faults
+    ]
+    return sorted(reported, key=lambda item: (item.node.hostname, item.node.id))
+
+
+def find_node_faults(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
+    """One problem for each node and kind of fault, and for each service that a fault concerns."""
+    groups = defaultdict[tuple[FaultKind, str], list[Reported]](list)
+    for item in reported:
+        if (kind := FaultKind(item.fault.kind)) in _OF_NODES:
+            groups[kind, item.node.id].append(item)
+    blocker = next(iter(find_route_blockers(view)), None) if groups else None
+    for (kind, node_id), items in groups.items():
+        wording = _OF_NODES[kind]
+        yield Problem(
+            key=f"{kind}/{node_id}",
+            topic=wording.topic,
+            severity=wording.severity,
+            title=wording.title.format(items[0].node.hostname or node_id),
+            cause="; ".join(item.fault.detail for item in items),
+            command=wording.command.format(node_id[:12]),
+            since=min(item.since for item in items),
+            grace=REPORTED,
+            follows=f"route-ports/{blocker.id}" if blocker and kind is FaultKind.PROXY_PORT else "",
+            node_id=node_id,
+        )
+    yield from _find_refused_routes(view, reported)
+    yield from _find_oom_kills(view, reported)
+
+
+def _find_refused_routes(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
+    """Without the proxy's reason, which may quote its configuration."""
+    refusals = (item for item in reversed(reported) if item.fault.kind == FaultKind.REFUSED_ROUTE)
+    for service_id, item in {item.fault.subject: item for item in refusals}.items():
+        if (service := view.service(service_id)) and is_in_mesh(view.spec(service)):
+            problem = Problem(
+                key=f"refused-route/{service.id}",
+                topic=Topic.ROUTE,
+                severity=Severity.CRITICAL,
+                title=f"a route of {service.name} is not served",
+                cause=f"the proxy of {item.node.hostname} refuses its options or its certificate",
+                command="swarmd route ls",
+                since=item.since,
+                grace=REPORTED,
+            )
+            yield of_service(view, service, problem)
+
+
+def _find_oom_kills(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
+    by_service = defaultdict[ServiceID, list[tuple[Task, Reported]]](list)
+    for item in reported:
+        task = view.tasks_on(item.node.id).get(TaskID(item.fault.subject))
+        if (
+            item.fault.kind == FaultKind.OOM_KILLS
+            and task
+            and task.is_wanted
+            and not task.is_terminal
+        ):
+            by_service[task.service_id].append((task, item))
+    for service_id, kills in by_service.items():
+        service = view.service(service_id)
+        if service is None or is_one_off(view.spec(service).labels):
+            continue
+        task, _ = max(kills, key=lambda pair: pair[1].fault.count)
+        count = sum(item.fault.count for _, item in kills)
+        processes = "a process" if count == 1 else f"{count} processes"
+        others = f" and {len(kills) - 1} more" if kills[1:] else ""
+        problem = Problem(
+            key=f"memory/{service_id}",
+            topic=Topic.MEMORY,
+            title=f"{service.name} runs out of memory",
+            cause=f"the kernel has killed {processes} inside {called(view, task)}{others}. "
+            f"{_advise_on_memory(view, task)}",
+            command=logs_command(task),
+            since=min(item.since for _, item in kills),
+            grace=CERTAIN,
+            task_id=task.id,
+        )
+        yield of_service(view, service, problem)
+
+
+def _advise_on_memory(view: View, task: Task) -> str:
+    resources = view.spec_of(task).task_template.resources
+    if limit := resources and resources.limits and resources.limits.memory_bytes:
+        return f"Raise its memory limit of {size_text(limit)}, or let it use less"
+    return "It has no memory limit, so its host is short of memory"

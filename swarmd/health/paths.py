@@ -1,0 +1,110 @@
+"""Blocked paths of the overlay networks, and the services that they cut off.  Pure.
+
+All blocked paths of a kind are one incident, since one firewall can block thousands.  A node behind
+NAT has such paths by design, so these count only while they cut off a service.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+
+from swarmd.health.node_faults import REPORTED, Reported, is_working
+from swarmd.health.problem import Problem, Topic, of_service
+from swarmd.model.faults import FaultKind
+from swarmd.model.ids import NetworkID, NodeID, ServiceID
+from swarmd.model.receiver import Severity
+from swarmd.model.task import Task
+from swarmd.store.view import View
+
+_TRAFFIC = {FaultKind.OVERLAY_PATH: "overlay", FaultKind.ENCRYPTED_PATH: "encrypted"}
+
+
+def find_blocked_paths(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
+    """A warning for the paths, and a critical effect for each service that a node cannot reach."""
+    for kind in _TRAFFIC:
+        paths = [
+            item
+            for item in reported
+            if item.fault.kind == kind and item.fault.subject != item.node.id
+            if (target := view.node(item.fault.subject)) and is_working(target)
+        ]
+        if paths:
+            yield from _examine(view, kind, paths)
+
+
+def _examine(view: View, kind: FaultKind, paths: Sequence[Reported]) -> Iterator[Problem]:
+    blocked = defaultdict[NodeID, set[str]](set)
+    for path in paths:
+        blocked[path.node.id].add(path.fault.subject)
+    harmful: list[Reported] = []
+    cut_off: dict[ServiceID, Reported] = {}
+    for path in paths:
+        networks = _list_used_networks(view, path)
+        service_ids = [
+            task.service_id
+            for task in filter(_is_serving, view.tasks_on(path.fault.subject).values())
+            if any(attachment.network_id in networks for attachment in task.attachments)
+            and _runs_only_on(view, task.service_id, blocked[path.node.id])
+        ]
+        for service_id in service_ids:
+            cut_off.setdefault(service_id, path)
+        if service_ids or not path.fault.behind_nat:
+            harmful.append(path)
+    if not harmful:
+        return
+    yield Problem(
+        key=kind.value,
+        topic=Topic.NETWORK,
+        title=f"{_TRAFFIC[kind]} traffic is blocked between {_name_ends(view, harmful)}",
+        cause=harmful[0].fault.detail,
+        command="swarmd doctor",
+        since=min(path.since for path in harmful),
+        grace=REPORTED,
+    )
+    for service_id, path in cut_off.items():
+        if service := view.service(service_id):
+            problem = Problem(
+                key=f"{kind}/{service_id}",
+                topic=Topic.NETWORK,
+                severity=Severity.CRITICAL,
+                title=f"{service.name} cannot be reached from {path.node.hostname}",
+                cause=f"no {_TRAFFIC[kind]} traffic passes from there to the nodes of its tasks",
+                command=f"swarmd service ps {service.name}",
+                since=path.since,
+                grace=REPORTED,
+                follows=kind.value,
+            )
+            yield of_service(view, service, problem)
+
+
+def _is_serving(task: Task) -> bool:
+    return task.is_wanted and task.is_ready
+
+
+def _runs_only_on(view: View, service_id: ServiceID, node_ids: set[str]) -> bool:
+    tasks = filter(_is_serving, view.tasks_of(service_id).values())
+    return all(task.node_id in node_ids for task in tasks)
+
+
+def _list_used_networks(view: View, path: Reported) -> set[NetworkID]:
+    """The networks in which the reporting node may have clients that take this path."""
+    tasks = (task for task in view.tasks_on(path.node.id).values() if task.is_running)
+    attached = {attachment.network_id for task in tasks for attachment in task.attachments}
+    is_entry = path.node.id not in path.fault.behind_nat
+    return {
+        network.id
+        for network in view.networks().values()
+        if (is_entry if network.is_ingress else network.id in attached)
+        and not network.spec.is_node_local
+        and network.spec.is_encrypted == (path.fault.kind == FaultKind.ENCRYPTED_PATH)
+    }
+
+
+def _name_ends(view: View, paths: Sequence[Reported]) -> str:
+    pairs = {frozenset((path.node.id, NodeID(path.fault.subject))) for path in paths}
+    counts = Counter(node_id for pair in pairs for node_id in pair)
+    if len(pairs) == 1:
+        return " and ".join(sorted(view.nodes()[node_id].hostname for node_id in counts))
+    ((node_id, count),) = counts.most_common(1)
+    if count == len(pairs):
+        return f"{view.nodes()[node_id].hostname} and {count} other nodes"
+    return f"{len(pairs)} pairs of nodes"

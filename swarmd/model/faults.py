@@ -1,0 +1,52 @@
+"""The standing faults that a node reports with each heartbeat.  None of this is stored."""
+
+from enum import StrEnum
+
+from swarmd.model.base import Record
+from swarmd.model.ids import NodeID
+from swarmd.ports import Timestamp
+
+#: Limits of one report.  A node keeps them, and the leader enforces them.
+MAX_FAULTS_PER_KIND, MAX_DETAIL_CHARS = 16, 300
+
+
+class FaultKind(StrEnum):
+    """What has failed.  Each comment names the fault's subject."""
+
+    #: none
+    PROXY = "proxy"
+    #: a port of routes that something else has taken
+    PROXY_PORT = "proxy-port"
+    #: the id of a service whose route the proxy refuses
+    REFUSED_ROUTE = "refused-route"
+    #: the id of a node that answers no probe
+    OVERLAY_PATH = "overlay-path"
+    ENCRYPTED_PATH = "encrypted-path"
+    #: none
+    NETWORK = "network"
+    #: none
+    CRASHING_LOOP = "crashing-loop"
+    #: the id of a task
+    OOM_KILLS = "oom-kills"
+
+
+class Fault(Record, frozen=True, kw_only=True):
+    """One fault of a node.  Its kind and subject stay the same while it lasts."""
+
+    #: a `FaultKind`; the leader ignores those of a newer node
+    kind: str
+    subject: str = ""
+    detail: str = ""
+    count: int = 0
+    #: of a path: which of its two ends are behind NAT
+    behind_nat: tuple[NodeID, ...] = ()
+    #: for how long the node has had it
+    age_s: int = 0
+
+
+class NodeHealth(Record, frozen=True, kw_only=True):
+    """What a node reports.  An older node sends none, and an older leader ignores it."""
+
+    #: the host's wall clock
+    wall: Timestamp
+    faults: tuple[Fault, ...] = ()

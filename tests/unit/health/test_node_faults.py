@@ -1,0 +1,81 @@
+"""The faults that nodes report, on a simulated swarm of three managers."""
+
+import pytest
+
+from swarmd.dataplane.withdrawal_delivery import Delivery
+from swarmd.dispatcher.reports import NodeReport
+from swarmd.model.faults import Fault, FaultKind
+from tests.unit.health.notify.test_loop import add, change_leader, titles
+from tests.unit.health.test_find import CREATE, found, listed, only
+from tests.unit.stacks.simulated import Shop
+
+pytestmark = pytest.mark.slow
+
+
+def block(shop: Shop, *pairs: str) -> None:
+    shop.swarm.world.fabric.blocked_overlays = {frozenset(pair.split()) for pair in pairs}
+
+
+def pinned(host: str) -> dict[str, object]:
+    return {"deploy": {"placement": {"constraints": [f"node.hostname=={host}"]}}}
+
+
+def test_a_blocked_overlay_is_one_incident_with_the_services_that_it_cuts_off(shop: Shop) -> None:
+    add(shop)
+    add(shop, "team", "--stack shop")
+    shop.deploy({"db": pinned("h3"), "web": {"deploy": {"mode": "global"}}})
+    shop.wait(10)
+    block(shop, "h2 h3")
+    shop.wait(40)
+    assert listed(shop) == [
+        "critical: overlay traffic is blocked between h2 and h3",
+        "  critical: shop_db cannot be reached from h2",
+    ]
+    assert "Open 4789/udp between the hosts" in shop("status").out
+    assert titles(shop) == ["overlay traffic is blocked between h2 and h3"]
+    assert titles(shop, "team") == ["shop_db cannot be reached from h2"]
+    change_leader(shop)
+    assert len(listed(shop)) == 2
+    block(shop, "h1 h2", "h1 h3")
+    shop.ok("service rm shop_db")
+    shop.wait(25)
+    assert listed(shop) == ["warning: overlay traffic is blocked between h1 and 2 other nodes"]
+    block(shop)
+    shop.wait(10)
+    assert listed(shop) == []
+
+
+def test_paths_to_a_node_behind_nat_count_only_if_a_service_needs_them(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    third_id = shop.swarm.third.node_id
+    monkeypatch.setattr(Delivery, "is_behind_nat", lambda _, node: node.id == third_id)
+    block(shop, "h1 h3", "h2 h3")
+    shop.ok(f"{CREATE} near -p 81:80 --constraint node.hostname==h1 busybox")
+    shop.wait(30)
+    assert listed(shop) == []
+    shop.ok(f"{CREATE} far -p 82:80 --constraint node.hostname==h3 busybox")
+    shop.wait(5)
+    assert listed(shop)[1:] == ["  critical: far cannot be reached from h1"]
+
+
+def test_oom_kills_inside_a_task_are_counted_without_a_write(shop: Shop) -> None:
+    shop.ok(f"{CREATE} web --limit-memory 384M --constraint node.hostname==h3 busybox")
+    shop.wait(15)
+    engine, version = shop.swarm.third.engine, shop.view.index
+    (container,) = engine.containers.values()
+    for _ in range(3):
+        shop.swarm.loop.call_soon(engine.tell, container, "oom")
+        shop.wait(6)
+    assert listed(shop) == ["warning: web runs out of memory"]
+    assert only(shop)["Cause"].startswith(
+        "the kernel has killed 3 processes inside web.1 on h3. Raise its memory limit of 384MiB"
+    )
+    assert shop.view.index == version
+    # Only the task's own node is believed.
+    claim = NodeReport(faults=(Fault(kind=FaultKind.OOM_KILLS, subject=only(shop)["TaskID"]),))
+    assert found(shop, reports={shop.swarm.third.node_id: claim}).problems
+    assert not found(shop, reports={shop.swarm.second.node_id: claim}).problems
+    shop.ok("service update -d --limit-memory 1G web")
+    shop.wait(5)
+    assert listed(shop) == []
