@@ -213,5 +213,5 @@ def test_an_outage_counts_once_and_the_orders_that_it_interrupted_come_first(sho
 def test_a_bug_fails_its_order(shop: Shop, ca: SimAcme, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(ca, "finish", None)
     monkeypatch.setattr("swarmd.lib.tasks.log.disabled", True)
-    do(shop, create("web", "--route a.test:80"), wait_s=15)
+    do(shop, ON, create("web", "--route a.test:80"), wait_s=15)
     assert "internal error (TypeError)" in shop.ok("route ls")
