@@ -33,6 +33,8 @@ class Stopping(Record, frozen=True, kw_only=True):
     is_foreign: bool = False
     #: its slot's lease has expired
     is_fenced: bool = False
+    #: of the check that it failed; the checks during its stop tell only of the stop
+    health_output: str = ""
 
 
 class HookRun(Record, frozen=True, kw_only=True):

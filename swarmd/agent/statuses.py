@@ -21,7 +21,8 @@ def ended(local: Local, state: TaskState, err: str, container: Container | None 
     before = local.memory.status
     seen = before.container
     if container is not None:
-        output = container.health_output if err.endswith(UNHEALTHY) else ""
+        first = local.memory.stopping.health_output if local.memory.stopping else ""
+        output = (first or container.health_output) if err.endswith(UNHEALTHY) else ""
         seen = ContainerStatus(
             container_id=container.id, exit_code=container.exit_code, health_output=output
         )

@@ -424,7 +424,9 @@ def _stopping(local: Local, now: Timestamp, rules: Rules, **why: bool) -> Stoppi
     is_serving = local.state is TaskState.RUNNING and bool(local.task.attachments)
     signal_at = now + (rules.signal_delay if is_serving else 0)
     kill_at = signal_at + _grace(local)
-    return Stopping(signal_at=signal_at, kill_at=kill_at, is_led_away=not is_serving, **why)
+    stopping = Stopping(signal_at=signal_at, kill_at=kill_at, is_led_away=not is_serving, **why)
+    output = local.container.health_output if local.container and stopping.is_unhealthy else ""
+    return msgspec.structs.replace(stopping, health_output=output)
 
 
 def is_working(local: Local) -> bool:

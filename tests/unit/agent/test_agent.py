@@ -183,3 +183,19 @@ async def test_the_node_hears_each_time_that_the_engine_was_found() -> None:
         assert world.finds == 1
         world.engine.back()
         await until(lambda: world.finds == 2)
+
+
+@in_virtual_time
+async def test_a_hung_task_is_explained_by_the_check_that_it_failed_and_not_by_its_stop() -> None:
+    world = World()
+    world.machine.health, world.machine.is_stubborn = "healthy", True
+    async with world.running():
+        await until(lambda: world.sessions)
+        world.manager.want(task(1))
+        await until(lambda: world.shows(1, "running"))
+        world.machine.change("c1", "health_status", health="unhealthy", health_output="timed out")
+        await until(lambda: world.machine.signals)
+        world.machine.change("c1", "exec_die", health_output="Connection refused")
+        await asyncio.sleep(15)
+        assert world.shows(1, "failed")
+        assert world.manager.statuses[TaskID("t1")].container.health_output == "timed out"
