@@ -5,10 +5,10 @@ route is a backend with spare server slots, whose addresses change without a rel
 """
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from hashlib import blake2b
 
-from swarmd.haproxy import passwords, shares, unanswered
+from swarmd.haproxy import passwords, request_log, shares, unanswered
 from swarmd.haproxy.build import Lua
 from swarmd.haproxy.shares import Kind
 from swarmd.lib.sites import BEGINS, path_key, stem
@@ -108,6 +108,7 @@ regsub('\\x5c',/,g),regsub(/+,/,g),regsub([?],_,g) if is_vague
     default_backend unknown
 
 backend unknown
+    http-request set-log-level silent
     http-request return status 404 content-type text/plain string "404 No route\\n"
 """
 
@@ -151,7 +152,9 @@ def files(
         _START.format(
             folder=folder, socket=WORKER_SOCKET, client_s=max(60, client_s), load_lua=load_lua
         ),
+        request_log.SECTIONS,
         f"frontend {FRONTEND}",
+        *_indented(request_log.FRONTEND_RULES),
         *_indented(_binds(ports, folder, has_ipv6=has_ipv6)),
         *_indented(_challenges(table, folder)),
         *_indented(_client(table.trusted, folder)),
@@ -174,6 +177,7 @@ def files(
         "swarmd.lua": [
             _BEGIN_LUA,
             passwords.LUA,
+            request_log.LUA,
             unanswered.LUA,
             unanswered.FILTER_LUA if lua is Lua.FILTERS else "",
         ],
@@ -196,7 +200,7 @@ def files(
     return {name: "".join(f"{line}\n" for line in text) for name, text in found.items()}
 
 
-def _indented(lines: Iterator[str]) -> Iterator[str]:
+def _indented(lines: Iterable[str]) -> Iterator[str]:
     return (f"    {line}" for line in lines)
 
 
@@ -269,6 +273,7 @@ def _backend(name: str, route: ProxyRoute, tasks: Tasks, folder: str, lua: Lua) 
         elif lua is not Lua.NONE:
             yield from _indented(unanswered.build_rules(route))
         yield from _indented(shares.rules(route, name, folder))
+        yield from _indented(request_log.BACKEND_RULES)
         yield from _indented(_servers(route, tasks))
 
 

@@ -21,6 +21,7 @@ from swarmd.errors import ProgramError
 from swarmd.haproxy import config
 from swarmd.haproxy.build import WARNINGS, Lua, parse_build
 from swarmd.haproxy.slots import Slots, counts_in
+from swarmd.haproxy.traffic import TrafficReader, count_silent_drops
 from swarmd.haproxy.watchdog import Silence, kill_processes, read_activity
 from swarmd.lib.printable import one_line
 from swarmd.linux import programs
@@ -37,6 +38,7 @@ from swarmd.ports.proxy import (
     Serving,
     Targets,
 )
+from swarmd.ports.traffic import Traffic
 
 _MASTER_SOCKET, _SERVING, _TRIAL = "master.sock", "serving.json", "trial"
 _ANSWER_S: Seconds = 5.0
@@ -61,6 +63,7 @@ class _Generation:
         self.slots: Slots | None = None
         #: as last read, by backend
         self.counts: dict[str, Counts] = {}
+        self.traffic = TrafficReader(self.ask)
         #: since when it accepts no connections
         self.left_at: Seconds | None = None
         #: it was told to end, so it takes no commands
@@ -99,6 +102,7 @@ class _Generation:
                 if "Pid" in found:
                     self._silence = None
                     if self._pid != found["Pid"]:  # needrestart starts it again from its old files
+                        self.traffic = TrafficReader(self.ask) if self._pid else self.traffic
                         self._pid, self.slots, self.counts = found["Pid"], None, {}
                     if self.left_at is None and not _OPEN.search(answer):
                         self.left_at = asyncio.get_running_loop().time()
@@ -172,6 +176,8 @@ class HAProxy:
         #: oldest first, by the name of the folder; None before the first look
         self._known: dict[str, _Generation] | None = None
         self._totals: dict[str, Counts] = {}
+        #: read and not yet returned, with its backend
+        self._traffic: list[tuple[str, Traffic]] = []
         self._counting, self._following = asyncio.Lock(), asyncio.Lock()
         #: the newest that it was given
         self._servers: Servers = {}
@@ -230,7 +236,7 @@ class HAProxy:
             argv += ["-x", f"{last.folder}/{config.WORKER_SOCKET}"]
         # From here on a look finds it, even if this call is cancelled.
         known[name] = new = _Generation(folder, serving)
-        new.is_starting = True
+        new.is_starting, new.traffic.is_adopted = True, False
         try:
             await self._launch(name, argv)
         finally:
@@ -324,6 +330,23 @@ class HAProxy:
             with contextlib.suppress(ConnectionError):
                 found += await one.samples(services)
         return found
+
+    async def pop_traffic(
+        self, routes: Collection[ProxyRoute]
+    ) -> Sequence[tuple[RouteKey, Traffic]]:
+        """See `Proxy`."""
+        for generation in list((self._known or {}).values()):
+            if not generation.is_starting:
+                with contextlib.suppress(OSError):  # one that hangs must not hide the others
+                    self._traffic += (await generation.traffic.read()).items()
+        readings, self._traffic = self._traffic, []
+        if not readings:
+            return ()
+        for name, traffic in readings:
+            if drops := count_silent_drops(traffic.log):
+                self._totals[name] = self._totals.get(name, Counts()).plus(Counts(errors=drops))
+        keys = {name: route.key for route in routes for name in config.backend_names(route)}
+        return [(keys[name], traffic) for name, traffic in readings if name in keys]
 
     async def stop(self) -> None:
         """See `Proxy`."""

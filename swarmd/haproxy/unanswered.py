@@ -19,6 +19,7 @@ LUA = """\
 local function answer(txn, status, reason)
     local headers = {["content-type"] = {"text/plain"}}
     local body = status .. " " .. reason .. "\\n"
+    pcall(write_note, txn, status == 504 and "sH" or "SH", status)
     -- `done` ends its caller by raising an error.  Only without a reply does it stop the work on
     -- the request, for which a stream with a filter would wait for ever.
     pcall(txn.done, txn)
@@ -29,6 +30,10 @@ core.register_action("answer_failure", {"tcp-res"}, function(txn, timeout_ms)
     -- HAProxy 3 also gets here if the client has cancelled.  2.4 lacks `may_recv`.
     local request = txn.req
     if request.may_recv and not request:may_recv() and request:input() + request:output() == 0 then
+        return act.CONTINUE
+    end
+    if not txn:get_var("txn.began") then
+        write_note(txn, "SH", 0)
         return act.CONTINUE
     end
     -- A time-out looks like a closed connection here.
@@ -90,7 +95,7 @@ def build_filter_rules(route: ProxyRoute) -> Iterator[str]:
 
 
 def build_rules(route: ProxyRoute) -> Iterator[str]:
-    """They watch the requests that have `txn.began`.  A client may repeat the others.
+    """They answer the requests that have `txn.began`, and only log those that a client may repeat.
 
     During a canary `shares` sets it for safe requests too, so the verdict sees each failure.
     """
@@ -104,4 +109,4 @@ def build_rules(route: ProxyRoute) -> Iterator[str]:
     yield "tcp-response inspect-delay 24d"  # the longest possible; `timeout server` ends the wait
     timeout_ms = route.timeout_s * 1000 - _CLOCK_MARGIN_MS
     action = f"lua.answer_failure {timeout_ms}"
-    yield f"tcp-response content {action} if {is_watched} !{{ status -m found }}"
+    yield f"tcp-response content {action} unless {{ status -m found }}"

@@ -14,7 +14,7 @@ from swarmd.model.assignment import ManagerAddress
 from swarmd.net.serve import Handler
 from swarmd.ports import Credentials
 from swarmd.raft.links import Believes
-from swarmd.routes.samples import ReadSamples
+from swarmd.routes.samples import ProxyCalls, ReadSamples
 from swarmd.store.store import Store
 
 
@@ -57,6 +57,7 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     renew_certificate: Callable[[], None]
     on_change: Callable[[], None]
     writers: CollectWriters | None = None
+    proxies: ProxyCalls | None = None
 
 
 class ManagerHooks(msgspec.Struct, frozen=True, kw_only=True):

@@ -21,6 +21,7 @@ from swarmd.manager.stack_cleanup import clean_up
 from swarmd.ports.bundle import Ports
 from swarmd.raft.member import RaftDriver
 from swarmd.routes.feed import RouteFeed
+from swarmd.routes.monitor import TrafficMonitor
 from swarmd.routes.ordering import Ordering
 from swarmd.store.entry import Kind
 from swarmd.store.store import Store
@@ -50,9 +51,10 @@ class LeaderLoops:
         self.pre_pulls = PrePulls(store, node.pull_on, ports.crypto)
         self._renewal = Renewal(store, ports)
         self.operations = Operations(store, ports.crypto)
-        self.routes = RouteFeed(store, ports.crypto)
         #: rung when a loop that has not started may have work
         self._need = Bell()
+        self.routes = RouteFeed(store, ports.crypto, self._need.ring)
+        self.traffic = TrafficMonitor(store, self.routes, node.proxies)
         self._ordering = Ordering(store, ports, self.routes.take_certificates, self._need.ring)
         self.survey = Survey(
             store, raft, node.usage, ports.crypto, node.writers, reports=self.dispatcher.reports
@@ -90,9 +92,10 @@ class LeaderLoops:
 
     async def _start_when_needed(self, group: asyncio.TaskGroup) -> None:
         """Most swarms never have work for these loops."""
-        idle: dict[str, Ordering | Renewal | Notifications] = {
+        idle: dict[str, Ordering | Renewal | Notifications | TrafficMonitor] = {
             "certificates": self._ordering,
             "registry logins": self._renewal,
+            "traffic of routes": self.traffic,
             "notifications": self._notifications,
         }
         self._need.ring()

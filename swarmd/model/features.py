@@ -153,3 +153,5 @@ TAKE_OVER_LEVEL = 9
 OPERATION_RETRIES_LEVEL = 9
 #: Managers compare their clocks, and the swarm's time can be reset.
 CLOCKS_LEVEL = 9
+#: A node reports what the clients of its proxy got, keeps failed requests, and ejects tasks.
+TRAFFIC_LEVEL = 9

@@ -55,7 +55,7 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.peers.trust import Trust
 from swarmd.ports import Address, Connection, Credentials, Peer, Seconds
 from swarmd.ports.bundle import Ports
-from swarmd.routes.samples import read_samples
+from swarmd.routes.samples import ProxyCalls, read_samples
 from swarmd.store.view import View
 from swarmd.usage.collector import Collector, Sampler
 from swarmd.volumes.report import VolumeReports
@@ -174,6 +174,7 @@ class Node:
             usage=self.collector.current,
             writers=self.volumes.collect_writers,
             samples=partial(read_samples, self._own, self.peers, self.planes.proxy.samples),
+            proxies=ProxyCalls(self._own, self.peers, self.planes.proxy.traffic.handlers),
             pull_on=self.images.pull_on,
             offer_on=self.images.offer_on,
             keep_built=self.images.keeping.run,
@@ -348,8 +349,7 @@ class Node:
         own: dict[str, Handler] = {
             methods.FORWARD: self._hooks.api.forward,
             methods.WITHDRAWN: self.planes.withdrawn,
-            methods.PROXY: self.planes.proxy.answer,
-            methods.SAMPLES: self.planes.proxy.answer_samples,
+            **self.planes.proxy.handlers,
             methods.EXAMINE: self.checker.answer,
             methods.USAGE: self.sampler.answer,
             methods.SEARCH_LOGS: self.log_search.own.answer,

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 
 from swarmd.errors import SwarmError
 from swarmd.model.node import Node, NodeState
@@ -13,10 +13,16 @@ _AT_ONCE = 32
 
 
 async def for_ready_nodes(
-    view: View, ask: Callable[[Node], Awaitable[None]], *, each_s: Seconds, all_s: Seconds
+    view: View,
+    ask: Callable[[Node], Awaitable[None]],
+    *,
+    each_s: Seconds,
+    all_s: Seconds,
+    among: Collection[str] | None = None,
 ) -> None:
     """Call `ask` for each ready node.  A node that fails, or takes too long, is skipped."""
-    nodes = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
+    chosen = view.nodes().values() if among is None else filter(None, map(view.node, sorted(among)))
+    nodes = (node for node in chosen if node.status.state is NodeState.READY)
 
     async def work() -> None:
         for node in nodes:
@@ -26,5 +32,5 @@ async def for_ready_nodes(
 
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(all_s), asyncio.TaskGroup() as group:
-            for _ in range(_AT_ONCE):
+            for _ in range(_AT_ONCE if among is None else min(_AT_ONCE, len(among))):
                 group.create_task(work())

@@ -46,6 +46,9 @@ REPORT_OPERATION = "volumes.report"
 ROUTES = "routes.table"
 PROXY = "node.proxy"
 SAMPLES = "node.proxy_samples"
+#: The ids of the ejected tasks → what each route's clients got since the last call.
+TRAFFIC = "node.proxy_traffic"
+FAILED_REQUESTS = "node.failed_requests"
 WITHDRAWN = "node.withdrawn"
 EXAMINE = "node.examine"
 USAGE = "node.usage"
@@ -115,6 +118,8 @@ RULES: Mapping[str, Access] = {
     ROUTES: Access.NODES,
     PROXY: Access.MANAGERS,
     SAMPLES: Access.MANAGERS,
+    TRAFFIC: Access.MANAGERS,
+    FAILED_REQUESTS: Access.MANAGERS,
     WITHDRAWN: Access.NODES,
     EXAMINE: Access.MANAGERS,
     USAGE: Access.MANAGERS,

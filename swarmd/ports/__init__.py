@@ -15,6 +15,7 @@ echo         the doctor's pings and test connections
 notifier     mail, chat and webhooks, for notifications
 registries   logins at image registries, and credential programs
 proxy    the HTTP proxy of routes     acme     the CAs of their certificates
+traffic  what that proxy counts and logs
 
 A `Daemon` is built from a `bundle` of ports and a config.  Production passes the real ones (`net`,
 `linux`, `engine`), the simulator its own; nothing else differs.  Time inside a process is the event

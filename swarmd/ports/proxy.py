@@ -6,6 +6,7 @@ from typing import Protocol
 import msgspec
 
 from swarmd.lib.redact import redacted
+from swarmd.ports.traffic import Traffic
 
 #: The IPv4 address of each ready task → None, or of a canary the percentage for all canaries.
 Tasks = Mapping[str, int | None]
@@ -126,7 +127,7 @@ class Counts(msgspec.Struct, frozen=True, gc=False):
     """Of one route on one node.  They only grow while swarmd runs."""
 
     requests: int = 0
-    #: answers with a status of 500 and above
+    #: answers with a status of 500 and above, and the dropped requests up to the last `pop_traffic`
     errors: int = 0
     #: further attempts to reach a task; a request that waits makes one each second
     retries: int = 0
@@ -200,6 +201,12 @@ class Proxy(Protocol):
 
     async def samples(self, services: Collection[str]) -> Sequence[Sample]:
         """The counters for the tasks of these services, if they may have canaries."""
+        ...
+
+    async def pop_traffic(
+        self, routes: Collection[ProxyRoute]
+    ) -> Sequence[tuple[RouteKey, Traffic]]:
+        """What these routes have done since the last call, which must have ended.  A key may repeat."""
         ...
 
     async def stop(self) -> None:

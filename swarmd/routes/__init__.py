@@ -11,6 +11,12 @@ certificates  which hosts get one by ACME, and when (pure)
 ordering the leader's loop that orders them
 samples  the leader reads what the proxies have counted for each task
 verdict  judges a canary by those figures (pure)
+meter    a node's record of what its clients got, and its last failed requests
+monitor  the leader's loop that reads those records
+windows  their sums for the last minutes (pure)
+outages  which routes fail their clients (pure)
+ejection which tasks get no requests for a while (pure)
+failures the rows of `route logs`
 feed     the leader issues certificates, and gives the table to the nodes
 loop     a node's loop: it keeps the proxy in line with the table and the data plane
 report   what the nodes say of their proxies, and the rows of `route ls`

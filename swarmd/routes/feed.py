@@ -6,7 +6,7 @@ plane has a routed service ask, so a swarm without routes computes nothing.
 
 import asyncio
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from hashlib import blake2b
 
 import msgspec
@@ -16,7 +16,7 @@ from swarmd.model.cluster import RouteCA
 from swarmd.model.features import ROUTES_LEVEL
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.ports import Crypto, Peer, Seconds, Timestamp
-from swarmd.ports.proxy import ProxyTable, SiteCertificate
+from swarmd.ports.proxy import ProxyRoute, ProxyTable, RouteKey, SiteCertificate
 from swarmd.routes.certificates import (
     Records,
     account_of,
@@ -54,11 +54,15 @@ class Published(msgspec.Struct, frozen=True, kw_only=True):
 class RouteFeed:
     """Serves the table during one leadership term."""
 
-    def __init__(self, store: Store, crypto: Crypto) -> None:
-        self._store, self._crypto = store, crypto
+    def __init__(
+        self, store: Store, crypto: Crypto, on_table: Callable[[], None] = lambda: None
+    ) -> None:
+        self._store, self._crypto, self._on_table = store, crypto, on_table
         self._changed, self._building = Broadcast(), asyncio.Lock()
         self._is_stale = True
-        self._nodes: frozenset[NodeID] = frozenset()
+        #: the nodes that get the table, and its routes
+        self.node_ids: frozenset[NodeID] = frozenset()
+        self.served: Mapping[RouteKey, ProxyRoute] = {}
         self._published = Published()
         self._packed = pack(self._published)
         #: by host; a new leader issues its own
@@ -81,8 +85,8 @@ class RouteFeed:
         """`Published`, once it differs from `digest`; empty if it has not after `POLL_S`."""
         ends_at = asyncio.get_running_loop().time() + POLL_S
         while True:
-            await self._refresh()
-            is_proxy = peer.node_id in self._nodes
+            await self.refresh()
+            is_proxy = peer.node_id in self.node_ids
             if digest != (self._published if is_proxy else Published()).digest.encode():
                 return self._packed if is_proxy else pack(Published())
             with contextlib.suppress(TimeoutError):
@@ -103,7 +107,8 @@ class RouteFeed:
             self._is_stale = True
             self._changed.notify()
 
-    async def _refresh(self) -> None:
+    async def refresh(self) -> None:
+        """Bring the table up to date.  Raises SwarmError."""
         async with self._building:
             if self._store.now() >= self._renew_at:
                 self._issued, self._renew_at = {}, self._store.now() + _RENEWAL
@@ -134,11 +139,13 @@ class RouteFeed:
                 thumbprint = account.thumbprint
                 table = msgspec.structs.replace(table, challenged=waiting, thumbprint=thumbprint)
             table = msgspec.structs.replace(table, routes=served, certificates=certificates)
-        self._nodes = nodes
+        self.node_ids = nodes
         if table != self._published.table:
             digest = blake2b(pack(table), digest_size=16).hexdigest()
             self._published = Published(digest=digest, table=table)
             self._packed = pack(self._published)
+            self.served = {route.key: route for route in table.routes}
+            self._on_table()
 
     async def _certificate(
         self, host: str, found: Routes, records: Records, ca: RouteCA

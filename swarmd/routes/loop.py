@@ -33,6 +33,7 @@ from swarmd.ports.proxy import (
     Tasks,
 )
 from swarmd.routes.feed import POLL_S, Published
+from swarmd.routes.meter import TrafficMeter
 from swarmd.routes.report import ProxyReport
 from swarmd.routes.start_budget import describe_slow_passwords
 from swarmd.wire.packed import pack, unpack
@@ -79,6 +80,13 @@ class ProxyLoop:
         self._taken: dict[int, str] = {}
         self._program_warnings: Sequence[str] = ()
         self._table_warnings: Sequence[str] = ()
+        self.traffic = TrafficMeter(proxy, lambda: self._routes)
+        #: for the managers' calls, by method
+        self.handlers = {
+            methods.PROXY: self.answer,
+            methods.SAMPLES: self.answer_samples,
+            **self.traffic.handlers,
+        }
 
     # ---- what the node tells it
 
@@ -91,6 +99,7 @@ class ProxyLoop:
         """Take the newest data plane, without the backends that no longer serve."""
         before, after = changed_services(self._plane or DataPlane(), plane)
         gone, come, versions = _servers_in(before), _servers_in(after), _versions_in(after)
+        self.traffic.note_tasks(after)
         is_first, self._plane = self._plane is None, plane
         is_same = gone == come and _versions_in(before) == versions
         if is_same and not (is_first and self._proxy.may_run()):
@@ -157,6 +166,7 @@ class ProxyLoop:
         """The state of the proxy, and its counters."""
         counts: dict[str, tuple[int, int]] = {}
         with contextlib.suppress(OSError):
+            await self.traffic.read()
             found = await self._proxy.counts(self._routes)
             counts = {address: (one.requests, one.errors) for (_, address), one in found.items()}
         return ProxyReport(problems=self.problems, refusals=self._refusals(), counts=counts)
@@ -270,7 +280,7 @@ class ProxyLoop:
             return
         self._is_idle = False
         self._serving = await self._proxy.serving()
-        has_room = await self._proxy.set_servers(servers)
+        has_room = await self._proxy.set_servers(self.traffic.remove_ejected(servers))
         self._settled.end(number)
         if published is None:
             return
@@ -304,7 +314,7 @@ class ProxyLoop:
             await self._tasks_bell.wait(LOOK_S)
             number = self._settled.begin()
             with contextlib.suppress(OSError, ProgramError):
-                await self._proxy.set_servers(self._servers)
+                await self._proxy.set_servers(self.traffic.remove_ejected(self._servers))
                 self._settled.end(number)
 
     async def _free_ports(self) -> tuple[int, ...]:

@@ -5,8 +5,9 @@ between two readings, and neither a new leader nor a restart of swarmd counts a 
 """
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from typing import TypeVar
 
-from swarmd.model.features import ROUTES_LEVEL
+from swarmd.model.features import ROUTES_LEVEL, TRAFFIC_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.service import Figures
@@ -30,6 +31,8 @@ _ALL_S: Seconds = 10.0
 #: No slot gets as many requests between two readings.
 _IMPLAUSIBLE = 1 << 31
 
+_Answer = TypeVar("_Answer")
+
 
 async def read_samples(
     own: Callable[[], Identity],
@@ -51,6 +54,39 @@ async def read_samples(
 
     await for_ready_nodes(view, ask, each_s=_ANSWER_S, all_s=_ALL_S)
     return found
+
+
+class ProxyCalls:
+    """A manager's calls about traffic.  `here` answers those to its own node."""
+
+    def __init__(
+        self,
+        own: Callable[[], Identity],
+        peers: ConnectionPool,
+        here: Mapping[str, Callable[[None, bytes], Awaitable[bytes]]],
+    ) -> None:
+        self._own, self._peers, self._here = own, peers, here
+
+    async def ask(
+        self,
+        view: View,
+        node_ids: Collection[NodeID],
+        method: str,
+        payload: bytes,
+        type_: type[_Answer],
+    ) -> dict[NodeID, _Answer]:
+        """The answers of those nodes that are ready, know the call, and reply in time."""
+        answers = {}
+
+        async def ask_node(node: Node) -> None:
+            if node.id == self._own().node_id:
+                answers[node.id] = unpack(await self._here[method](None, payload), type_)
+            elif node.feature_level >= TRAFFIC_LEVEL:
+                link = await self._peers.to_node(node, self._own().advertise_address)
+                answers[node.id] = unpack(await link.call(method, payload, timeout_s=None), type_)
+
+        await for_ready_nodes(view, ask_node, each_s=_ANSWER_S, all_s=_ALL_S, among=node_ids)
+        return answers
 
 
 class Growth:

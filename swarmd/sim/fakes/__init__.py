@@ -6,6 +6,7 @@ Modules:
     disk          a disk that loses unsynced writes
     memory_files  secrets and configs of tasks
     proxy         the HTTP proxy of routes
+    traffic       what that proxy counts and logs
     crypto        plain-text certificates
     signers       external CAs, and an ACME directory
     net           streams and datagrams, with network faults

@@ -1,7 +1,9 @@
 """The Proxy port of a simulated host."""
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 
 from swarmd.errors import ProgramError
 from swarmd.ports.proxy import (
@@ -15,7 +17,11 @@ from swarmd.ports.proxy import (
     Serving,
     Targets,
 )
+from swarmd.ports.traffic import Ending, LoggedRequest, Traffic
+from swarmd.sim.fakes.traffic import CONNECT_FAILURES, STATUSES, TrafficLog
 
+#: The first one, and `retries`.
+_ATTEMPTS = 4
 START_S = 0.05
 _MAX_SILENT_CHECKS = 6
 
@@ -31,6 +37,8 @@ class ProxyState:
         self.counts: dict[RouteKey, Counts] = {}
         #: by (service id, address), for this process
         self.samples: dict[tuple[str, str], Sample] = {}
+        self.traffic = TrafficLog()
+        self._turns = Counter[RouteKey]()
         self.starts = 0
         self.start_s = START_S
         #: faults: no proxy is installed; it hangs; it refuses the open routes of these hosts
@@ -39,7 +47,16 @@ class ProxyState:
         self.refused_hosts: set[str] = set()
         self.warnings: Sequence[str] = ()
 
-    def serve(self, service_id: str, address: str, *, count: int, errors: int, speed: int) -> None:
+    def serve(
+        self,
+        service_id: str,
+        address: str,
+        *,
+        count: int,
+        errors: int,
+        speed: int,
+        client_errors: int = 0,
+    ) -> None:
         """Count requests that a task has answered, all in one class of `ANSWER_TIMES_MS`."""
         slot = f"{self.starts}/{address}"
         last = self.samples.get((service_id, address))
@@ -53,12 +70,63 @@ class ProxyState:
             errors=errors + (last.errors if last else 0),
             times=tuple(times),
         )
+        for route in [route for route in self.table.routes if route.service_id == service_id][:1]:
+            build = partial(
+                LoggedRequest, address=address, host=route.host, duration_ms=25 << speed
+            )
+            for status, weight in (
+                (200, count - errors - client_errors),
+                (404, client_errors),
+                (500, errors),
+            ):
+                self.traffic.record(route.key, build(status=status, weight=weight))
+
+    def request(
+        self,
+        route_address: str,
+        respond: Callable[[str], int | Ending | None],
+        *,
+        client: str = "203.0.113.1",
+        path: str = "/",
+    ) -> int:
+        """Send a request to the route's next task, and return its status; 0 if there is no answer.
+
+        `respond` gets the task's address, and returns a status, a failure, or None if it hangs.
+        """
+        if self.serving is None or self.is_hung:
+            return 0
+        route = next((route for route in self.table.routes if route.key[1] == route_address), None)
+        if route is None:
+            return 404
+        build = partial(
+            LoggedRequest, client=client, host=route.host, method="GET", path=path, port=route.port
+        )
+        request = build(ending=Ending.NO_TASK, status=503)
+        addresses = [] if route.is_closed else sorted(self.servers.get(route.service_id, ()))
+        for attempt in range(_ATTEMPTS if addresses else 0):
+            if attempt:
+                self.traffic.record(route.key, request, is_retried=True)
+            self._turns[route.key] += 1
+            address = addresses[self._turns[route.key] % len(addresses)]
+            match outcome := respond(address):
+                case None:
+                    request = build(address=address, ending=Ending.CANCELLED)
+                case Ending():
+                    request = build(
+                        address=address, ending=outcome, status=STATUSES.get(outcome, 503)
+                    )
+                case _:
+                    request = build(address=address, status=outcome)
+            if outcome not in CONNECT_FAILURES:
+                break
+        self.traffic.record(route.key, request)
+        return request.status
 
     def end(self) -> None:
         """The process exits."""
         self.serving, self.table, self.servers = None, ProxyTable(), {}
         self.is_hung = False
-        self.samples = {}
+        self.samples, self.traffic = {}, TrafficLog()
 
 
 class SimProxy:
@@ -135,6 +203,14 @@ class SimProxy:
             if service_id in services and service_id in split
             if address in state.servers.get(service_id, ())
         ]
+
+    async def pop_traffic(
+        self, routes: Collection[ProxyRoute]
+    ) -> Sequence[tuple[RouteKey, Traffic]]:
+        """See `Proxy`."""
+        if self._state.is_hung or not self._is_alive():
+            return ()
+        return self._state.traffic.pop({route.key for route in routes})
 
     async def stop(self) -> None:
         """See `Proxy`."""

@@ -40,6 +40,9 @@ ROUTES = (
     ProxyRoute(service_id="a", host="a.test", path="/in", port=PORT, users=(("ann", SLOW_HASH),)),
     ProxyRoute(service_id="a", host="a.test", path="/closed", port=PORT, is_closed=True),
     ProxyRoute(service_id="a", host="a.test", path="/canary", port=PORT, canary_room=8),
+    ProxyRoute(service_id="a", host="a.test", path="/hasty", port=PORT, timeout_s=1),
+    ProxyRoute(service_id="a", host="a.test", path="/deaf", port=PORT + 1),
+    ProxyRoute(service_id="b", host="a.test", path="/empty", port=PORT),
 )
 requests: list[str] = []
 
@@ -61,9 +64,16 @@ class Task(BaseHTTPRequestHandler):
                 linger = struct.pack("ii", 1, 0)
                 self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
                 os.close(self.connection.detach())
+            elif step == "cut":
+                self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf")
+            elif step == "garbage":
+                self.wfile.write(b"garbage\r\n\r\n")
             elif step.isdecimal():
                 length = "" if step.startswith("1") else "Content-Length: 0\r\n"
                 self.wfile.write(f"HTTP/1.1 {step} Reason\r\n{length}\r\n".encode())
+
+    def do_GET(self) -> None:
+        self.do_POST()
 
 
 def send_command(folder: Path, command: str) -> str:

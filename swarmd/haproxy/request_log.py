@@ -1,0 +1,145 @@
+"""HAProxy's log of requests: two ring buffers in its memory, and what their lines mean.
+
+One ring has the failures, so that good answers do not push them out.  The other has a sample of
+the answers, because a line for each would slow a busy route.
+
+HAProxy neither logs nor counts a request that a task drops on a kept connection.  So Lua writes a
+*note* of each request without an answer.  If HAProxy's own line follows, the two are merged.
+"""
+
+import re
+from collections.abc import Iterable
+from http import HTTPStatus
+
+from swarmd.ports.traffic import MAX_TEXT_LENGTH, Ending, LoggedRequest
+
+FAILURES_RING, SAMPLES_RING = "failures", "samples"
+#: Of each backend.
+_SAMPLES_PER_SECOND = 5
+#: An answer that breaks off after this long is a stream, which ends with every update of its task.
+_STREAM_MS = 10_000
+
+#: A line has about 150 bytes.
+SECTIONS = f"""\
+global
+    log ring@{FAILURES_RING} len 512 format raw local0 err
+    log ring@{SAMPLES_RING} len 512 format raw local0 info
+
+ring {FAILURES_RING}
+    format raw
+    maxlen 512
+    size 262144
+
+ring {SAMPLES_RING}
+    format raw
+    maxlen 512
+    size 65536
+"""
+FRONTEND_RULES = (
+    "log global",
+    "option dontlognull",
+    "option log-separate-errors",
+    (
+        "log-format '%b %rt %[var(txn.note)] %ts %ST %Ts%ms %Tr %Ta %[var(txn.rate)] %s %si %sp "
+        "%[var(txn.client)] %[var(txn.host)] %HM %HPO'"
+    ),
+)
+BACKEND_RULES = (
+    "http-response set-var(txn.rate) be_sess_rate",
+    (
+        "http-response set-log-level silent "
+        f"if {{ rand,mod(txn.rate) ge {_SAMPLES_PER_SECOND} }} {{ status lt 500 }}"
+    ),
+)
+LUA = """\
+local function write_note(txn, state, status)
+    local id, now = txn.f:rand(), txn.f:date(0, "ms")
+    local began = txn:get_var("txn.began") or now
+    txn:set_var("txn.note", id)
+    core.log(core.err, table.concat({
+        txn.f:be_name(), "-", id, state, status, began, -1, now - began, "-",
+        txn.f:srv_name() or "<NOSRV>", txn.f:bc_dst() or "-", txn.f:bc_dst_port() or "-",
+        txn:get_var("txn.client"), txn:get_var("txn.host"), txn.sf:method(), txn:get_var("txn.path")
+    }, " "))
+end
+"""
+
+#: What the client has chosen comes last, where a long line is cut.
+_LINE = re.compile(
+    r"(?P<backend>\S+) \S+ (?P<note>\S+) (?P<state>\S\S) (?P<status>-?\d+) (?P<time>\d+) "
+    r"(?P<answer_ms>-?\d+) (?P<total_ms>-?\d+) (?P<rate>-|\d+) (?P<slot>\S+) (?P<address>\S+) "
+    r"(?P<port>-|\d+) (?P<client>\S+) (?P<host>\S+) ?(?P<method>\S*) ?(?P<path>[^?;#]*)"
+)
+#: By HAProxy's termination state: who ended the request, and in which phase.
+_ENDINGS = {
+    "SH": Ending.DROPPED,
+    "sH": Ending.TIMED_OUT,
+    "PH": Ending.INVALID,
+    "SC": Ending.REFUSED,
+    "sC": Ending.UNREACHABLE,
+    "CC": Ending.CANCELLED,
+    "CH": Ending.CANCELLED,
+}
+
+
+class Ring:
+    """Follows one ring, which HAProxy only shows whole."""
+
+    def __init__(self) -> None:
+        self._last_line = ""
+
+    def find_new_lines(self, text: str) -> list[str]:
+        """Those that the previous text lacked.  Each request's line has a number of its own."""
+        new = text.rpartition(f"{self._last_line}\n")[2] if self._last_line else text
+        lines = list(filter(None, new.split("\n")[:-1]))
+        self._last_line = next(filter(_LINE.match, reversed(lines)), self._last_line)
+        return lines
+
+
+def parse_lines(lines: Iterable[str]) -> list[tuple[str, LoggedRequest]]:
+    """Each request with its backend, unless a rule of the proxy has answered it."""
+    requests: dict[str | int, tuple[str, LoggedRequest]] = {}
+    for number, match in enumerate(filter(None, map(_LINE.match, lines))):
+        key = number if match["note"] == "-" else match["note"]
+        has_lua_answered = key in requests and requests[key][1].status
+        if not has_lua_answered and (ending := _find_ending(match)):
+            requests[key] = match["backend"], _build_request(match, ending)
+    return list(requests.values())
+
+
+def _has_task(match: re.Match[str]) -> bool:
+    return match["slot"] not in ("<NOSRV>", "asleep")
+
+
+def _find_ending(match: re.Match[str]) -> Ending | None:
+    state, status = match["state"], int(match["status"])
+    is_error = status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    if int(match["answer_ms"]) >= 0 and state not in _ENDINGS:
+        is_stream = status < HTTPStatus.OK or int(match["total_ms"]) >= _STREAM_MS
+        # A task may refuse an upload, and close before it has read it.
+        is_cut = state == "SD" and not is_stream and status < HTTPStatus.BAD_REQUEST
+        return Ending.TRUNCATED if is_cut else Ending.ANSWERED
+    if status == HTTPStatus.SERVICE_UNAVAILABLE and not _has_task(match):
+        return Ending.NO_TASK
+    if state == "PH" and not is_error:  # the request's body was invalid
+        return None
+    return _ENDINGS.get(state, Ending.PROXY_ERROR if is_error else None)
+
+
+def _build_request(match: re.Match[str], ending: Ending) -> LoggedRequest:
+    status, answer_ms = int(match["status"]), int(match["answer_ms"])
+    is_sampled = match["rate"] != "-" and status < HTTPStatus.INTERNAL_SERVER_ERROR
+    has_address = _has_task(match) and match["port"] != "-"
+    return LoggedRequest(
+        time_ms=int(match["time"]),
+        duration_ms=answer_ms if answer_ms >= 0 else max(0, int(match["total_ms"])),
+        ending=ending,
+        status=0 if ending is Ending.CANCELLED else max(0, status),
+        client=match["client"],
+        address=match["address"] if has_address else "",
+        port=int(match["port"]) if has_address else 0,
+        host=match["host"][:MAX_TEXT_LENGTH],
+        method=match["method"][:MAX_TEXT_LENGTH],
+        path=match["path"][:MAX_TEXT_LENGTH],
+        weight=max(1, round(int(match["rate"]) / _SAMPLES_PER_SECOND)) if is_sampled else 1,
+    )

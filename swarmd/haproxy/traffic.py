@@ -1,0 +1,124 @@
+"""Reads from one HAProxy process what each backend has done since the last reading.
+
+An idle proxy costs one command, and only backends with new requests are asked for their servers.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+
+from swarmd.haproxy.config import FRONTEND
+from swarmd.haproxy.request_log import FAILURES_RING, SAMPLES_RING, Ring, parse_lines
+from swarmd.ports.traffic import Ending, LoggedRequest, Tally, Traffic
+
+_ANSWERS = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
+_CONNECT_FAILURES = ("econ", "wretr", "wredis")
+_COLUMNS = ("stot", "scur", "req_tot", "srv_abrt", *_ANSWERS, *_CONNECT_FAILURES)
+_UNANSWERED = (Ending.DROPPED, Ending.TIMED_OUT, Ending.INVALID)
+#: Commands in one line, which must fit into HAProxy's buffer.
+_BATCH_SIZE = 50
+
+#: By the first two columns of `show stat`: the address, and the counters.
+_Rows = dict[tuple[str, str], tuple[str, Counter[str]]]
+
+
+class TrafficReader:
+    """`ask` sends commands to the process, and raises OSError."""
+
+    def __init__(self, ask: Callable[[Sequence[str]], Awaitable[str]]) -> None:
+        self._ask = ask
+        self._rows: _Rows = {}
+        self._failures, self._samples = Ring(), Ring()
+        #: An earlier swarmd has started the process, so the first reading's requests may be old.
+        self.is_adopted = True
+
+    async def read(self) -> dict[str, Traffic]:
+        """By backend.  If it fails or is cancelled, the next reading has these requests."""
+        rows = await self._read_changed_rows([f"show stat {FRONTEND} 1 -1"])
+        if not rows:
+            self.is_adopted = False
+            return {}
+        backends = await self._read_changed_rows(["show stat -1 2 -1"])
+        rows |= backends
+        rows |= await self._read_changed_rows([f"show stat {name} 4 -1" for name, _ in backends])
+        logs = await self._read_logs()
+        growths = defaultdict[str, list[tuple[str, str, Counter[str]]]](list)
+        for (name, slot), (address, counters) in rows.items():
+            _, before = self._rows.get((name, slot), ("", Counter[str]()))
+            growths[name].append((slot, address, counters - before))
+        self._rows |= rows
+        if self.is_adopted:
+            self.is_adopted = False
+            return {name: Traffic(log=log) for name, log in logs.items()}
+        return {name: _sum_up(growths[name], logs.get(name, ())) for name in {**growths, **logs}}
+
+    async def _read_changed_rows(self, commands: Sequence[str]) -> _Rows:
+        rows: _Rows = {}
+        for first in range(0, len(commands), _BATCH_SIZE):
+            rows.update(_parse_rows(await self._ask(commands[first : first + _BATCH_SIZE])))
+        return {key: row for key, row in rows.items() if row != self._rows.get(key)}
+
+    async def _read_logs(self) -> Mapping[str, Sequence[LoggedRequest]]:
+        failures = await self._ask([f"show events {FAILURES_RING}"])
+        samples = await self._ask([f"show events {SAMPLES_RING}"])
+        logs = defaultdict[str, list[LoggedRequest]](list)
+        for ring, text in ((self._failures, failures), (self._samples, samples)):
+            for name, request in parse_lines(ring.find_new_lines(text)):
+                if request.has_failed == (ring is self._failures):  # some are in both
+                    logs[name].append(request)
+        return logs
+
+
+def count_silent_drops(log: Sequence[LoggedRequest]) -> int:
+    """The requests that got no status, so that HAProxy's counters lack them."""
+    return sum(request.ending is Ending.DROPPED and not request.status for request in log)
+
+
+def _parse_rows(text: str) -> Iterator[tuple[tuple[str, str], tuple[str, Counter[str]]]]:
+    """Those that have counted something.  There may be thousands, of 200 columns each."""
+    index: dict[str, int] = {}
+    for line in text.splitlines():
+        if line.startswith("# pxname"):
+            index = index or {name: number for number, name in enumerate(line.split(","))}
+        elif index and len(cells := line.split(",", index["addr"] + 1)) > index["addr"]:
+            values = ((name, cells[index[name]]) for name in _COLUMNS)
+            if counters := {name: int(value) for name, value in values if value not in ("", "0")}:
+                address = cells[index["addr"]].rpartition(":")[0]
+                yield (cells[0], cells[1]), (address, Counter(counters))
+
+
+def _sum_up(
+    growths: Sequence[tuple[str, str, Counter[str]]], log: Sequence[LoggedRequest]
+) -> Traffic:
+    """A server counts the answers of its task, and the backend also the proxy's own."""
+    tasks, errors = defaultdict[str, Tally](Tally), count_silent_drops(log)
+    truncations = Counter[str]()
+    for request in log:
+        if request.ending in _UNANSWERED:
+            tasks[request.address] += Tally(requests=1, errors=1, dropped=1)
+        elif request.ending is Ending.TRUNCATED:
+            truncations[request.address] += request.weight
+    for slot, address, growth in growths:
+        if slot == "BACKEND":
+            errors += growth["hrsp_5xx"]
+        elif address and growth and slot != "asleep":
+            unreachable = sum(growth[name] for name in _CONNECT_FAILURES)
+            # The log has only a sample of these, and the counter includes streams that ended.
+            truncated = min(truncations[address], growth["srv_abrt"])
+            errors += truncated
+            tasks[address] += Tally(
+                requests=sum(growth[name] for name in _ANSWERS) + unreachable,
+                errors=growth["hrsp_5xx"] + unreachable + truncated,
+                dropped=truncated,
+                unreachable=unreachable,
+                client_errors=growth["hrsp_4xx"],
+                started=growth["stot"],
+            )
+    attempts = sum(tasks.values(), Tally())
+    total = Tally(
+        requests=attempts.successes + attempts.client_errors + errors,
+        errors=errors,
+        dropped=attempts.dropped,
+        client_errors=attempts.client_errors,
+        started=attempts.started,
+    )
+    return Traffic(total=total, tasks=dict(tasks), log=log)

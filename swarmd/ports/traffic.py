@@ -1,0 +1,107 @@
+"""What a proxy tells of the requests that it has passed on: exact counts, and a log of some."""
+
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from http import HTTPStatus
+from itertools import zip_longest
+from typing import Annotated
+
+import msgspec
+
+#: The limits apply when a node's report is decoded.
+Count = Annotated[int, msgspec.Meta(ge=0, lt=1 << 48)]
+MAX_TEXT_LENGTH = 253
+Text = Annotated[str, msgspec.Meta(max_length=MAX_TEXT_LENGTH)]
+
+
+class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+    """The requests of a route, or the attempts at a task, in some period."""
+
+    #: those that got an answer or have failed
+    requests: Count = 0
+    #: with a status of 500 and above, `dropped` or `unreachable`
+    errors: Count = 0
+    #: the task gave no answer, or only a part
+    dropped: Count = 0
+    #: of a task: it took no connection, even if another task then answered
+    unreachable: Count = 0
+    #: with a status from 400 to 499
+    client_errors: Count = 0
+    #: those that were sent to a task
+    started: Count = 0
+    #: a sample of the answers below 500, by the classes of `proxy.ANSWER_TIMES_MS`
+    times: Annotated[tuple[Count, ...], msgspec.Meta(max_length=32)] = ()
+
+    def __add__(self, other: "Tally") -> "Tally":
+        return Tally(
+            requests=self.requests + other.requests,
+            errors=self.errors + other.errors,
+            dropped=self.dropped + other.dropped,
+            unreachable=self.unreachable + other.unreachable,
+            client_errors=self.client_errors + other.client_errors,
+            started=self.started + other.started,
+            times=tuple(map(sum, zip_longest(self.times, other.times, fillvalue=0))),
+        )
+
+    @property
+    def successes(self) -> int:
+        """The answers with a status below 400."""
+        return max(0, self.requests - self.errors - self.client_errors)
+
+
+class Ending(StrEnum):
+    """How a request has ended."""
+
+    ANSWERED = "answered"
+    #: the task closed the connection before its answer, or in the middle of it
+    DROPPED = "dropped"
+    TRUNCATED = "truncated"
+    #: the task's answer was not valid HTTP
+    INVALID = "invalid"
+    TIMED_OUT = "timed-out"
+    #: the task refused the connection, or did not react to it
+    REFUSED = "refused"
+    UNREACHABLE = "unreachable"
+    NO_TASK = "no-task"
+    #: the proxy lacked a resource
+    PROXY_ERROR = "proxy-error"
+    #: the client left before the answer
+    CANCELLED = "cancelled"
+
+
+class LoggedRequest(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """One request.  Its client has chosen `host`, `method` and `path`."""
+
+    #: when it began, by the node's clock, in milliseconds since 1970 and before 2248
+    time_ms: Annotated[int, msgspec.Meta(ge=0, lt=1 << 43)] = 0
+    #: until the answer began, or the request failed
+    duration_ms: Count = 0
+    ending: Ending = Ending.ANSWERED
+    #: 0 if the client got none
+    status: Count = 0
+    client: Text = ""
+    #: of the last task that was tried; empty if there was none
+    address: Text = ""
+    port: Count = 0
+    host: Text = ""
+    method: Text = ""
+    #: without the query string
+    path: Text = ""
+    #: for how many requests it stands
+    weight: Count = 1
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the client got no whole answer, or a status of 500 and above."""
+        return self.ending is not Ending.ANSWERED or self.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+
+
+class Traffic(msgspec.Struct, frozen=True, kw_only=True):
+    """Of one route on one node.  Its tallies have no `times`, which follow from `log`."""
+
+    #: what the clients got, without the redirects and refusals that the route's own rules give
+    total: Tally = Tally()
+    #: by the task's address
+    tasks: Mapping[str, Tally] = {}
+    #: the failed requests, unless they came in a flood, and a sample of the others
+    log: Sequence[LoggedRequest] = ()

@@ -1,0 +1,162 @@
+"""Decides which tasks get no requests for a while, because they fail while their peers succeed.
+
+The proxies put the servers of these tasks into maintenance.  HAProxy's `observe layer7` cannot take
+the decision: it compares no server with another, so one client's bad requests would mark them all
+down.  And on a quiet site, a single proxy sees too few requests.
+"""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+
+import msgspec
+
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+from swarmd.ports.proxy import Tasks
+from swarmd.ports.traffic import Tally
+from swarmd.routes.outages import count_waiting, find_silence, is_one_clients_fault, is_suspect
+from swarmd.routes.windows import RECENT, Step, Windows
+
+#: Of the first ejection of a task, of the second, and of all later ones.
+_DURATIONS = (30 * SECOND, 60 * SECOND, 90 * SECOND)
+#: For this long after its return, less evidence ejects a task again.
+_PROBATION = 120 * SECOND
+#: (least errors, readings with errors, standard deviations from its peers)
+_FIRST_EVIDENCE, _PROBATION_EVIDENCE = (5, 3, 3.5), (2, 1, 2.0)
+#: The least share of errors, and how many times its peers' share that must be.
+_MIN_SHARE, _MIN_FACTOR = 0.1, 10
+
+
+class Ejection(msgspec.Struct, frozen=True, kw_only=True):
+    """A task that gets no requests, or is on probation after that."""
+
+    #: of its first ejection in a row
+    since: Timestamp
+    began_at: Timestamp
+    ends_at: Timestamp
+    #: how often in a row it was ejected
+    count: int
+    #: what led to it
+    errors: int
+    requests: int
+
+
+class Ejections:
+    """Follows the tasks from one reading to the next."""
+
+    def __init__(self, windows: Windows) -> None:
+        self._windows = windows
+        #: by service id, then by task id
+        self.current: dict[str, dict[str, Ejection]] = {}
+
+    def list_ejected(self) -> list[str]:
+        """The ids of the tasks that should get no requests now."""
+        return [
+            task_id
+            for ejections in self.current.values()
+            for task_id, ejection in ejections.items()
+            if ejection.ends_at > self._windows.read_at
+        ]
+
+    def update(self, service_id: str, groups: Mapping[str, int], timeout_s: int) -> None:
+        """Judge a service.  `groups` has the tasks that may be ejected; peers share a number."""
+        now = self._windows.read_at
+        ejections = {
+            task_id: ejection
+            for task_id, ejection in self.current.pop(service_id, {}).items()
+            if task_id in groups and ejection.began_at <= now < ejection.ends_at + _PROBATION
+        }
+        ejected = {task_id for task_id, ejection in ejections.items() if ejection.ends_at > now}
+        latest = self._windows.sum_by_task(service_id, now - 1)
+        suspects = [key for key in groups if key in latest and is_suspect(latest[key])]
+        # One in each reading, so that a large service that fails everywhere costs little.
+        task_id = max(
+            (key for key in suspects if key not in ejected),
+            key=lambda key: (
+                max(latest[key].errors, latest[key].started - latest[key].requests)
+                - latest[key].unreachable
+            ),
+            default=None,
+        )
+        if task_id and len(ejected) < len(groups) // 2:
+            peers = {key for key in groups if groups[key] == groups[task_id]} - {task_id, *ejected}
+            if new := self._judge(service_id, task_id, peers, ejections.get(task_id), timeout_s):
+                ejections[task_id] = new
+        if ejections:
+            self.current[service_id] = ejections
+
+    def _judge(
+        self,
+        service_id: str,
+        task_id: str,
+        peers: Collection[str],
+        last: Ejection | None,
+        timeout_s: int,
+    ) -> Ejection | None:
+        now, steps = self._windows.read_at, self._windows.list_steps(service_id)
+        min_errors, min_readings, deviations = _PROBATION_EVIDENCE if last else _FIRST_EVIDENCE
+        since = max(now - RECENT, last.ends_at if last else 0)
+        own, times = _count_failures(steps, task_id, since, timeout_s)
+        if own.errors < max(min_errors, _MIN_SHARE * own.requests) or len(times) < min_readings:
+            return None
+        tallies = self._windows.sum_by_task(service_id, times[0] - 1)
+        others = _sum_better_half([_keep_reached(tallies[key]) for key in tallies if key in peers])
+        if not _is_outlier(own, others, deviations):
+            return None
+        if is_one_clients_fault(self._windows, service_id, times[0] - 1):
+            return None
+        count = last.count + 1 if last else 1
+        return Ejection(
+            since=last.since if last else now,
+            began_at=now,
+            ends_at=now + _DURATIONS[:count][-1],
+            count=count,
+            errors=own.errors,
+            requests=own.requests,
+        )
+
+
+def remove_ejected(tasks: Tasks, is_ejected: Callable[[str], bool]) -> Tasks:
+    """A node keeps at least half, because peers may have left since the leader's decision."""
+    regular = [address for address, share in tasks.items() if share is None]
+    ejected = set(sorted(filter(is_ejected, regular))[: len(regular) // 2])
+    return {address: share for address, share in tasks.items() if address not in ejected}
+
+
+def _count_failures(
+    steps: Sequence[Step], task_id: str, since: Timestamp, timeout_s: int
+) -> tuple[Tally, list[Timestamp]]:
+    """The task's attempts from its first failure on, and the readings that had failures."""
+    series = [
+        (time, summary.tasks[task_id])
+        for time, summary in steps
+        if time > since and task_id in summary.tasks
+    ]
+    if silence := find_silence(series, steps, timeout_s):
+        waiting = count_waiting(silence)
+        return Tally(requests=waiting, errors=waiting), sorted({time for time, _ in silence})
+    times = sorted({time for time, tally in series if tally.errors > tally.unreachable})
+    attempts = sum((tally for time, tally in series if times and time >= times[0]), Tally())
+    return _keep_reached(attempts), times
+
+
+def _keep_reached(tally: Tally) -> Tally:
+    """HAProxy tries another task if it cannot connect, so that fails no client."""
+    errors = max(0, tally.errors - tally.unreachable)
+    return Tally(requests=errors + tally.successes, errors=errors)
+
+
+def _sum_better_half(peers: Sequence[Tally]) -> Tally:
+    """Just over half of them, so that two bad tasks of many do not excuse each other."""
+    ranked = sorted(peers, key=lambda tally: tally.errors / max(1, tally.requests))
+    return sum(ranked[: len(ranked) // 2 + 1], Tally())
+
+
+def _is_outlier(own: Tally, others: Tally, deviations: float) -> bool:
+    """The z-test of two proportions, for a difference that is large too."""
+    if not others.successes:
+        return False
+    own_share, other_share = own.errors / own.requests, others.errors / others.requests
+    pooled = (own.errors + others.errors) / (own.requests + others.requests)
+    variance = pooled * (1 - pooled) * (1 / own.requests + 1 / others.requests)
+    is_certain = (own_share - other_share) ** 2 >= deviations**2 * variance
+    return is_certain and own_share >= _MIN_FACTOR * other_share

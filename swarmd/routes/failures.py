@@ -1,0 +1,106 @@
+"""A manager gathers the nodes' last failed requests, for `route logs`."""
+
+from collections.abc import Collection
+
+import msgspec
+
+from swarmd.model.features import TRAFFIC_LEVEL
+from swarmd.model.node import Node
+from swarmd.peers import methods
+from swarmd.ports.proxy import RouteKey
+from swarmd.ports.traffic import Ending
+from swarmd.routes.meter import FailedRequest
+from swarmd.routes.samples import ProxyCalls
+from swarmd.routes.table import proxy_nodes
+from swarmd.store.view import View
+from swarmd.wire.packed import pack
+from swarmd.wire.times import rfc3339
+
+DEFAULT_TAIL, MAX_TAIL = 50, 1000
+#: Who has ended a request, and how.
+_ENDINGS = {
+    Ending.ANSWERED: ("task", "answered"),
+    Ending.DROPPED: ("task", "closed without an answer"),
+    Ending.TRUNCATED: ("task", "closed during its answer"),
+    Ending.REFUSED: ("task", "nothing listens on port {port}"),
+    Ending.INVALID: ("proxy", "the answer was not valid HTTP"),
+    Ending.TIMED_OUT: ("proxy", "no answer in time"),
+    Ending.UNREACHABLE: ("proxy", "no connection to port {port} in time"),
+    Ending.NO_TASK: ("proxy", "no task to send it to"),
+    Ending.PROXY_ERROR: ("proxy", "internal error"),
+    Ending.CANCELLED: ("client", "left before the answer"),
+}
+
+
+class FailureRow(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """One failed request, as the API shows it."""
+
+    time: str
+    #: whose proxy got it
+    node: str
+    service: str
+    host: str
+    method: str
+    path: str
+    #: 0 if the client got none
+    status: int
+    #: such as "web.2"; empty if there was none, or its record is gone
+    task: str
+    task_id: str = msgspec.field(name="TaskID")
+    duration_ms: int
+    #: "task", "proxy" or "client"
+    ended_by: str
+    reason: str
+
+
+async def gather_failures(
+    view: View, calls: ProxyCalls, keys: Collection[RouteKey], host: str, tail: int
+) -> tuple[list[FailureRow], list[str]]:
+    """The last failures of these routes, oldest first, and a sentence for each node that is missing.
+
+    `host` selects among the names that a wildcard serves; empty for all.
+    """
+    node_ids, service_ids = proxy_nodes(view), {service_id for service_id, _ in keys}
+    query = pack((list(keys), host, tail))
+    answers = await calls.ask(view, node_ids, methods.FAILED_REQUESTS, query, list[FailedRequest])
+    nodes = [
+        node for node in view.nodes().values() if node.id in node_ids and not node.status.has_left
+    ]
+    failures = [
+        (node, failure)
+        for node in nodes
+        for failure in answers.get(node.id, [])[-tail:]
+        if failure.service_id in service_ids
+    ]
+    failures.sort(key=lambda item: item[1].request.time_ms)
+    rows = [_build_row(view, node, failure) for node, failure in failures[-tail:]]
+    return rows, [_describe_missing(node) for node in nodes if node.id not in answers]
+
+
+def _describe_missing(node: Node) -> str:
+    is_old = node.feature_level < TRAFFIC_LEVEL
+    reason = "upgrade its swarmd" if is_old else "it did not answer. Run `swarmd doctor`"
+    return f"the requests to node {node.hostname or node.id} are missing: {reason}"
+
+
+def _build_row(view: View, node: Node, failure: FailedRequest) -> FailureRow:
+    request, service, task = (
+        failure.request,
+        view.service(failure.service_id),
+        view.task(failure.task_id),
+    )
+    name, (ended_by, reason) = service.name if service else "", _ENDINGS[request.ending]
+    return FailureRow(
+        time=rfc3339(request.time_ms * 1_000_000),
+        node=node.hostname or node.id,
+        service=name,
+        host=request.host,
+        method=request.method,
+        path=request.path,
+        status=request.status,
+        task=task.short_name(name) if task and task.service_id == failure.service_id else "",
+        task_id=failure.task_id,
+        duration_ms=request.duration_ms,
+        ended_by=ended_by,
+        reason=reason.format(port=request.port),
+    )

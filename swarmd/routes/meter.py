@@ -1,0 +1,153 @@
+"""A node's record of what the clients of its proxy got: sums for the leader, and the last failures."""
+
+import asyncio
+import contextlib
+from bisect import bisect_left
+from collections import deque
+from collections.abc import Callable, Collection, Mapping, Sequence
+from http import HTTPStatus
+from zlib import crc32
+
+import msgspec
+
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.peers import methods
+from swarmd.ports import Peer, Seconds
+from swarmd.ports.proxy import ANSWER_TIMES_MS, Proxy, ProxyRoute, RouteKey, Servers
+from swarmd.ports.traffic import Ending, LoggedRequest, Tally, Text, Traffic
+from swarmd.routes.ejection import remove_ejected
+from swarmd.routes.windows import Cause, Summary
+from swarmd.wire.packed import pack, unpack
+
+#: That a node keeps of one route, and of all.  A route is sure of an equal share.
+MAX_FAILURES_PER_ROUTE, _MAX_FAILURES = 200, 10_000
+#: Without a word from the leader for this long, ejected tasks get requests again.
+_EJECTION_LEASE_S: Seconds = 30.0
+
+
+class FailedRequest(msgspec.Struct, frozen=True, gc=False):
+    """A request without its client's address."""
+
+    service_id: Text
+    task_id: Text
+    request: LoggedRequest
+
+
+class TrafficMeter:
+    """It reads the proxy only when somebody asks.  Its coroutines raise OSError."""
+
+    def __init__(self, proxy: Proxy, get_routes: Callable[[], Sequence[ProxyRoute]]) -> None:
+        self._proxy, self._get_routes = proxy, get_routes
+        self._reading = asyncio.Lock()
+        #: by address, the task that had it last: requests may end after their task has left
+        self._task_ids: dict[str, str] = {}
+        self._unreported: dict[RouteKey, Summary] = {}
+        self._totals: dict[str, Tally] = {}
+        self._failures: dict[RouteKey, deque[FailedRequest]] = {}
+        #: task ids
+        self._ejected: frozenset[str] = frozenset()
+        self._ejected_until: Seconds = 0
+        #: for the managers' calls, by method
+        self.handlers = {
+            methods.TRAFFIC: self._answer_traffic,
+            methods.FAILED_REQUESTS: self._answer_failures,
+        }
+
+    def note_tasks(self, plane: DataPlane) -> None:
+        """Learn the addresses of the routed tasks in this plane."""
+        for part in (part for service in plane.services for part in service.networks):
+            for backend in part.backends if part.routed_ports else ():
+                self._task_ids |= dict.fromkeys(backend.addresses, backend.task_id)
+
+    def remove_ejected(self, servers: Servers) -> Servers:
+        """The tasks that may get requests."""
+        if not self._ejected or asyncio.get_running_loop().time() > self._ejected_until:
+            return servers
+        return {key: remove_ejected(tasks, self._is_ejected) for key, tasks in servers.items()}
+
+    def _is_ejected(self, address: str) -> bool:
+        return self._task_ids.get(address) in self._ejected
+
+    async def _answer_traffic(self, _peer: Peer | None, payload: bytes) -> bytes:
+        """Take the ejected tasks, and report the routes that had requests since the last call."""
+        self._ejected = unpack(payload, frozenset[str])
+        self._ejected_until = asyncio.get_running_loop().time() + _EJECTION_LEASE_S
+        await self._try_to_read()
+        summaries, self._unreported = self._unreported, {}
+        return pack(list(summaries.items()))
+
+    async def _answer_failures(self, _peer: Peer | None, payload: bytes) -> bytes:
+        keys, host, tail = unpack(payload, tuple[list[RouteKey], str, int])
+        await self._try_to_read()
+        failures = (failure for key in keys for failure in self._failures.get(key, ()))
+        chosen = (failure for failure in failures if host in ("", failure.request.host))
+        return pack(sorted(chosen, key=lambda failure: failure.request.time_ms)[-tail:])
+
+    async def _try_to_read(self) -> None:
+        with contextlib.suppress(OSError):  # `ProxyLoop` reports a proxy that does not answer
+            await self.read()
+
+    async def read_totals(self) -> Mapping[str, Tally]:
+        """What the clients of each routed service got.  The figures grow while swarmd runs."""
+        await self.read()
+        service_ids = (route.service_id for route in self._get_routes())
+        return {service_id: self._totals.get(service_id, Tally()) for service_id in service_ids}
+
+    async def read(self) -> None:
+        """Take what the proxy has done since the last reading."""
+        async with self._reading:
+            routes = self._get_routes()
+            readings = await self._proxy.pop_traffic(routes) if routes else ()
+        for key, traffic in readings:
+            self._keep_failures(key, traffic.log)
+            if traffic.tasks or traffic.total.requests:
+                summary = self._summarize(traffic)
+                self._unreported.setdefault(key, Summary()).add(summary)
+                self._totals[key[0]] = self._totals.get(key[0], Tally()) + summary.total
+        if readings or not routes:
+            self._prune({route.key for route in routes})
+
+    def _keep_failures(self, key: RouteKey, log: Sequence[LoggedRequest]) -> None:
+        for request in [request for request in log if request.has_failed][-MAX_FAILURES_PER_ROUTE:]:
+            anonymous = msgspec.structs.replace(request, client="")
+            self._failures.setdefault(key, deque(maxlen=MAX_FAILURES_PER_ROUTE)).append(
+                FailedRequest(key[0], self._task_ids.get(request.address, ""), anonymous)
+            )
+
+    def _prune(self, keys: Collection[RouteKey]) -> None:
+        service_ids = {service_id for service_id, _ in keys}
+        self._totals = {key: total for key, total in self._totals.items() if key in service_ids}
+        self._unreported = {key: value for key, value in self._unreported.items() if key in keys}
+        self._failures = {key: value for key, value in self._failures.items() if key in keys}
+        for failures in self._failures.values():
+            while len(failures) > _MAX_FAILURES // len(self._failures):
+                failures.popleft()
+
+    def _summarize(self, traffic: Traffic) -> Summary:
+        summary, times = Summary(), [0] * (len(ANSWER_TIMES_MS) + 1)
+        for address, tally in traffic.tasks.items():
+            if task_id := self._task_ids.get(address, ""):
+                summary.tasks[task_id] = tally
+        for request in traffic.log:
+            if request.ending is Ending.CANCELLED:
+                continue
+            if request.has_failed:
+                cause = Cause(request.ending, request.status, request.port)
+                summary.causes[cause] = summary.causes.get(cause, 0) + request.weight
+            else:
+                times[bisect_left(ANSWER_TIMES_MS, request.duration_ms)] += request.weight
+            client = crc32(request.client.encode())
+            summary.clients[client] = summary.clients.get(client, Tally()) + _count(request)
+        summary.total = traffic.total + Tally(times=tuple(times))
+        return summary
+
+
+def _count(request: LoggedRequest) -> Tally:
+    is_refusal = not request.has_failed and request.status >= HTTPStatus.BAD_REQUEST
+    has_no_task = request.ending in (Ending.REFUSED, Ending.UNREACHABLE, Ending.NO_TASK)
+    return Tally(
+        requests=request.weight,
+        errors=request.weight * request.has_failed,
+        unreachable=request.weight * has_no_task,
+        client_errors=request.weight * is_refusal,
+    )

@@ -1,0 +1,109 @@
+"""The leader's loop that reads what clients got from the proxies, and tells them whom to eject."""
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+
+from swarmd.dispatcher.control.versions import canary_shares
+from swarmd.dispatcher.feed.build import is_serving
+from swarmd.errors import SwarmError
+from swarmd.lib.bell import Broadcast
+from swarmd.model.ids import NodeID
+from swarmd.peers import methods
+from swarmd.ports import Seconds
+from swarmd.ports.proxy import RouteKey
+from swarmd.routes.ejection import Ejections
+from swarmd.routes.feed import RouteFeed
+from swarmd.routes.outages import Outages, is_suspect
+from swarmd.routes.samples import ProxyCalls
+from swarmd.routes.windows import RECENT, Summary, Windows
+from swarmd.store.store import Store
+from swarmd.store.view import View
+from swarmd.wire.packed import pack
+
+READ_INTERVAL_S: Seconds = 3.0
+#: Nodes that have had no request lately take turns, so an idle swarm of any size costs the same.
+_IDLE_NODES_PER_READING = 24
+
+_Report = list[tuple[RouteKey, Summary]]
+
+
+class TrafficMonitor:
+    """Runs during one leadership term, from its first route on."""
+
+    def __init__(self, store: Store, feed: RouteFeed, calls: ProxyCalls | None) -> None:
+        self._store, self._feed, self._calls = store, feed, calls
+        self.windows = Windows()
+        self.outages, self.ejections = Outages(self.windows), Ejections(self.windows)
+        #: notified after each reading
+        self.updated = Broadcast()
+        #: when each node last reported requests
+        self._active_at: dict[NodeID, int] = {}
+        #: the nodes whose turn is still to come
+        self._queue: list[NodeID] = []
+
+    @property
+    def is_needed(self) -> bool:
+        """Whether the proxies have a route."""
+        return bool(self._feed.served)
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        clock = asyncio.get_running_loop().time
+        while self._calls:
+            if self.is_needed:  # after the last route has gone, no node asks for the table
+                with suppress(SwarmError):
+                    await self._feed.refresh()
+            began, ejected = clock(), self.ejections.list_ejected()
+            view, node_ids = self._store.view(), self._choose_nodes()
+            self._judge(
+                await self._calls.ask(view, node_ids, methods.TRAFFIC, pack(ejected), _Report)
+            )
+            self.updated.notify()
+            if set(self.ejections.list_ejected()) <= set(ejected):  # else tell the nodes at once
+                await asyncio.sleep(began + READ_INTERVAL_S - clock())
+
+    def _choose_nodes(self) -> set[NodeID]:
+        if not self.is_needed:
+            return set()
+        since = self._store.now() - RECENT
+        self._active_at = {key: time for key, time in self._active_at.items() if time > since}
+        queue = self._queue or sorted(self._feed.node_ids - self._active_at.keys())
+        self._queue = queue[_IDLE_NODES_PER_READING:]
+        return {*self._active_at, *queue[:_IDLE_NODES_PER_READING]} & self._feed.node_ids
+
+    def _judge(self, reports: Mapping[NodeID, _Report]) -> None:
+        view, now, served = self._store.view(), self._store.now(), self._feed.served
+        self._active_at |= {node_id: now for node_id, report in reports.items() if report}
+        summaries = [item for report in reports.values() for item in report if item[0] in served]
+        self.windows.add(summaries, now)
+        # A closed route is a problem already, and a preview answers 503 while no canary runs.
+        watched = (*self.outages.current, *(key for key, new in summaries if is_suspect(new.total)))
+        routes = filter(None, map(served.get, watched))
+        self.outages.update(
+            {
+                route.key: route.timeout_s
+                for route in routes
+                if not (route.is_closed or route.is_preview)
+            }
+        )
+        timeouts = dict.fromkeys(self.ejections.current, 0) | {
+            key[0]: served[key].timeout_s
+            for key, summary in summaries
+            if any(map(is_suspect, summary.tasks.values()))
+        }
+        for service_id, timeout_s in timeouts.items():
+            self.ejections.update(service_id, _group_tasks(view, service_id), timeout_s)
+
+
+def _group_tasks(view: View, service_id: str) -> dict[str, int]:
+    """A version on trial keeps its requests, or its verdict would lack the evidence."""
+    if (service := view.service(service_id)) is None:
+        return {}
+    canaries, status = canary_shares(view, service), service.update_status
+    is_updating = status is not None and status.state.is_under_way
+    return {
+        task.id: task.spec_version if is_updating else 0
+        for task in view.tasks_of(service_id).values()
+        if is_serving(view, task) and task.spec_version not in canaries
+    }

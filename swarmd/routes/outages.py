@@ -1,0 +1,204 @@
+"""Decides from the windows which routes fail their clients.
+
+Errors count only if they go on: a burst, or a few on a quiet site, are no outage.  Nor are those
+that a scanner or a single client brings on itself.  Answers from 400 to 499 count for neither side.
+"""
+
+from bisect import bisect_left
+from collections.abc import Callable, Collection, Mapping, Sequence
+from itertools import takewhile
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+from swarmd.ports.proxy import ANSWER_TIMES_MS, RouteKey
+from swarmd.ports.traffic import Tally
+from swarmd.routes.windows import OTHER_CLIENTS, RECENT, Cause, Step, Summary, Windows, sum_steps
+
+_MIN_SHARE = 0.02
+#: An outage meets one row: (least duration, readings with errors, share of errors).
+_THRESHOLDS = ((15 * SECOND, 5, 0.05), (30 * SECOND, 3, 0.2), (45 * SECOND, 8, _MIN_SHARE))
+#: A longer time without an error ends an outage, if a request has succeeded since.
+_MAX_GAP = 25 * SECOND
+#: Without any success, it is forgotten after this long.
+_MAX_IDLE = 90 * SECOND
+#: A site whose requests are further apart on average is quiet.  Ten a minute are 6 s apart.
+_QUIET_INTERVAL = 7.5 * SECOND
+#: Requests that arrive in this many readings, while none is answered, are a stall.
+_MIN_STALLED_READINGS = 5
+
+#: The tallies of a route or a task with the times of their readings, the oldest first.
+Series = Sequence[tuple[Timestamp, Tally]]
+
+
+class Outage(msgspec.Struct, frozen=True, kw_only=True):
+    """A route that fails."""
+
+    #: the first and the latest reading with failures
+    since: Timestamp
+    failed_at: Timestamp
+    #: of the last two minutes at most; in a stall, both are the requests that wait
+    errors: int
+    requests: int
+    is_stall: bool = False
+    #: the most frequent one, if failures were logged
+    cause: Cause | None = None
+    #: the tasks that have failed, the worst first
+    task_ids: tuple[str, ...] = ()
+    #: see `_find_main_client`; it is kept here because the windows forget it in a long outage
+    main_client: int | None = None
+
+
+class Outages:
+    """Follows the routes from one reading to the next."""
+
+    def __init__(self, windows: Windows) -> None:
+        self._windows = windows
+        self.current: dict[RouteKey, Outage] = {}
+
+    def update(self, timeouts: Mapping[RouteKey, int]) -> None:
+        """Judge these routes after a reading, and forget all others.  Time-outs are in seconds."""
+        before, self.current, now = self.current, {}, self._windows.read_at
+        for key, timeout_s in timeouts.items():
+            steps, known = self._windows.list_steps(key[0], address=key[1]), before.get(key)
+            outage = _find_errors(steps, now, known) or _find_stall(steps, timeout_s)
+            if outage and known:
+                outage = replace(outage, since=min(outage.since, known.since))
+            if (outage := outage or known) and not _is_over(outage, steps, now):
+                self.current[key] = outage
+
+
+def is_suspect(tally: Tally) -> bool:
+    """Whether a reading with this tally can be part of an outage."""
+    return bool(tally.errors or (tally.started and not tally.requests))
+
+
+def is_one_clients_fault(windows: Windows, service_id: str, since: Timestamp) -> bool:
+    """Whether scanners or a single client have caused most of the service's errors after `since`."""
+    summary = sum_steps(windows.list_steps(service_id, since))
+    culprits = _find_culprits(summary, _find_main_client(windows.list_steps(service_id)))
+    return 2 * _count_errors_of(culprits, summary) > summary.total.errors
+
+
+def find_silence(attempts: Series, steps: Sequence[Step], timeout_s: int) -> Series:
+    """The last readings, if requests have piled up in them for a third of the time-out.
+
+    Empty if `steps` show that good answers can take as long, as those of long polls do.
+    """
+    silent = takewhile(lambda item: item[1].requests <= item[1].errors, reversed(attempts))
+    run = _find_last_run(list(silent)[::-1], lambda tally: tally.started > 0)
+    if len(run) < _MIN_STALLED_READINGS or 3 * (run[-1][0] - run[0][0]) < timeout_s * SECOND:
+        return ()
+    slow = bisect_left(ANSWER_TIMES_MS, timeout_s * 1000 // 3)
+    is_usual = any(any(summary.total.times[slow:]) for _, summary in steps)
+    return run if count_waiting(run) >= _MIN_STALLED_READINGS and not is_usual else ()
+
+
+def count_waiting(attempts: Series) -> int:
+    """The attempts that have begun and not ended."""
+    return sum(tally.started - tally.requests for _, tally in attempts)
+
+
+def _is_over(outage: Outage, steps: Sequence[Step], now: Timestamp) -> bool:
+    has_served = any(summary.total.successes for time, summary in steps if time > outage.failed_at)
+    return not 0 <= now - outage.failed_at <= (_MAX_GAP if has_served else _MAX_IDLE)
+
+
+def _find_stall(steps: Sequence[Step], timeout_s: int) -> Outage | None:
+    silent = takewhile(lambda step: not step[1].total.successes, reversed(steps))
+    attempts = [(time, sum(summary.tasks.values(), Tally())) for time, summary in silent][::-1]
+    run = find_silence(attempts, steps, timeout_s)
+    if not run or _is_quiet(sum(tally.started for _, tally in run), run[-1][0] - run[0][0]):
+        return None
+    waiting = count_waiting(run)
+    return Outage(
+        since=run[0][0], failed_at=run[-1][0], errors=waiting, requests=waiting, is_stall=True
+    )
+
+
+def _find_errors(steps: Sequence[Step], now: Timestamp, known: Outage | None) -> Outage | None:
+    outage = _apply_thresholds([step for step in steps if step[0] > now - RECENT], ())
+    if outage is None:
+        return None
+    run = [step for step in steps if step[0] >= outage.since]
+    main_client = (known.main_client if known else None) or _find_main_client(steps)
+    # The first reading also has answers from before the first error.
+    summary = sum_steps(run[1:])
+    if (outage := _apply_thresholds(run, _find_culprits(summary, main_client))) is None:
+        return None
+    failed = [task_id for task_id, tally in summary.tasks.items() if tally.errors]
+    return replace(
+        outage,
+        cause=max(summary.causes, key=summary.causes.__getitem__, default=None),
+        task_ids=tuple(sorted(failed, key=lambda task_id: -summary.tasks[task_id].errors)),
+        main_client=main_client,
+    )
+
+
+def _apply_thresholds(steps: Sequence[Step], culprits: Collection[int]) -> Outage | None:
+    """The longest outage that ends with the last error, leaving out the errors of `culprits`."""
+    series = []
+    for time, summary in steps:
+        errors = summary.total.errors - _count_errors_of(culprits, summary)
+        series.append((time, Tally(requests=errors + summary.total.successes, errors=errors)))
+    run = _find_last_run(series, _has_many_errors)
+    outage, errors, requests, readings = None, 0, 0, 0
+    for time, tally in reversed(run):
+        errors, requests = errors + tally.errors, requests + tally.requests
+        readings, duration = readings + _has_many_errors(tally), run[-1][0] - time
+        is_bad = _has_many_errors(tally) and any(
+            duration >= min_duration and readings >= min_readings and errors >= share * requests
+            for min_duration, min_readings, share in _THRESHOLDS
+        )
+        if is_bad and not _is_quiet(requests, duration):
+            outage = Outage(since=time, failed_at=run[-1][0], errors=errors, requests=requests)
+    return outage
+
+
+def _has_many_errors(tally: Tally) -> bool:
+    """A busy site always has some, which must not prolong an outage."""
+    return tally.errors >= _MIN_SHARE * tally.requests > 0
+
+
+def _is_quiet(requests: int, duration: int) -> bool:
+    return (requests - 1) * _QUIET_INTERVAL < duration
+
+
+def _find_last_run(series: Series, is_bad: Callable[[Tally], bool]) -> Series:
+    """From a bad reading to the last bad one, without a long gap between bad ones."""
+    indexes = [index for index, (_, tally) in enumerate(series) if is_bad(tally)]
+    if not indexes:
+        return ()
+    first = last = indexes.pop()
+    while indexes and series[first][0] - series[indexes[-1]][0] <= _MAX_GAP:
+        first = indexes.pop()
+    return series[first : last + 1]
+
+
+def _find_main_client(steps: Sequence[Step]) -> int | None:
+    """The address that got most good answers.  It may be a balancer with all clients behind it."""
+    clients = sum_steps(steps).clients
+    successes = sum(tally.successes for tally in clients.values())
+    return next((key for key, tally in clients.items() if 2 * tally.successes > successes), None)
+
+
+def _find_culprits(summary: Summary, main_client: int | None) -> set[int]:
+    """Scanners, who mostly get 4xx, and the client with most errors if the others are served."""
+    known = {key: tally for key, tally in summary.clients.items() if key != OTHER_CLIENTS}
+    culprits = {key for key, tally in known.items() if 2 * tally.client_errors > tally.requests}
+    worst = max(known, key=lambda key: known[key].errors, default=None)
+    if worst is not None and worst != main_client:
+        others = sum((tally for key, tally in summary.clients.items() if key != worst), Tally())
+        if others.errors < _MIN_SHARE * others.successes:
+            culprits.add(worst)
+    return culprits
+
+
+def _count_errors_of(culprits: Collection[int], summary: Summary) -> int:
+    """An estimate from the log.  A task that takes no connection is never a client's fault."""
+    own = [summary.clients[key] for key in culprits if key in summary.clients]
+    caused = sum(max(0, tally.errors - tally.unreachable) for tally in own)
+    logged = sum(tally.errors for tally in summary.clients.values())
+    return round(summary.total.errors * caused / logged) if caused else 0

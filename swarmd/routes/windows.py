@@ -1,0 +1,133 @@
+"""What the clients of each route got in the last minutes, summed over the nodes.
+
+The leader has this only in memory, so counting causes no writes.
+"""
+
+from collections.abc import Iterable, Sequence
+from heapq import nlargest
+from typing import TypeVar
+
+import msgspec
+
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+from swarmd.ports.proxy import RouteKey
+from swarmd.ports.traffic import Count, Ending, Tally, Text
+
+#: Each reading has a step of its own for `RECENT`.  Then a minute's steps are merged.
+RECENT, _MERGED_STEP, RETENTION = 120 * SECOND, 60 * SECOND, 600 * SECOND
+#: Of one summary.
+_MAX_TASKS, _MAX_CLIENTS, _MAX_CAUSES = 2048, 4, 8
+#: Stands for all clients that have no entry of their own.
+OTHER_CLIENTS = -1
+
+_Key = TypeVar("_Key")
+
+
+class Cause(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """What some failed requests have in common."""
+
+    ending: Ending
+    status: Count
+    port: Count
+
+
+class Summary(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """The requests of one route in some period.  `add` keeps its size bounded."""
+
+    #: what the clients got
+    total: Tally = Tally()
+    #: the attempts, by task id
+    tasks: dict[Text, Tally] = {}
+    #: estimates, by a checksum of the client's address
+    clients: dict[int, Tally] = {}
+    #: how many of the logged failures had each
+    causes: dict[Cause, Count] = {}
+
+    def add(self, other: "Summary") -> None:
+        """Include these requests."""
+        self.total += other.total
+        _add_tallies(self.tasks, other.tasks)
+        _add_tallies(self.clients, other.clients)
+        for cause, count in other.causes.items():
+            self.causes[cause] = self.causes.get(cause, 0) + count
+        if len(self.tasks) > _MAX_TASKS:
+            self.tasks = dict(list(self.tasks.items())[-_MAX_TASKS:])
+        if len(self.causes) > _MAX_CAUSES:
+            self.causes = dict(nlargest(_MAX_CAUSES, self.causes.items(), key=lambda item: item[1]))
+        if len(self.clients) > _MAX_CLIENTS:
+            others = self.clients.pop(OTHER_CLIENTS, Tally())
+            ranked = sorted(
+                self.clients.items(), key=lambda item: (-item[1].errors, -item[1].requests)
+            )
+            others = sum((tally for _, tally in ranked[_MAX_CLIENTS - 1 :]), others)
+            self.clients = dict(ranked[: _MAX_CLIENTS - 1]) | {OTHER_CLIENTS: others}
+
+
+#: A summary, and when it was read.
+Step = tuple[Timestamp, Summary]
+
+
+def sum_steps(steps: Iterable[Step]) -> Summary:
+    """One summary of them all."""
+    total = Summary()
+    for _, summary in steps:
+        total.add(summary)
+    return total
+
+
+def _add_tallies(sums: dict[_Key, Tally], more: dict[_Key, Tally]) -> None:
+    for key, tally in more.items():
+        sums[key] = sums[key] + tally if key in sums else tally
+
+
+class Windows:
+    """The steps of each route.  A reading in which it had no request leaves none."""
+
+    def __init__(self) -> None:
+        #: by service id, then by host and path; the oldest first
+        self._steps: dict[str, dict[str, list[Step]]] = {}
+        #: 0 before the first reading
+        self.read_at: Timestamp = 0
+
+    def add(self, summaries: Iterable[tuple[RouteKey, Summary]], now: Timestamp) -> None:
+        """Take one reading of all nodes."""
+        if now < self.read_at:  # the swarm's time was set back
+            self._steps = {}
+        if now // _MERGED_STEP != self.read_at // _MERGED_STEP:
+            self._compact(now)
+        self.read_at = now
+        for (service_id, address), summary in summaries:
+            steps = self._steps.setdefault(service_id, {}).setdefault(address, [])
+            if not steps or steps[-1][0] != now:
+                steps.append((now, Summary()))
+            steps[-1][1].add(summary)
+
+    def list_steps(self, service_id: str, since: Timestamp = 0, address: str = "") -> list[Step]:
+        """Those after `since`, of one route or of all that the service has.  The oldest is first."""
+        routes = self._steps.get(service_id, {})
+        chosen = [routes.get(address, [])] if address else routes.values()
+        steps = (step for steps in chosen for step in steps if step[0] > since)
+        return sorted(steps, key=lambda step: step[0])
+
+    def sum_by_task(self, service_id: str, since: Timestamp) -> dict[str, Tally]:
+        """The attempts at each task in the readings after `since`, also of tasks that have gone."""
+        return sum_steps(self.list_steps(service_id, since)).tasks
+
+    def _compact(self, now: Timestamp) -> None:
+        before, self._steps = self._steps, {}
+        for service_id, routes in before.items():
+            for address, steps in routes.items():
+                if kept := _merge_old_steps(steps, now):
+                    self._steps.setdefault(service_id, {})[address] = kept
+
+
+def _merge_old_steps(steps: Sequence[Step], now: Timestamp) -> list[Step]:
+    """A merged step has the time of its first reading."""
+    kept: list[Step] = []
+    for time, summary in steps:
+        if kept and time < now - RECENT and time // _MERGED_STEP == kept[-1][0] // _MERGED_STEP:
+            kept[-1][1].add(summary)
+        elif time > now - RETENTION:
+            kept.append((time, summary))
+    return kept

@@ -1,0 +1,40 @@
+"""What a simulated proxy counts and logs of its requests."""
+
+from collections.abc import Collection
+
+from swarmd.ports.proxy import RouteKey
+from swarmd.ports.traffic import Ending, LoggedRequest, Tally, Traffic
+
+#: The status that the proxy gives in a task's place.
+STATUSES = {Ending.DROPPED: 502, Ending.INVALID: 502, Ending.TIMED_OUT: 504}
+CONNECT_FAILURES = (Ending.REFUSED, Ending.UNREACHABLE)
+
+
+class TrafficLog:
+    """The requests since the last reading."""
+
+    def __init__(self) -> None:
+        self._entries: list[tuple[RouteKey, Traffic]] = []
+
+    def record(self, key: RouteKey, request: LoggedRequest, *, is_retried: bool = False) -> None:
+        """Count `request.weight` requests.  A cancelled one stands for one that is never answered."""
+        count = request.weight
+        ended = count * (request.ending is not Ending.CANCELLED)
+        tally = Tally(
+            started=count * bool(request.address),
+            requests=ended,
+            errors=ended * request.has_failed,
+            dropped=count * (request.ending in STATUSES),
+            unreachable=count * (request.ending in CONNECT_FAILURES),
+            client_errors=count * (request.status // 100 == 4),
+        )
+        tasks = {request.address: tally} if request.address else {}
+        if count and is_retried:
+            self._entries.append((key, Traffic(tasks=tasks)))
+        elif count:
+            self._entries.append((key, Traffic(total=tally, tasks=tasks, log=(request,))))
+
+    def pop(self, keys: Collection[RouteKey]) -> list[tuple[RouteKey, Traffic]]:
+        """As `Proxy.pop_traffic`."""
+        entries, self._entries = self._entries, []
+        return [entry for entry in entries if entry[0] in keys]

@@ -1,0 +1,123 @@
+"""What swarmd reads from the installed HAProxy about each way in which a request can end."""
+
+import asyncio
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import pytest
+
+from swarmd.haproxy.build import Lua
+from swarmd.haproxy.traffic import TrafficReader
+from swarmd.ports.traffic import Ending, LoggedRequest, Tally
+from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
+from tests.real.routes.test_haproxy import (
+    PORT,
+    URL,
+    VERSIONS,
+    post,
+    requests,
+    run_proxy,
+    send_command,
+)
+
+pytestmark = pytest.mark.real
+
+#: With `--get`, curl sends the data as a query string, which the task takes for part of a step.
+METHODS = {"POST": ("/read", ()), "GET": ("", ("--get",))}
+SLOW = "/pause" * 15
+
+
+class Meter:
+    def __init__(self, folder: Path) -> None:
+        self._folder, self._reader = folder, TrafficReader(self._ask)
+        self.commands: list[str] = []
+
+    async def _ask(self, commands: Sequence[str]) -> str:
+        self.commands += commands
+        return send_command(self._folder, "; ".join(commands))
+
+    def read(self) -> tuple[Tally, Tally, list[LoggedRequest]]:
+        """Once all requests have ended: what the clients got, what the task did, and the log."""
+        while "fe=routes" in send_command(self._folder, "show sess"):
+            time.sleep(0.02)
+        backends = asyncio.run(self._reader.read()).values()
+        return (
+            sum((traffic.total for traffic in backends), Tally()),
+            sum((traffic.tasks.get("127.0.0.1", Tally()) for traffic in backends), Tally()),
+            [request for traffic in backends for request in traffic.log],
+        )
+
+
+@pytest.fixture
+def meter() -> Iterator[Meter]:
+    with run_proxy() as folder:
+        meter = Meter(folder)
+        meter.read()
+        yield meter
+
+
+@pytest.mark.parametrize("method", METHODS)
+@pytest.mark.parametrize("version", VERSIONS)
+def test_each_failure_of_a_task_counts_once_and_is_logged(meter: Meter, version: str, method: str):
+    read, options = METHODS[method]
+    for path, ending in {
+        f"{read}/cut/pause/": Ending.TRUNCATED,  # first, while each answer is in the sample
+        f"{read}/500/": Ending.ANSWERED,
+        f"{read}/": Ending.DROPPED,
+        f"{read}/reset/": Ending.DROPPED,
+        f"/canary{read}/": Ending.DROPPED,
+        f"{read}/garbage/pause/": Ending.INVALID,
+        f"/hasty{read}{SLOW}/": Ending.TIMED_OUT,
+    }.items():
+        requests.clear()
+        post(version, *options, f"{URL}{read}/200/", f"{URL}{path}?token=secret")
+        total, task, log = meter.read()
+        count = len(requests) - 1  # a client may repeat a dropped GET
+        failures = [request for request in log if request.has_failed]
+        assert [(r.ending, r.method, r.host, r.path, r.port) for r in failures] == [
+            (ending, method, "a.test", path, PORT)
+        ] * count
+        assert (total.errors, total.successes, task.errors, task.successes) == (count, 1) * 2, path
+        assert task.started == task.requests == count + 1, path
+        assert abs(failures[0].time_ms / 1000 - time.time()) < 600  # noqa: TID251
+
+
+@pytest.mark.parametrize("method", METHODS)
+def test_a_wrong_port_and_a_missing_task_are_told_apart(meter: Meter, method: str):
+    assert post(*METHODS[method][1], f"{URL}/deaf", f"{URL}/empty") == [503, 503]
+    total, task, log = meter.read()
+    assert (total.requests, total.errors) == (2, 2)
+    assert task.started <= task.unreachable == task.errors > 0
+    assert {(r.ending, r.port) for r in log} == {(Ending.REFUSED, PORT + 1), (Ending.NO_TASK, 0)}
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_what_clients_do_wrong_is_no_error(meter: Meter, version: str):
+    assert post(version, "--get", f"{URL}/404/", f"{URL}/in", f"{URL}/%00") == [404, 401, 400]
+    assert post(version, "--get", "-HHost: other.test", URL) == [404]
+    for read, options in METHODS.values():
+        assert post(version, *options, "-m0.7", f"{URL}{read}{SLOW}/200/") == [0]
+    total, task, log = meter.read()
+    assert (total.errors, task.errors, total.client_errors) == (0, 0, 1)
+    assert {request.ending for request in log if request.has_failed} <= {Ending.CANCELLED}
+
+
+def test_answers_are_counted_exactly_and_logged_as_a_sample(meter: Meter):
+    post("--get", f"{URL}/200/[1-200]x/")
+    total, _, log = meter.read()
+    assert (total.requests, total.errors) == (200, 0)
+    assert len(log) < 200
+    assert 40 < sum(request.weight for request in log) < 1000
+    meter.commands.clear()
+    assert (meter.read(), len(meter.commands)) == ((Tally(), Tally(), []), 1)
+
+
+@pytest.mark.parametrize("lua", Lua)
+def test_a_new_swarmd_gets_the_log_and_counts_no_request_again(lua: Lua):
+    with run_proxy(lua) as folder:
+        meter = Meter(folder)
+        for expected in (0, 1):
+            post(f"{URL}/read/500/%0A%1B{'x' * 2000}")
+            total, _, (request,) = meter.read()
+            assert (total.errors, request.status, len(request.path)) == (expected, 500, 253)
