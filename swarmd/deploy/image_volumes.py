@@ -27,7 +27,7 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import IMAGE_VOLUMES_LEVEL
 from swarmd.model.names import BUILT, is_image
-from swarmd.model.project import COMPOSE
+from swarmd.model.project import COMPOSE, read_adopted_paths
 from swarmd.model.rollout import PullPolicy
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
@@ -116,7 +116,7 @@ class VolumePlanner:
         planned = adoption.plan_adoptions(whole, self._swarm, self._chosen)
         self._adoptions = [item for item in planned if self._is_owed(item.old.service, whole)]
         self._adopted = adoption.assume_adopted(self._swarm, self._adoptions)
-        self.plan = self._base
+        self.plan = replace(self._base, adopted=self._find_adopted())
         if kept or self._adoptions:
             self.plan = replace(
                 self.plan, kept=kept, groups=groups(whole, self._adopted, self._chosen)
@@ -125,6 +125,14 @@ class VolumePlanner:
         self._services: Mapping[str, Spec] = self._specs.services
         self._check_silent_nodes()
         self._plan_homes()
+
+    def _find_adopted(self) -> Paths:
+        deployed = self._swarm.services
+        adopted = {name: read_adopted_paths(spec["Labels"]) for name, spec in deployed.items()}
+        for item in self._adoptions:
+            if not item.is_set_aside:
+                adopted[item.old.service].add(item.old.path)
+        return adopted
 
     def _find_paths(self, name: str) -> Collection[str]:
         running = (old.path for old in self._anonymous if old.service == name and old.path)
@@ -200,7 +208,7 @@ class VolumePlanner:
         if names := self._join(self.adopters):
             found.append(
                 f"Earlier versions of {names} do not mount the new volumes, and would start empty: "
-                "so `up` does not take this deployment back. After a rollback, run `swarmd up` again"
+                "so no rollback leads back to them"
             )
         return self._select_new(found)
 

@@ -14,7 +14,7 @@ from swarmd.client.nodes import update_node
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project.data import Group, Swarm, groups, tied
 from swarmd.compose.project.folders import FolderChooser
-from swarmd.compose.project.image_volumes import Paths, add_mounts
+from swarmd.compose.project.image_volumes import Paths, add_mounts, label_adopted
 from swarmd.compose.project.mounts import Carried, LocalFile, carried, find_covered, find_uses
 from swarmd.compose.relations import awaited, name_in
 from swarmd.compose.selection import only
@@ -96,6 +96,8 @@ class DataPlan:
     kept: Paths = field(default_factory=dict)
     #: the nodes of slots, over those of `groups`; empty for one that the leader binds by itself
     homes: Mapping[tuple[str, int], str] = field(default_factory=dict)
+    #: where an anonymous volume gets its name now, or has got it earlier
+    adopted: Paths = field(default_factory=dict)
 
     @property
     def has_builds(self) -> bool:
@@ -108,9 +110,8 @@ class DataPlan:
         def read(file: str, kind: str) -> bytes:
             return self.files.data.get(file) or payload_data(file, kind)
 
-        return tied(
-            add_mounts(compose.specs(loaded, self.stack, read_data=read), self.kept), self.groups
-        )
+        specs = add_mounts(compose.specs(loaded, self.stack, read_data=read), self.kept)
+        return tied(label_adopted(specs, self.adopted), self.groups)
 
     def lines(self) -> Iterator[str]:
         """The plan, for people."""

@@ -4,6 +4,7 @@ They are labels, and the names below are derived from them.  In the task templat
 replace the running tasks of a project that an earlier version has deployed.
 """
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from swarmd.model.features import COMPOSE_LEVEL
@@ -16,6 +17,8 @@ if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
 
 COMPOSE = "swarmd.compose"
 START_DEADLINE = "swarmd.start-deadline"
+#: No setting: the paths at which `up` has named an anonymous volume, with colons between them.
+ADOPTED_LABEL = "io.swarmd.project.adopted"
 _COMPOSE_HELP = "Tasks behave like containers of Docker Compose; `swarmd up` writes it"
 _DEADLINE_HELP = 'Do not stop a task that has not been healthy yet before this time ("10m")'
 #: Rows of `settings.SETTINGS`.
@@ -28,6 +31,11 @@ SETTINGS = {
 def is_compose(spec: "ServiceSpec") -> bool:
     """Whether the service's tasks behave like containers of Compose."""
     return spec.labels.get(COMPOSE) == "yes"
+
+
+def read_adopted_paths(labels: Mapping[str, str]) -> set[str]:
+    """Where earlier versions of a service had their data in an anonymous volume."""
+    return set(filter(None, labels.get(ADOPTED_LABEL, "").split(":")))
 
 
 def short_name(spec: "ServiceSpec") -> str:

@@ -14,7 +14,7 @@ from swarmd.compose.project.data import has_replicas, list_partners
 from swarmd.compose.project.mounts import UNNAMED, name_anonymous_volume
 from swarmd.model.container_options import VOLUMES_FROM
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.project import COMPOSE
+from swarmd.model.project import ADOPTED_LABEL, COMPOSE
 from swarmd.model.settings import CANARY, STICKY
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, Spec, volumes
 
@@ -92,6 +92,15 @@ def add_mounts(specs: StackSpecs, kept: Paths) -> StackSpecs:
         template = {**template, "ContainerSpec": {**template["ContainerSpec"], "Mounts": mounts}}
         labels = {STICKY: "yes"} if "Replicated" in spec["Mode"] else {}
         services[name] = {**spec, "Labels": labels | spec["Labels"], "TaskTemplate": template}
+    return replace(specs, services=services)
+
+
+def label_adopted(specs: StackSpecs, adopted: Paths) -> StackSpecs:
+    """The specs with a record of these paths, by which the leader refuses a rollback."""
+    services: dict[str, Any] = dict(specs.services)
+    for name, spec in services.items():
+        if paths := ":".join(sorted(adopted.get(name, ()))):
+            services[name] = {**spec, "Labels": {**spec["Labels"], ADOPTED_LABEL: paths}}
     return replace(specs, services=services)
 
 

@@ -1,6 +1,6 @@
 """Whether one version of a service may leave data that another cannot read."""
 
-from swarmd.model.project import is_compose
+from swarmd.model.project import is_compose, read_adopted_paths
 from swarmd.model.service import StoredSpec
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts
@@ -23,17 +23,17 @@ def _get_digest(stored: StoredSpec) -> str:
 
 def find_adopted_path(new: StoredSpec, old: StoredSpec) -> str:
     """Where `up` may have named a volume that the old version had without a name; else empty."""
-    if is_compose(old.spec) and not is_same_image(new, old):
-        return ""  # the new image has brought it
     mounted = {mount.target for mount in list_data_mounts(old.spec) if mount.source}
-    named = (mount.target for mount in list_data_mounts(new.spec) if f"_{UNNAMED}" in mount.source)
-    return min(set(named) - mounted, default="")
+    named = {mount.target for mount in list_data_mounts(new.spec) if f"_{UNNAMED}" in mount.source}
+    if is_compose(old.spec) and not is_same_image(new, old):
+        named &= read_adopted_paths(new.spec.labels)  # the new image has brought the others
+    return min(named - mounted, default="")
 
 
 def explain_empty_start(current: StoredSpec, former: StoredSpec) -> str:
     """Why a service may not go back before the `up` that named an anonymous volume; else empty."""
     path = is_compose(current.spec) and find_adopted_path(current, former)
-    if not path or is_compose(former.spec):
+    if not path:
         return ""
     return (
         f"the earlier version of {current.spec.name} would start empty at {path}: undo your change "

@@ -155,11 +155,29 @@ def test_a_failure_action_does_not_go_back_to_an_empty_volume(site: Site) -> Non
     assert read_rows(site, "db") == rows
 
 
-def test_a_rollback_warns_of_an_anonymous_volume_that_the_file_has_added(site: Site) -> None:
-    for keys in ({}, {"volumes": ["/cache"]}):
+@pytest.mark.parametrize(
+    ("before", "after", "path"),
+    [({}, {"volumes": ["/cache"]}, "/cache"), (START_FIRST, {"image": "app:3"}, "/v")],
+)
+def test_no_rollback_leaves_a_volume_that_a_later_up_has_named(
+    site: Site, before: dict[str, Any], after: dict[str, Any], path: str
+) -> None:
+    site.swarm.first.engine.registry.volumes |= {"app:3": ("/v",)}
+    for keys in (before, after):
         write(db=keys)
-        run(site, "swarmd up")
-    assert "blog_db starts empty at /cache" in run(site, "swarmd stack rollback blog")
+        run(site, "swarmd up --pull never")  # this registry has one digest for all images
+    refusal = f"blog_db would start empty at {path}"
+    assert refusal in run(site, "swarmd service rollback blog_db", 1)
+    for command in (f"{UP} --pull never", "swarmd down"):
+        run(site, command)
+        assert refusal in run(site, "swarmd stack rollback blog 1", 1)
+
+
+def test_a_rollback_may_leave_a_volume_that_a_new_image_has_brought(site: Site) -> None:
+    for image in ("plain:1", "app:1"):
+        write(db={"image": image})
+        run(site, f"{UP} --pull never")
+    run(site, "swarmd service rollback -d blog_db")
 
 
 def test_an_exited_server_starts_on_its_anonymous_volume(site: Site) -> None:
