@@ -2,7 +2,8 @@
 
 Some failures are certain: a paused or rolled back update, a slot that its restart policy has given
 up.  Others could be retried for ever, such as a crash loop or a task without a node.  They count as
-failures after `PATIENCE`, or after the service's progress deadline.
+failures after `PATIENCE`, or after the service's progress deadline.  That time starts anew with each
+deployment, which may have corrected the cause in another service.
 """
 
 from collections.abc import Sequence
@@ -11,6 +12,7 @@ from enum import StrEnum
 import msgspec
 
 from swarmd.agent.statuses import UNHEALTHY
+from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.global_services import takes_updates
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.monitor import is_exit_success
@@ -107,6 +109,8 @@ class _Release:
         if is_compose(self._spec) and awaited_names(self._spec):
             # Under Compose it is usual to exit and be restarted until the database answers.
             self._patience = progress_deadline(self._spec.labels) or max(PATIENCE, judge.timeout)
+        status = service.update_status
+        self._deployed_at = status.started_at if status else service.meta.updated_at
         self._all = list(self._view.tasks_of(service.id).values())
         self._tasks = current_tasks(self._view, service)
         self._wanted = [task for task in self._tasks if task.is_wanted]
@@ -231,8 +235,7 @@ class _Release:
         for task in self._wanted:
             if task.status.has_lost_port:
                 return Failure(cause=f"its task {ending(task)}", task_id=task.id)
-            is_looping = task.tried_since and task.created_at - task.tried_since >= self._patience
-            if is_looping and not self._has_recovered(task) and (last := self._last_end(task)):
+            if self._is_looping(task) and (last := self._last_end(task)):
                 return Failure(cause=f"its task {ending(last)}, again and again", task_id=last.id)
             if task.tried_since and not task.is_running and (last := self._find_late_start(task)):
                 return Failure(cause=f"its task {ending(last)}", task_id=last.id)
@@ -242,11 +245,16 @@ class _Release:
         """The slot's previous task, if that has used up its start deadline."""
         deadline = value(self._spec.labels, START_DEADLINE)
         last = self._last_end(task) if deadline else None
-        return last if last and last.status.err == UNHEALTHY and not last.running_at else None
+        if last is None or last.observed_at < self._deployed_at:
+            return None
+        return last if last.status.err == UNHEALTHY and not last.running_at else None
 
-    def _has_recovered(self, task: Task) -> bool:
-        is_up = task.is_running and task.running_at + self._patience <= self._judge.now
-        return is_up and not self._spec.runs_to_completion
+    def _is_looping(self, task: Task) -> bool:
+        """A server's series of attempts ends with the first that lasts, as it does for restarts."""
+        has_lasted = task.is_running and task.running_at + UPDATE_MONITOR <= self._judge.now
+        if not task.tried_since or (has_lasted and not self._spec.runs_to_completion):
+            return False
+        return task.created_at - max(task.tried_since, self._deployed_at) >= self._patience
 
     def _last_end(self, task: Task) -> Task | None:
         ended = (t for t in self._tasks if key_of(t) == key_of(task) and _has_ended_by_itself(t))

@@ -4,7 +4,7 @@ import pytest
 
 from swarmd.model.settings import PROGRESS_DEADLINE, SCHEDULE
 from swarmd.model.spec import GlobalJob, RestartCondition, ServiceMode, ServiceSpec
-from swarmd.model.task import TaskState
+from swarmd.model.task import Task, TaskState
 from swarmd.stacks.progress import Progress, State, judged
 from tests.unit.dispatcher.cluster import constraints, no_delay
 from tests.unit.dispatcher.scene import ROLLBACK, Scene, migration, release
@@ -74,6 +74,33 @@ def test_what_could_be_retried_for_ever_has_failed_after_a_minute(
     scene.pass_time(33)
     assert (progress(scene).state, progress(scene).cause[: len(cause)]) == (State.FAILED, cause)
     assert progress(scene, "next").cause == "web failed"
+
+
+def test_a_deployment_gives_a_crash_loop_its_time_anew() -> None:
+    wanted = release("bad", 1, labels={PROGRESS_DEADLINE: "20s"})
+    scene = Scene(wanted)
+    assert progress(scene).state is State.FAILED
+    scene.ship(wanted)
+    for seconds, state in ((0, State.WORKING), (15, State.WORKING), (10, State.FAILED)):
+        scene.pass_time(seconds)
+        assert progress(scene).state is state
+
+
+def test_a_crash_loop_is_over_once_a_task_has_lasted() -> None:
+    scene = Scene(release("slow", 2, labels={PROGRESS_DEADLINE: "20s"}))
+
+    def start_task() -> Task:
+        [task] = (task for task in scene.tasks() if task.slot == 1 and task.is_wanted)
+        scene.set_status(task, TaskState.RUNNING)
+        return scene.tables.task(task.id)
+
+    for _ in range(13):
+        scene.kill(start_task(), err="task: non-zero exit (1)")
+        scene.pass_time(2)
+    start_task()
+    assert progress(scene).state is State.FAILED
+    scene.pass_time(6)
+    assert progress(scene).state is State.WORKING
 
 
 def test_a_progress_deadline_replaces_that_minute() -> None:
