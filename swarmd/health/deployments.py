@@ -76,8 +76,10 @@ def of_stack(view: View, stack: str, now: Timestamp) -> Iterator[Finding]:
     if last is None or last.atomic is None:
         return
     is_stuck = last.atomic.state is AtomicState.STUCK
-    if is_stuck or (last.atomic.state is AtomicState.UNDONE and now - last.atomic.failed_at < DAY):
+    is_undone = last.atomic.state is AtomicState.UNDONE or last.atomic.undone
+    if is_stuck or (is_undone and now - last.atomic.failed_at < DAY):
         how = "could not be taken back" if is_stuck else "is taken back"
+        how += " in part" if last.atomic.undone else ""
         yield Problem(
             key=stack_key(stack),
             topic=Topic.DEPLOYMENT,

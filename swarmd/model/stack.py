@@ -54,6 +54,8 @@ class Atomic(Record, frozen=True, kw_only=True):
     #: nobody asked for it, so `stacks.guard` may decide against the rollback; from
     #: `features.ROLLOUT_LEVEL` on
     is_guarded: bool = False
+    #: of a guarded one that is kept: the names of the services that were taken back all the same
+    undone: tuple[str, ...] = ()
 
 
 class StackRevision(Record, frozen=True, kw_only=True):

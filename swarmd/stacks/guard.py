@@ -43,32 +43,38 @@ def select_triggers(
     )
 
 
-def describe_migration(view: View, after: View, stack: str) -> str:
-    """Why the stack must not become what it is in `after`; empty if that is safe for its data."""
+def find_risks(view: View, after: View, stack: str) -> dict[str, str]:
+    """The services whose data forbids that they become what they are in `after`, and why."""
     remaining = map(after.current, after.services_in(stack))
     restored = [stored for stored in remaining if not is_one_off(stored.spec.labels)]
-    for service in view.services_in(stack):
-        kept = after.service(service.id)
-        if kept and after.current(kept) == view.current(service):
-            continue
-        former = way_back(view, service)
-        is_downgrade = kept and not is_same_image(after.current(kept), view.current(service))
-        if is_downgrade and former and former.migrated_by:
+    return {
+        service.name: risk
+        for service in view.services_in(stack)
+        if (risk := _describe_risk(view, service, restored))
+    }
+
+
+def _describe_risk(view: View, service: Service, restored: Sequence[StoredSpec]) -> str:
+    current, former = view.current(service), way_back(view, service)
+    own = next((stored for stored in restored if stored.service_id == service.id), None)
+    if own == current or is_one_off(current.spec.labels):
+        return ""
+    if own and not is_same_image(own, current) and former and former.migrated_by:
+        return (
+            f"a one-off command has run the image {short_image(former.migrated_by)} on the "
+            f"data of {service.name}, and may have migrated that data"
+        )
+    if own and (path := find_adopted_path(current, own)):
+        return f"{service.name} has its data at {path} in a volume that it did not mount before"
+    for started in list_started_versions(view, service):
+        users = [old for old in restored if find_written_data(started.spec, old.spec)]
+        users = [old for old in users if old is own] or users
+        if users and not any(is_same_image(started, old) for old in users):
+            source = find_written_data(started.spec, users[0].spec)
             return (
-                f"a one-off command has run the image {short_image(former.migrated_by)} on the "
-                f"data of {service.name}, and may have migrated that data"
+                f"{service.name} has started the new image {short_image(started.spec.image)} on "
+                f"{source.removesuffix(REPLICA_SUFFIX)}, and may have migrated that data"
             )
-        if kept and (path := find_adopted_path(view.current(service), after.current(kept))):
-            return f"{service.name} has its data at {path} in a volume that it did not mount before"
-        for started in _list_started_versions(view, service):
-            users = [old for old in restored if find_written_data(started.spec, old.spec)]
-            users = [old for old in users if old.service_id == service.id] or users
-            if users and not any(is_same_image(started, old) for old in users):
-                source = find_written_data(started.spec, users[0].spec)
-                return (
-                    f"{service.name} has started the new image {short_image(started.spec.image)} on "
-                    f"{source.removesuffix(REPLICA_SUFFIX)}, and may have migrated that data"
-                )
     return ""
 
 
@@ -83,7 +89,7 @@ def mark_migrated_versions(view: View, one_off: StoredSpec) -> list[Change]:
         for service in services
         if not is_one_off(view.spec(service).labels)
     ]
-    users = [user for user in users if _shares_format(one_off, user)]
+    users = [user for user in users if shares_format(one_off, user)]
     if any(is_same_image(one_off, user) for user in users):
         return []
     return [
@@ -94,7 +100,7 @@ def mark_migrated_versions(view: View, one_off: StoredSpec) -> list[Change]:
     ]
 
 
-def _shares_format(writer: StoredSpec, other: StoredSpec) -> bool:
+def shares_format(writer: StoredSpec, other: StoredSpec) -> bool:
     """Another program that only reads the files, such as a web server, has no schema in them."""
     if not find_written_data(writer.spec, other.spec):
         return False
@@ -102,7 +108,7 @@ def _shares_format(writer: StoredSpec, other: StoredSpec) -> bool:
     return is_same_program or bool(find_written_data(other.spec, writer.spec))
 
 
-def _list_started_versions(view: View, service: Service) -> Iterator[StoredSpec]:
+def list_started_versions(view: View, service: Service) -> Iterator[StoredSpec]:
     """The last good version, and the later ones that may have had a process."""
     good, status = last_good(view, service), service.update_status
     versions = {t.spec_version for t in view.tasks_of(service.id).values() if _may_have_run(t)}

@@ -34,6 +34,7 @@ from swarmd.stacks.content import (
 from swarmd.stacks.outcome import outcome
 from swarmd.stacks.progress import judged
 from swarmd.stacks.recording import catch_up, purged
+from swarmd.stacks.surplus import list_stopping_services
 from swarmd.stacks.uploads import find_unneeded
 from swarmd.store.entry import Change, Kind, PutStackRevision
 from swarmd.store.view import View
@@ -218,7 +219,13 @@ async def progress(call: Call) -> Response:
         raise BadRequestError("invalid timeout: write a number of nanoseconds")
     is_watched = revision and revision.atomic  # then the leader's own verdict counts
     services = judged(view, view.services_in(stack), now, 0 if is_watched else int(timeout))
-    return respond.json({"Services": services, "Revision": revision and _summary(view, revision)})
+    return respond.json(
+        {
+            "Services": services,
+            "Stopping": list_stopping_services(view, stack),
+            "Revision": revision and _summary(view, revision),
+        }
+    )
 
 
 async def purge(call: Call) -> Response:
@@ -279,7 +286,8 @@ def _atomic(view: View, revision: StackRevision) -> Mapping[str, object] | None:
     watched = open_deployment(view, revision.stack)
     is_replaced = atomic.state.is_open and (watched is None or watched.number != revision.number)
     state = "superseded" if is_replaced else atomic.state
-    return {"State": state, "To": atomic.to, **({"IsGuarded": True} if atomic.is_guarded else {})}
+    guarded = {"IsGuarded": True, "Undone": atomic.undone} if atomic.is_guarded else {}
+    return {"State": state, "To": atomic.to, **guarded}
 
 
 HANDLERS: Mapping[str, CallHandler] = {

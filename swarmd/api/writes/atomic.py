@@ -3,7 +3,9 @@
 Everything that the decision needs is in the store, so it depends on no client and on no leader.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -20,7 +22,8 @@ from swarmd.stacks.content import (
     revisions,
     written_since,
 )
-from swarmd.stacks.guard import describe_migration, select_triggers
+from swarmd.stacks.guard import find_risks, select_triggers
+from swarmd.stacks.partial_rollback import PartialRollback
 from swarmd.stacks.progress import PATIENCE, State, judged
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change, PutStackRevision
@@ -79,41 +82,79 @@ def failed(revision: StackRevision, cause: str, now: Timestamp) -> Change:
     return PutStackRevision(record=replace(revision, atomic=atomic, outcome=outcome))
 
 
+class _Rollback(NamedTuple):
+    changes: Sequence[Change]
+    author: Author
+    notes: Sequence[str]
+
+
 def _undone(
     view: View, revision: StackRevision, atomic: Atomic, now: Timestamp
 ) -> Sequence[Change]:
-    kept = {one.number: one for one in revisions(view, revision.stack)}
+    try:
+        whole = _plan_rollback(view, revision, atomic.to, now)
+    except ConflictError as error:
+        problem = " ".join(str(error).split())[:_OUTCOME_CHARS]
+        return [_put(revision, AtomicState.STUCK, f"{revision.outcome}; {problem}")]
+    after = forked(view, whole.changes, now)
+    risks = find_risks(view, after, revision.stack) if atomic.is_guarded else {}
+    if not risks:
+        return _record(view, revision, whole, AtomicState.UNDONE, now)
+    reason = f"not taken back, because {next(iter(risks.values()))[:_OUTCOME_CHARS]}"
+    split = PartialRollback(view, after, revision.stack, now)
+    kept = split.select_kept(risks)
+    if undone := tuple(sorted(split.changed - kept)):
+        with suppress(ConflictError):  # a kept service has the port of a former one, for example
+            part = _plan_rollback(view, revision, atomic.to, now, kept)
+            if not find_risks(view, forked(view, part.changes, now), revision.stack):
+                outcome = f"{revision.outcome}; {', '.join(sorted(kept))} {reason}"
+                partial = replace(revision, atomic=replace(atomic, undone=undone), outcome=outcome)
+                return _record(view, partial, part, AtomicState.KEPT, now)
+    return [_put(revision, AtomicState.KEPT, f"{revision.outcome}; {reason}")]
+
+
+def _plan_rollback(
+    view: View, revision: StackRevision, to: int, now: Timestamp, kept: Collection[str] = ()
+) -> _Rollback:
+    """The rollback of all but the `kept` services.  Raises ConflictError."""
     nothing = StackRevision(stack=revision.stack, number=0, created_at=now, changed_at=now)
-    target = kept.get(atomic.to) if atomic.to else nothing
-    request_id = RequestID(id_from("undo", revision.stack, revision.deployment))
-    problem = f"revision {atomic.to} is no longer kept"
-    # The former data of a secret that no service used is destroyed.  That must not stop the rest.
-    for keeps_secrets in (False, True) if target else ():
-        assert target is not None
+    known = {former.number: former for former in (nothing, *revisions(view, revision.stack))}
+    if to not in known:
+        raise ConflictError(f"revision {to} is no longer kept")
+    target, request_id = known[to], RequestID(id_from("undo", revision.stack, revision.deployment))
+
+    def plan(*, keeps_secrets: bool) -> _Rollback:
         decision = RollbackDecision(
-            view, now, target, request_id, keeps_secrets=keeps_secrets, avoids_untried=True
+            view,
+            now,
+            target,
+            request_id,
+            keeps_secrets=keeps_secrets,
+            avoids_untried=True,
+            kept=kept,
         )
-        try:
-            changes = decision.decide()
-        except ConflictError as error:
-            problem = " ".join(str(error).split())
-            continue
-        if atomic.is_guarded and (
-            risk := describe_migration(view, forked(view, changes, now), revision.stack)
-        ):
-            outcome = f"{revision.outcome}; not taken back, because {risk[:_OUTCOME_CHARS]}"
-            return [_put(revision, AtomicState.KEPT, outcome)]
+        changes = decision.decide()
         author = Author(
             _PRINCIPAL,
             request_id,
-            action=f"{AUTOMATIC_ROLLBACK} to {atomic.to}",
-            files=target.files,
+            action=f"{AUTOMATIC_ROLLBACK} to {to}{', in part' if kept else ''}",
+            files=() if kept else target.files,
             retired_networks=tuple(decision.retired_networks),
         )
         notes = [*["its secrets keep their new data"] * keeps_secrets, *decision.warnings]
-        outcome = "; ".join((revision.outcome, *notes))[: 2 * _OUTCOME_CHARS]
-        return [*recorded(view, changes, now, author), _put(revision, AtomicState.UNDONE, outcome)]
-    return [_put(revision, AtomicState.STUCK, f"{revision.outcome}; {problem[:_OUTCOME_CHARS]}")]
+        return _Rollback(changes, author, notes)
+
+    # The former data of a secret that no service used is destroyed.  That must not stop the rest.
+    with suppress(ConflictError):
+        return plan(keeps_secrets=False)
+    return plan(keeps_secrets=True)
+
+
+def _record(
+    view: View, revision: StackRevision, rollback: _Rollback, state: AtomicState, now: Timestamp
+) -> list[Change]:
+    outcome = "; ".join((revision.outcome, *rollback.notes))[: 2 * _OUTCOME_CHARS]
+    return [*recorded(view, rollback.changes, now, rollback.author), _put(revision, state, outcome)]
 
 
 def _put(revision: StackRevision, state: AtomicState, outcome: str) -> Change:

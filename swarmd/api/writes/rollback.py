@@ -4,7 +4,7 @@ A secret or config comes back under its former id, as the newest revision of its
 restored specs equal the former ones.  A service or network that was removed gets a new id.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -31,9 +31,9 @@ from swarmd.model.service import Order, Service, StoredSpec
 from swarmd.model.settings import CANARY
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import StackObject, StackRevision
-from swarmd.model.storage.migration import explain_empty_start, find_adopted_path
+from swarmd.model.storage.migration import explain_empty_start
 from swarmd.ports import Timestamp
-from swarmd.stacks.content import content_at, live, members, written_since
+from swarmd.stacks.content import Key, content_at, live, members, written_since
 from swarmd.stacks.uploads import find_mounted, is_upload
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
 from swarmd.store.find import find_newest
@@ -51,10 +51,10 @@ class RollbackDecision:
             worked, and the ports that open on all addresses.
 
     With `avoids_untried`, a service that has changed since, and whose spec had not worked then,
-    gets its last good one.
+    gets its last good one.  The services named in `kept` stay as they are, with all that they use.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - a released signature
         self,
         view: View,
         now: Timestamp,
@@ -63,29 +63,34 @@ class RollbackDecision:
         *,
         keeps_secrets: bool,
         avoids_untried: bool = False,
+        kept: Collection[str] = (),
     ) -> None:
         self._target, self._request_id, self._keeps_secrets = target, request_id, keeps_secrets
         self._wanted = dict(content_at(view, target.stack, target.number))
         self.warnings: list[str] = []
         self._is_automatic = avoids_untried
         if avoids_untried:
-            self._avoid_untried(view)
+            self._avoid_untried(view, kept)
         for key in self._wanted.keys() - find_mounted(self._wanted):
             if is_upload(target.stack, key) and live(view, key) is None:
                 del self._wanted[key]  # it was left over from an earlier revision
         self._extra = {
             k: one for k, one in members(view, target.stack).items() if k not in self._wanted
         }
+        for key in _list_used_objects(view, kept):
+            self._wanted.pop(key, None)
+            self._extra.pop(key, None)
         self._write = Transaction(view, now)
         self._view = self._write.view
         self._problems: list[str] = []
         self.retired_networks: list[str] = []
         self.images: list[str] = []
 
-    def _avoid_untried(self, view: View) -> None:
+    def _avoid_untried(self, view: View, kept: Collection[str]) -> None:
         changed = written_since(view, self._target.stack, self._target.number)
         for key, one in self._wanted.items():
-            if one.object_id in changed and (good := _that_worked(view, one)) is not one:
+            is_restored = one.object_id in changed and one.name not in kept
+            if is_restored and (good := _that_worked(view, one)) is not one:
                 self._wanted[key] = good
                 self.warnings.append(f"{one.name} gets its last good version instead")
 
@@ -101,7 +106,6 @@ class RollbackDecision:
                     self._restore_payload(Kind(one.kind), payload)
             specs = [(one, self._spec(one)) for one in self._wanted.values() if one.service]
             if not self._problems:
-                self.warnings += self._describe_empty_starts()
                 self._restore_services(specs)
                 self._remove_others()
         except SwarmError as error:
@@ -116,17 +120,15 @@ class RollbackDecision:
 
     def _check_anonymous_volumes(self) -> None:
         """The leader's own rollback has the check of `stacks.guard`."""
+        if self._is_automatic:
+            return
+        versions = self._view.stack_objects(self._target.stack).values()
+        by_age = sorted(versions, key=lambda version: version.number)
+        # These include the services that `down` has removed, whose volumes have stayed.
+        latest = {version.name: version.service for version in by_age if version.service}
         for former in filter(None, (member.service for member in self._wanted.values())):
-            service = self._view.service_named(former.spec.name)
-            why = service and explain_empty_start(self._view.current(service), former)
-            if why and not self._is_automatic:
+            if why := explain_empty_start(latest[former.spec.name], former):
                 self._problems.append(why)
-
-    def _describe_empty_starts(self) -> Iterator[str]:
-        for former in filter(None, (member.service for member in self._wanted.values())):
-            service = self._view.service_named(former.spec.name)
-            if service and (path := find_adopted_path(self._view.current(service), former)):
-                yield f"{service.name} starts empty at {path}: the next `swarmd up` mounts its data again"
 
     def _new_id(self, one: StackObject) -> RequestID:
         return RequestID(id_from(self._request_id, one.kind, one.name))
@@ -326,6 +328,15 @@ class RollbackDecision:
         except PreconditionError:
             self.retired_networks.append(identity)
             self.warnings.append(f"network {name} is removed when its last container has stopped")
+
+
+def _list_used_objects(view: View, names: Collection[str]) -> Iterator[Key]:
+    """The services with these names, and the networks, secrets and configs that they have now."""
+    yield from ((Kind.SERVICE, name) for name in names)
+    for spec in map(view.spec, filter(None, map(view.service_named, names))):
+        yield from ((Kind.NETWORK, name) for name in network_names(view, spec))
+        for reference in payload_references(spec.task_template.container_spec):
+            yield reference.kind, reference.name
 
 
 def _as_before(stored: StoredSpec, former: StoredSpec) -> StoredSpec:

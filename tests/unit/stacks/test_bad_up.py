@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from swarmd.health.deployments import of_stack
 from swarmd.model.rollout import HEALTH_WAIT, PORT_WAIT
 from tests.unit.cli.conftest import Ran
 from tests.unit.stacks.simulated import Shop
@@ -103,6 +104,46 @@ def test_the_old_image_never_returns_to_data_that_a_new_one_has_had(shop: Shop) 
         ).err
     )
     assert list_tags(shop) == ["app:3"]
+
+
+def test_the_others_are_taken_back_beside_a_service_that_may_have_migrated(shop: Shop) -> None:
+    def make_services(text: str, web_image: str) -> dict[str, dict[str, Any]]:
+        for name in ("db", "web"):
+            (shop.folder / name).write_text(text)
+        return {
+            "db": {"image": f"db:{text}", "volumes": ["data:/data", "./db:/conf:ro"]},
+            "web": {"image": web_image, "volumes": ["./web:/conf:ro"], "depends_on": ["db"]},
+        }
+
+    deploy(shop, **make_services("1", "app:1"))
+    before = shop.specs()["shop_web"]
+    for number in (1, 3):
+        ran = run(shop, **make_services(f"2.{number}", "broken:2"))
+        assert "shop_db not taken back, because" in ran.err
+        assert f"Taken back to revision {number}: shop_web." in ran.err
+        assert (ran.code, list_tags(shop)) == (1, ["app:1", f"db:2.{number}"])
+        assert shop.specs()["shop_web"] == before
+        files = [data for name, data in sorted(shop.state().items()) if "_file." in name]
+        assert files == [f"2.{number}".encode(), b"1"]
+    assert shop.history("Action")[-1] == "automatic rollback to 3, in part"
+    [problem] = of_stack(shop.view, "shop", shop.view.time)
+    assert problem.title.endswith("is taken back in part")
+
+
+def test_a_deployment_ends_only_when_surplus_containers_have_stopped(shop: Shop) -> None:
+    def count_after(command: str) -> int:
+        shop.ok(command)
+        return sum(task.is_running for task in shop.view.tasks())
+
+    web = {"deploy": {"replicas": 6}}
+    up = f"up -d -p shop -f {shop.folder}/compose.yaml"
+    deploy(shop, web=web, worker=web)
+    deploy(shop, web=web)
+    assert count_after(f"{up} --remove-orphans") == 6
+    assert [count_after(f"{up} --scale web={count}") for count in (3, 0)] == [3, 0]
+    shop.ok("stack rm shop")
+    shop.wait(5)
+    assert [count_after(up), count_after("stack rollback shop")] == [6, 0]
 
 
 def test_the_same_image_or_a_reader_is_taken_back_in_spite_of_data(shop: Shop) -> None:

@@ -92,6 +92,9 @@ class _Wait:
         changed = sent.revision["Changed"] if sent.revision else ()
         #: ids of the services that get a line: those that changed, or were not done at some time
         self._shown = {one["ID"] for one in changed}
+        self._changed = {item["Name"] for item in changed if item["Kind"] == "service"}
+        #: names of the deployment's services that still have surplus containers
+        self._stopping: list[str] = []
         #: service id → its state when it had failed, and the end of the failed task's log
         self._failures: dict[str, tuple[Json, list[str]]] = {}
         self._board = Board(is_quiet=is_quiet)
@@ -100,11 +103,8 @@ class _Wait:
         self._poll(self._has_ended)
         if self._atomic_state() in ("undone", "stuck"):
             self._follow_rollback()
-        elif self._revision and self._atomic_state() == "kept":
-            self._fail(
-                f"{self._title()} {self._revision['Outcome']}.  Correct the cause, and deploy again. "
-                "The former image may need a backup of that data."
-            )
+        elif self._atomic_state() == "kept":
+            self._follow_partial_rollback()
         elif self._atomic_state() == "superseded":
             self._fail(f"{self._title()} was superseded by a later deployment.")
         elif self._failures:
@@ -159,7 +159,9 @@ class _Wait:
         by_id = {one["ID"]: one for one in found["Services"]}
         self._services = [by_id[i] for i in self._sent.service_ids if i in by_id]
         self._shown.update(one["ID"] for one in self._services if one["State"] != "done")
-        is_frozen = self._atomic_state() in ("undone", "stuck")
+        names = self._changed.union(service["Name"] for service in self._services)
+        self._stopping = sorted(names.intersection(found.get("Stopping", ())))
+        is_frozen = self._atomic_state() in ("undone", "stuck") or self._list_undone()
         for one in self._services:
             known = self._failures.get(one["ID"])
             if one["State"] in _FAILED and not is_frozen:
@@ -171,11 +173,18 @@ class _Wait:
     def _atomic_state(self) -> str:
         return str(((self._revision or {}).get("Atomic") or {}).get("State", ""))
 
+    def _list_undone(self) -> list[str]:
+        """The services of a partial rollback."""
+        return list(((self._revision or {}).get("Atomic") or {}).get("Undone", ()))
+
     def _is_settled(self) -> bool:
-        working = (
-            one for one in self._services if one["State"] not in ("done", "waiting", "failed")
-        )
-        return all(self._is_start_enough and one.get("HasStarted") for one in working)
+        busy = {
+            service["Name"]
+            for service in self._services
+            if service["State"] not in ("done", "waiting", "failed")
+            and not (self._is_start_enough and service.get("HasStarted"))
+        }.union(self._stopping)
+        return busy.isdisjoint(self._list_undone() or busy)
 
     def _is_late(self) -> bool:
         return self._until is not None and time.perf_counter() >= self._until
@@ -209,8 +218,7 @@ class _Wait:
         target = f"revision {to}" if to else "nothing: it was new"
         _echo_error([f"{self._title()} {outcome}.  Taking the stack back to {target}."])
         self._shown = set()
-        self._until = time.perf_counter() + self._timeout / 1e9 if self._timeout else None
-        self._poll(lambda: self._is_settled() or self._is_late())
+        self._await_rollback()
         self._board.finish(self._lines(), "")
         is_back = self._is_settled() and to
         state = (
@@ -219,6 +227,23 @@ class _Wait:
             else f"is {'back at' if is_back else 'going back to'} revision {to}"
         )
         raise PreconditionError(one_line(f"Stack {self._sent.stack} {state}.  {more}"))
+
+    def _follow_partial_rollback(self) -> None:
+        assert self._revision is not None
+        sentences = [f"{self._title()} {self._revision['Outcome']}."]
+        if undone := self._list_undone():
+            self._await_rollback()
+            to = self._revision["Atomic"]["To"]
+            verb = "Taken" if self._is_settled() else "Still going"
+            sentences.append(f"{verb} back to revision {to}: {', '.join(undone)}.")
+        advice = (
+            "Correct the cause, and deploy again. The former image may need a backup of that data."
+        )
+        self._fail("  ".join((*sentences, advice)))
+
+    def _await_rollback(self) -> None:
+        self._until = time.perf_counter() + self._timeout / 1e9 if self._timeout else None
+        self._poll(lambda: self._is_settled() or self._is_late())
 
     # ---- words
 
@@ -230,11 +255,14 @@ class _Wait:
     def _lines(self) -> dict[str, str]:
         """Those for standard output, by service id."""
         reported = [one for one, _ in self._failures.values() if one["State"] == "failed"]
-        return {
+        lines = {
             one["ID"]: self._line(one)
             for one in self._services
             if one["ID"] in self._shown and one not in reported
         }
+        if self._stopping:
+            lines[""] = one_line(f"Waiting for tasks of {', '.join(self._stopping)} to stop")
+        return lines
 
     def _failure_lines(self) -> list[str]:
         lines = []
@@ -267,7 +295,11 @@ class _Wait:
         failed = [one for one, _ in self._failures.values()]
         suspects = failed or [one for one in self._services if one["State"] != "done"]
         first = next((one for one in suspects if one["TaskID"]), next(iter(suspects), None))
-        if first is None or self._atomic_state() == "undone":
+        if (
+            first is None
+            or self._atomic_state() == "undone"
+            or first["Name"] in self._list_undone()
+        ):
             return f"More: swarmd history {self._sent.stack}"
         return f"More: swarmd service explain {first['Name']}"
 

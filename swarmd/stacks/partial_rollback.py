@@ -1,0 +1,131 @@
+"""Decides which services stay with one that a guarded deployment cannot take back.  Pure.
+
+One that could damage data in its former version stays in any case.  One that may only be needed in
+its new version stays unless that version is what fails.
+"""
+
+from collections.abc import Collection
+
+from swarmd.dispatcher.swarm_logins import repository_of
+from swarmd.model.dependencies import awaited_names
+from swarmd.model.names import BUILT
+from swarmd.model.payload import payload_ids
+from swarmd.model.service import StoredSpec
+from swarmd.model.settings import is_one_off
+from swarmd.model.storage.folders import find_versions
+from swarmd.model.storage.migration import find_written_data, is_same_image
+from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.model.task import TaskState
+from swarmd.ports import Timestamp
+from swarmd.stacks.guard import list_started_versions, shares_format
+from swarmd.stacks.progress import State, judged
+from swarmd.store.view import View
+
+
+class PartialRollback:
+    """Compares a stack with what a whole rollback would make of it, in `after`.
+
+    Attributes:
+        changed: the names of the services that this rollback would change, create or remove.
+    """
+
+    def __init__(self, view: View, after: View, stack: str, now: Timestamp) -> None:
+        self._new, self._old = _find_specs(view, stack), _find_specs(after, stack)
+        self.changed = {
+            name for name in (*self._new, *self._old) if self._new.get(name) != self._old.get(name)
+        }
+        self._progress = {found.name: found for found in judged(view, view.services_in(stack), now)}
+        self._jobs = {name for name in self.changed if self._has_run_new_job(view, name)}
+
+    def select_kept(self, at_risk: Collection[str]) -> set[str]:
+        """The names of `at_risk`, and of the services that stay with them."""
+        kept = self._add_bound({*at_risk, *self._jobs})
+        failed = {name for name, found in self._progress.items() if found.has_failed} - kept
+        while True:
+            needed = (name for name in sorted(self.changed - kept) if self._is_needed(name, kept))
+            larger = (self._add_bound({name}) | kept for name in needed)
+            if not (found := next(filter(failed.isdisjoint, larger), None)):
+                return kept
+            kept = found
+
+    def _has_run_new_job(self, view: View, name: str) -> bool:
+        service, old = view.service_named(name), self._old.get(name)
+        if service is None:
+            return False
+        tasks = view.tasks_of(service.id).values()
+        completed = {task.spec_version for task in tasks if task.state is TaskState.COMPLETE}
+        return any(
+            started.spec.runs_to_completion or started.version in completed
+            for started in list_started_versions(view, service)
+            if not (old and is_same_image(started, old))
+        )
+
+    def _add_bound(self, names: set[str]) -> set[str]:
+        found = list(names)
+        for kept in found:
+            if kept in self._new:
+                others = self.changed.difference(found)
+                found.extend(name for name in others if self._is_bound(name, kept))
+        return set(found)
+
+    def _is_bound(self, name: str, kept: str) -> bool:
+        """Whether taking `name` back is unsafe while `kept` stays."""
+        old, staying = self._old.get(name), self._new[kept]
+        awaited = set(awaited_names(staying.spec))
+        if old is None:
+            return name.lower() in awaited
+        if _disagree_on_data(old, staying):
+            return True
+        if not (self._changes_image(name) and self._changes_image(kept)):
+            return False
+        return (
+            kept in self._jobs  # nothing tells who uses the schema that it may have changed
+            or shares_format(staying, old)
+            or not self._list_programs(name).isdisjoint(self._list_programs(kept))
+            or not awaited.isdisjoint(awaited_names(old.spec))  # such as their database
+        )
+
+    def _is_needed(self, name: str, kept: Collection[str]) -> bool:
+        """Whether its change may belong to that of a kept service, as a new password would."""
+        if name not in self._new or name not in self._old:
+            return name in self._new
+        spec, progress = self._new[name].spec, self._progress[name]
+        others = [self._new[other].spec for other in kept if other in self._new]
+        if any(name.lower() in awaited_names(other) for other in others):
+            return True
+        return (progress.state is State.DONE or progress.has_started) and any(
+            other.name.lower() in awaited_names(spec)
+            or not set(payload_ids(spec)).isdisjoint(payload_ids(other))
+            for other in others
+        )
+
+    def _changes_image(self, name: str) -> bool:
+        old, new = self._old.get(name), self._new.get(name)
+        return not (old and new and is_same_image(old, new))
+
+    def _list_programs(self, name: str) -> set[str]:
+        """All builds of a project count as one, because they may have the same sources."""
+        images = (specs[name].spec.image for specs in (self._old, self._new) if name in specs)
+        return {BUILT if image.startswith(BUILT) else repository_of(image) for image in images}
+
+
+def _find_specs(view: View, stack: str) -> dict[str, StoredSpec]:
+    current = map(view.current, view.services_in(stack))
+    return {stored.spec.name: stored for stored in current if not is_one_off(stored.spec.labels)}
+
+
+def _disagree_on_data(first: StoredSpec, second: StoredSpec) -> bool:
+    """Whether they want one folder in different versions, or one volume at different homes."""
+    ours, theirs = _find_folder_versions(first), _find_folder_versions(second)
+    if any(ours[name] != theirs[name] for name in ours.keys() & theirs.keys()):
+        return True
+    homes = {stored.spec.labels.get(SHARED_HOME) for stored in (first, second)}
+    return len(homes) > 1 and bool(
+        find_written_data(first.spec, second.spec) or find_written_data(second.spec, first.spec)
+    )
+
+
+def _find_folder_versions(stored: StoredSpec) -> dict[str, str]:
+    container = stored.spec.task_template.container_spec
+    mounts = container.mounts if container else ()
+    return find_versions([(mount.source, mount.target) for mount in mounts])

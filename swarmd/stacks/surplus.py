@@ -1,0 +1,32 @@
+"""Finds the containers that a deployment has yet to stop, and that no new task replaces.  Pure."""
+
+from collections.abc import Sequence
+
+from swarmd.dispatcher.control.restart import may_run
+from swarmd.dispatcher.control.slots import key_of
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.service import Service
+from swarmd.model.task import Task
+from swarmd.store.view import View
+
+
+def list_stopping_services(view: View, stack: str) -> list[str]:
+    """The names of the stack's services that have such containers, removed services included."""
+    names = set()
+    for service_id, tasks in view.services_with_tasks().items():
+        service, first = view.service(service_id), next(iter(tasks.values()), None)
+        spec = view.spec(service) if service else view.spec_of(first) if first else None
+        if spec and spec.labels.get(NAMESPACE_LABEL) == stack:
+            placed = [task for task in tasks.values() if may_run(view, task)]
+            if placed and (service is None or _has_surplus(view, service, placed)):
+                names.add(spec.name)
+    return sorted(names)
+
+
+def _has_surplus(view: View, service: Service, placed: Sequence[Task]) -> bool:
+    if service.job:
+        return False
+    wanted = {key_of(task) for task in view.tasks_of(service.id).values() if task.is_wanted}
+    slots = view.scaled_spec(service).slots
+    is_undecided = slots is not None and len(wanted) > slots
+    return is_undecided or not wanted.issuperset(map(key_of, placed))
