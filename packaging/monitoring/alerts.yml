@@ -1,6 +1,17 @@
+# Rules on swarmd_lasting_problems follow `swarmd status`, with its thresholds and grace times. Their range
+# bridges a change of leader. The others need no leader, or have labels that the list lacks.
 groups:
   - name: swarmd
     rules:
+      # Each problem that no other rule covers, also those of later versions.
+      - alert: SwarmdProblem
+        expr: >-
+          max by (kind, severity, stack, service, hostname) (
+          max_over_time(swarmd_lasting_problems{kind!~"node|disk|replicas|crash-loop|backup|daemon|network|proxy"}[2m])
+          or max_over_time(swarmd_lasting_problems{kind=~"network|proxy", severity="critical"}[2m]))
+        annotations:
+          summary: "A {{ $labels.kind }} problem of {{ or $labels.service $labels.stack $labels.hostname \"the swarm\" }}"
+          description: "`swarmd status` has its cause, and the command to run next."
       - alert: SwarmdUnreachable
         expr: up{job="swarmd"} == 0
         for: 2m
@@ -16,7 +27,7 @@ groups:
           summary: "Manager {{ $labels.instance }} has no leader"
           description: "Bring more than half of the managers online. If they are lost, run `swarmd recover`."
       - alert: SwarmdManagerLost
-        expr: max(swarmd_raft_unreachable_managers) > 0
+        expr: max(swarmd_raft_unreachable_managers) > 0 and on () max_over_time(swarmd_lasting_problems{kind="node"}[2m])
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -30,32 +41,28 @@ groups:
           summary: "The managers elect a leader too often"
           description: "Run `swarmd doctor`, and check the managers' disks and CPU load."
       - alert: SwarmdNodeDown
-        expr: max by (hostname, node_id) (swarmd_node_ready) == 0
-        for: 2m
+        expr: max by (hostname, node_id) (max_over_time(swarmd_lasting_problems{kind="node"}[2m]))
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.hostname }} is not ready"
-          description: "Run `swarmd doctor` on a manager."
+          description: "Run `swarmd status` on a manager."
       - alert: SwarmdServiceDown
-        expr: max by (service) (swarmd_service_running_tasks) == 0 and max by (service) (swarmd_service_desired_tasks) > 0
-        for: 2m
+        expr: max by (service) (max_over_time(swarmd_lasting_problems{kind=~"replicas|crash-loop", severity="critical"}[2m]))
         labels: {severity: critical}
         annotations:
-          summary: "No task of {{ $labels.service }} runs"
+          summary: "Service {{ $labels.service }} has no ready task, or keeps crashing"
           description: "Run `swarmd service explain {{ $labels.service }}`."
       - alert: SwarmdServiceDegraded
-        expr: max by (service) (swarmd_service_desired_tasks - swarmd_service_running_tasks) > 0
-        for: 10m
+        expr: max by (service) (max_over_time(swarmd_lasting_problems{kind="replicas", severity="warning"}[2m]))
         labels: {severity: warning}
         annotations:
-          summary: "Service {{ $labels.service }} lacks {{ $value }} of its tasks"
+          summary: "Service {{ $labels.service }} lacks some of its tasks"
           description: "Run `swarmd service explain {{ $labels.service }}`."
       - alert: SwarmdDiskFull
-        expr: swarmd_host_disk_used_bytes / swarmd_host_disk_size_bytes > 0.9
-        for: 5m
+        expr: max by (instance) (label_replace(max by (hostname) (max_over_time(swarmd_lasting_problems{kind="disk"}[2m])), "instance", "$1", "hostname", "(.*)"))
         labels: {severity: warning}
         annotations:
-          summary: "The engine's disk on {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
+          summary: "The engine's disk on {{ $labels.instance }} is nearly full"
           description: "`docker system df` there shows what takes the space."
       - alert: SwarmdBackupOverdue
         expr: max by (slot) (max_over_time(swarmd_backup_overdue_seconds[5m])) > 0
@@ -71,11 +78,10 @@ groups:
           summary: "A {{ $labels.action }}{{ if eq $labels.action \"trial\" }} restore{{ end }} of {{ or $labels.slot \"the swarm's state\" }} failed"
           description: "`swarmd volume ps` says why, and `swarmd history` has earlier attempts."
       - alert: SwarmdNetworkWarning
-        expr: swarmd_network_warnings > 0
-        for: 10m
+        expr: max by (instance) (label_replace(max by (hostname) (max_over_time(swarmd_lasting_problems{kind=~"network|proxy", severity="warning"}[2m])), "instance", "$1", "hostname", "(.*)"))
         labels: {severity: warning}
         annotations:
-          summary: "Node {{ $labels.instance }} has a network problem"
+          summary: "{{ or $labels.instance \"The swarm\" }} has a network problem"
           description: "Run `swarmd doctor`."
       - alert: SwarmdLoopCrashes
         expr: swarmd_crashing_loops > 0

@@ -9,7 +9,7 @@ from swarmd.model.user import Rights
 _UNKNOWN = "unknown"
 _TOO_OLD = "the swarmd of this manager or of the leader is too old: upgrade it on all managers"
 #: Where a problem of no service, node or stack leads.
-_PAGES = {"managers": "nodes", "backup": "volumes"}
+_PAGES = {"managers": "nodes", "network": "nodes", "backup": "volumes"}
 
 
 async def load(client: Client) -> list[Json]:
@@ -34,20 +34,22 @@ async def load(client: Client) -> list[Json]:
 
 def table(listed: Sequence[Json], rights: Rights) -> dict[str, Json]:
     """The rows that a user sees.  The first problem of a node or service has that object's id."""
-    seen = {one["Key"]: one for one in listed if _sees(rights, one)}
+    seen = {
+        one["Key"]: one
+        for one in listed
+        if one["Kind"] == _UNKNOWN or rights.sees_problem(one["Kind"], one["Stack"])
+    }
     rows: dict[str, Json] = {}
     for key, one in seen.items():
         page, target = _target(one)
         has_id = page in ("nodes", "services") and target and target not in rows
-        # As in a stack's revisions: why a deployment has failed may quote a spec.
-        is_hidden = page == "stacks" and not rights.sees_specs
         rows[target if has_id else key] = {
             "key": key,
             "rank": len(rows),
             "kind": one["Kind"],
             "severity": one["Severity"],
             "text": one["Title"],
-            "cause": "" if is_hidden else one["Cause"],
+            "cause": one["Cause"] if rights.sees_cause(key) else "",
             "command": one["Command"],
             "since": one["Since"],
             "follows": one["Follows"] if one["Follows"] in seen else "",
@@ -56,13 +58,6 @@ def table(listed: Sequence[Json], rights: Rights) -> dict[str, Json]:
             "target": target,
         }
     return rows
-
-
-def _sees(rights: Rights, problem: Json) -> bool:
-    """The rule of `GET /swarmd/problems`."""
-    if problem["Kind"] in ("login", "receiver"):
-        return rights.is_root
-    return problem["Kind"] in ("node", _UNKNOWN) or rights.sees(problem["Stack"])
 
 
 def _target(problem: Json) -> tuple[str, str]:

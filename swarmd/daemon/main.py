@@ -233,7 +233,7 @@ async def _serve(
         MergedNetworks(upstream, daemon.nouns.networks, attaching.settle).handlers(),
         attaching.handlers(),
         MergedEvents(upstream, daemon.nouns.events, known, SystemClock().wall).handlers(),
-        Doctor(daemon, X509Crypto()).handlers(),
+        Doctor(daemon, X509Crypto(), daemon.nouns.handlers()["problem_list"]).handlers(),
         node_logs.handlers(),
         vacating(daemon.vacate),
         Backups(daemon).handlers(),

@@ -19,6 +19,7 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.daemon.daemon import Daemon
 from swarmd.errors import StateError, SwarmError
 from swarmd.health.find import Found
+from swarmd.health.notify.incidents import Watch
 from swarmd.lib.http_log import server_logger
 from swarmd.linux.clock import SystemClock
 from swarmd.ports import Seconds
@@ -37,6 +38,8 @@ class _Exporter:
         ProcessCollector(registry=self._registry)
         self._body, self._fresh_until = b"", 0.0
         self._problems: Found | None = None
+        #: counts grace times from the scrape that first saw a problem; None unless this node leads
+        self._watch: Watch | None = None
 
     def collect(self) -> Iterator[Metric]:
         node = self._daemon.node
@@ -57,15 +60,23 @@ class _Exporter:
                 yield from metrics.of_routes(
                     manager.store.view(), X509Crypto(), manager.store.now()
                 )
+            if self._watch is not None:
+                yield from metrics.of_lasting_problems(manager.store.view(), self._watch.lasting)
         if self._problems is not None:
             yield from metrics.of_problems(self._problems)
 
+    async def find_problems(self) -> None:
+        try:
+            self._problems, now = await self._daemon.problems(), self._daemon.now()
+        except SwarmError:  # it is not the leader
+            self._problems = self._watch = None
+        else:
+            self._watch = self._watch or Watch(now)
+            self._watch.look(self._problems, now)
+
     async def answer(self, _request: web.Request) -> web.Response:
         if self._clock.monotonic() >= self._fresh_until:
-            try:
-                self._problems = await self._daemon.problems()
-            except SwarmError:  # it is not the leader
-                self._problems = None
+            await self.find_problems()
             self._body = generate_latest(self._registry)
             self._fresh_until = self._clock.monotonic() + _FRESH_S
         return web.Response(body=self._body, headers={"Content-Type": CONTENT_TYPE_PLAIN_0_0_4})

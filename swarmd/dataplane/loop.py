@@ -340,8 +340,13 @@ class DataPlanes:
     @property
     def warnings(self) -> tuple[str, ...]:
         """The data plane's warnings for users of this node."""
-        loops = (self._mesh, self._overlay, self._prober, self._tunnel_prober, self._resolver)
-        known = [warning for one in (*loops, self._ipv6_nat) for warning in one.warnings]
+        return self.list_warnings(())
+
+    def list_warnings(self, down: Collection[str]) -> tuple[str, ...]:
+        """`warnings`, without those of the paths to the nodes in `down`."""
+        known = [*self._mesh.warnings, *self._overlay.warnings]
+        known += [*self._prober.list_warnings(down), *self._tunnel_prober.list_warnings(down)]
+        known += [*self._resolver.warnings, *self._ipv6_nat.warnings]
         return (*self._repairs.warnings(known), *self.proxy.warnings)
 
     def list_faults(self) -> Iterator[Fault]:

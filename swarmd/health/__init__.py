@@ -6,10 +6,12 @@ hosts        nodes, managers and disks
 node_faults  what nodes report: proxies, networks, crashing loops, OOM kills
 paths        blocked paths of the overlay networks
 services     missing replicas and crash loops
-losses       slots that have lost their data
+slow_starts  tasks that take too long to get ready
+losses       slots that have lost their data, or may have old data
 deployments  failed updates and deployments
 jobs         failed and missed runs
 upkeep       backups, certificates, logins and receivers
+tokens       tokens in use that expire
 writers      containers outside the swarm that write to a task's data
 shortages    names what waiting tasks lack
 survey       the leader's facts beside the records: disks, writers, and which managers answer

@@ -6,11 +6,12 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.health import deployments, hosts, jobs, upkeep
-from swarmd.health.losses import find_losses
+from swarmd.health.losses import find_doubts, find_losses
 from swarmd.health.node_faults import find_node_faults, list_reported
 from swarmd.health.paths import find_blocked_paths
 from swarmd.health.problem import PLANNED, SLOW, Facts, Finding, Problem, Topic, of_service
 from swarmd.health.services import Examiner, service_key
+from swarmd.health.tokens import find_expiring_tokens
 from swarmd.health.writers import find_foreign_writers, find_unchecked_nodes
 from swarmd.model.dependencies import awaited_names
 from swarmd.model.receiver import Severity
@@ -69,6 +70,7 @@ def find(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Found:
 def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterator[Finding]:
     yield from hosts.findings(view, facts, now)
     yield from find_losses(view, now)
+    yield from find_doubts(view)
     yield from find_unchecked_nodes(view, facts)
     reported = list_reported(view, facts)
     yield from find_node_faults(view, reported)
@@ -90,6 +92,7 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
         yield from deployments.of_stack(view, stack, now)
     yield from upkeep.backups(view, now)
     yield from upkeep.routes(view, crypto, now)
+    yield from find_expiring_tokens(view, now)
     yield from upkeep.logins(view)
     yield from upkeep.receivers(view)
 

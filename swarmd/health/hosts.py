@@ -13,6 +13,7 @@ from swarmd.model.receiver import Severity
 from swarmd.ports import Timestamp
 from swarmd.store.losses import list_stranded_slots
 from swarmd.store.view import View
+from swarmd.wire.times import rfc3339
 
 #: Percent of a disk: below the first it is well again, from the others on a warning, and critical.
 _ROOMY, _FILLING, _FULL = 85, 90, 97
@@ -30,6 +31,11 @@ def findings(view: View, facts: Facts, now: Timestamp | None = None) -> Iterator
         yield from _outage(view, node, facts, now)
         yield from _disk(node, facts)
     yield from _managers([one for one in nodes if one.member and not one.member.is_learner], facts)
+
+
+def has_expired(node: Node, now: Timestamp | None) -> bool:
+    """Whether all of a node's certificates have expired."""
+    return now is not None and 0 < node.certificate_expires_at <= now
 
 
 def _name(node: Node) -> str:
@@ -61,6 +67,14 @@ def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iter
     )
     if _is_drained(node):
         problem = replace(problem, severity=Severity.WARNING, cause="it is drained", grace=None)
+    if has_expired(node, now):
+        problem = replace(
+            problem,
+            title=f"{problem.title}, and its certificate has expired",
+            cause=f"it expired on {rfc3339(node.certificate_expires_at)[:10]}, so the managers "
+            "refuse the node even if its host runs",
+            command=f"swarmd doctor    # on {name}",
+        )
     slots = list_stranded_slots(view, node) if is_down and not lacks_engine else []
     if advice := advise_if_lost(view, slots, now, hides_names=True):
         problem = replace(problem, cause=". ".join(filter(None, (problem.cause, advice))))

@@ -1,4 +1,4 @@
-"""Slots that have lost their data.  Pure."""
+"""Slots that have lost their data, or may have old data.  Pure."""
 
 from collections.abc import Iterator
 
@@ -7,9 +7,10 @@ from swarmd.dispatcher.scheduler.lost_data import (
     choose_restore_command,
     summarize_loss,
 )
+from swarmd.dispatcher.scheduler.stateful import doubt, label_of
 from swarmd.health.problem import CERTAIN, Problem, Topic, of_service
 from swarmd.model.receiver import Severity
-from swarmd.model.settings import move_after
+from swarmd.model.settings import is_sticky, move_after
 from swarmd.ports import Timestamp
 from swarmd.store.losses import find_last_backup, find_returned_host, keeps_data
 from swarmd.store.view import View
@@ -18,6 +19,28 @@ from swarmd.store.view import View
 def loss_key(label: str) -> str:
     """The key of the loss of the slot with this home label."""
     return f"loss/{label}"
+
+
+def doubt_key(label: str) -> str:
+    """The key of the doubt about the slot with this home label."""
+    return f"doubt/{label}"
+
+
+def find_doubts(view: View) -> Iterator[Problem]:
+    """Sticky slots whose home may have old data, even if their tasks run."""
+    for service in view.services().values():
+        tasks = view.tasks_of(service.id).values() if is_sticky(view.spec(service).labels) else ()
+        for slot in sorted({task.slot for task in tasks if task.is_wanted}):
+            if cause := doubt(view, service, slot):
+                problem = Problem(
+                    key=doubt_key(label_of(view, service, slot)),
+                    topic=Topic.LOST_DATA,
+                    severity=Severity.CRITICAL,
+                    title=f"it is in doubt where the data of {service.name}.{slot} is",
+                    cause=cause,
+                    command=f"swarmd service explain {service.name}",
+                )
+                yield of_service(view, service, problem)
 
 
 def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:

@@ -14,7 +14,7 @@ from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.ids import ServiceID, TaskID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.receiver import Severity
-from swarmd.model.routes import is_in_mesh
+from swarmd.model.routes import routes_of
 from swarmd.model.settings import is_one_off
 from swarmd.model.spec import SECOND
 from swarmd.model.task import Task
@@ -98,15 +98,35 @@ def find_node_faults(view: View, reported: Sequence[Reported]) -> Iterator[Probl
             follows=f"route-ports/{blocker.id}" if blocker and kind is FaultKind.PROXY_PORT else "",
             node_id=node_id,
         )
+    yield from _find_unserved_stacks(view, reported)
     yield from _find_refused_routes(view, reported)
     yield from _find_oom_kills(view, reported)
+
+
+def _find_unserved_stacks(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
+    """The effect of a failing proxy, for those who see only their stack."""
+    item = next((item for item in reported if item.fault.kind == FaultKind.PROXY), None)
+    if item is None:
+        return
+    for stack in filter(None, view.stacks_with_services()):
+        if any(routes_of(view.spec(service)) for service in view.services_in(stack)):
+            yield Problem(
+                key=f"stack-proxy/{stack}",
+                topic=Topic.PROXY,
+                severity=Severity.CRITICAL,
+                title=f"the routes of {stack} have no working proxy on {item.node.hostname}",
+                command="swarmd route ls",
+                since=item.since,
+                follows=f"{FaultKind.PROXY}/{item.node.id}",
+                stack=stack,
+            )
 
 
 def _find_refused_routes(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
     """Without the proxy's reason, which may quote its configuration."""
     refusals = (item for item in reversed(reported) if item.fault.kind == FaultKind.REFUSED_ROUTE)
     for service_id, item in {item.fault.subject: item for item in refusals}.items():
-        if (service := view.service(service_id)) and is_in_mesh(view.spec(service)):
+        if (service := view.service(service_id)) and routes_of(view.spec(service)):
             problem = Problem(
                 key=f"refused-route/{service.id}",
                 topic=Topic.ROUTE,

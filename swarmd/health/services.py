@@ -1,6 +1,6 @@
 """Services that lack replicas, or crash again and again.  Pure.
 
-Tasks that are merely starting are no problem, until that has taken very long.
+Tasks that are merely starting are no problem, until that has taken very long or none is left to serve.
 """
 
 import itertools
@@ -13,10 +13,10 @@ from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.scheduler.readiness import waits
-from swarmd.dispatcher.scheduler.stateful import homes, label_of
+from swarmd.dispatcher.scheduler.stateful import doubt, homes, label_of
 from swarmd.explain.service import refusing_nodes
 from swarmd.health.hosts import node_key
-from swarmd.health.losses import loss_key
+from swarmd.health.losses import doubt_key, loss_key
 from swarmd.health.problem import (
     BRIEF,
     CERTAIN,
@@ -31,18 +31,23 @@ from swarmd.health.problem import (
     logs_command,
 )
 from swarmd.health.shortages import phrase
+from swarmd.health.slow_starts import describe_start
 from swarmd.model.node import Node, NodeState
 from swarmd.model.project import is_compose
 from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
+from swarmd.model.settings import ONE_SHOT
+from swarmd.model.spec import SECOND, RestartCondition, ServiceSpec
 from swarmd.model.task import UNPLACED_STATES, Task, TaskState, ending
 from swarmd.stacks.progress import Judge, State
-from swarmd.stacks.stopped import find_stopped_servers
+from swarmd.stacks.stopped import find_stopped_servers, is_declared_server
 
 #: So many tasks of a slot in a row that each ended within `SLOW` are a crash loop.
 _LOOP = 3
 #: Each diagnosis of waiting tasks examines every node, so one list has only this many.
 _DIAGNOSES = 5
+#: A service that has served may be without any ready task for this long.  Its clients fail meanwhile.
+_MAX_OUTAGE = 45 * SECOND
 
 
 def service_key(service_id: str) -> str:
@@ -142,6 +147,8 @@ class Examiner:
         follows = node_key(left.id) if left and left.status.state is NodeState.DOWN else ""
         if (loss := view.losses().get(label_of(view, service, first.slot))) and loss.awaits_restore:
             follows = loss_key(loss.id)
+        elif doubt(view, service, first.slot):
+            follows = doubt_key(label_of(view, service, first.slot))
         return replace(
             base,
             cause=cause.replace(f"{verb}: waiting for ", f"{verb} for ", 1),
@@ -179,26 +186,40 @@ class Examiner:
     ) -> Problem | None:
         """Why slots that do not wait for a node have no ready task."""
         view = self._view
-        is_project = is_compose(view.spec(service))
-        stopped = find_stopped_servers(view, service, self._now) if is_project else []
+        is_server = _may_be_server(view.spec(service))
+        stopped = find_stopped_servers(view, service, self._now) if is_server else []
         if task := given_up_task(view, service) or next(iter(stopped), None):
             cause = (
                 f"{called(view, task)} {ending(task)}; its restart policy allows no other attempt"
             )
+            if task.state is TaskState.COMPLETE and not view.spec(service).restarts_after_success:
+                cause += f". If it is meant to exit, give it the label {ONE_SHOT}=yes"
             return replace(base, cause=cause, since=task.observed_at, task_id=task.id)
+        is_outage = base.severity is Severity.CRITICAL and last_good(view, service) is not None
         for task, *before in lacking:
             if task.status.is_unready:
                 cause = f"{called(view, task)} is {task.status.err}"
-                return replace(base, cause=cause, grace=MINUTE, task_id=task.id)
+                grace = _MAX_OUTAGE if is_outage else MINUTE
+                return replace(base, cause=cause, grace=grace, task_id=task.id)
             last = task if task.is_terminal else next(iter(before), None)
             if last and _has_ended_by_itself(last) and not _is_pause(task, (task, *before)):
                 cause = f"{called(view, last)} {ending(last)}"
-                since = last.observed_at
-                return replace(base, cause=cause, since=since, grace=2 * MINUTE, task_id=last.id)
-            if self._now - max(task.created_at, task.not_before) >= SLOW:
-                cause = f"{called(view, task)} is still {task.state.value}"
-                return replace(base, cause=cause, since=task.created_at, task_id=task.id)
+                since, grace = last.observed_at, _MAX_OUTAGE if is_outage else 2 * MINUTE
+                return replace(base, cause=cause, since=since, grace=grace, task_id=last.id)
+            age = self._now - max(task.created_at, task.not_before)
+            if age >= (_MAX_OUTAGE if is_outage and last else SLOW):
+                # A slow start after an update or a drain is planned work.
+                grace = BRIEF if age >= SLOW else SLOW
+                cause, since = describe_start(view, task), task.created_at
+                return replace(base, cause=cause, since=since, grace=grace, task_id=task.id)
         return None
+
+
+def _may_be_server(spec: ServiceSpec) -> bool:
+    """Outside a project, the restart condition `none` is how people run work that ends."""
+    policy = spec.task_template.restart_policy
+    is_never_restarted = policy is not None and policy.condition is RestartCondition.NONE
+    return is_compose(spec) or not is_never_restarted or is_declared_server(spec)
 
 
 def _has_ended_by_itself(task: Task) -> bool:

@@ -47,6 +47,16 @@ class Rights(Record, frozen=True, kw_only=True):
         """Whether the objects of a stack are shown.  An empty name stands for those of no stack."""
         return not self.stacks or stack in self.stacks
 
+    def sees_problem(self, kind: str, stack: str) -> bool:
+        """Whether a problem is shown: as much as the lists of its objects show."""
+        if kind in ("login", "receiver", "token"):
+            return self.is_root
+        return kind == "node" or self.sees(stack)
+
+    def sees_cause(self, key: str) -> bool:
+        """Whether a shown problem has its cause.  That of a stack's deployment may quote a spec."""
+        return self.sees_specs or not key.startswith("stack/")
+
     def owns(self, stack: str) -> bool:
         """Whether the objects of a stack may be deployed and used without a grant."""
         return bool(stack) and self.sees(stack)

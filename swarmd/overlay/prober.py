@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Iterator, Set
+from collections.abc import Callable, Collection, Iterator, Set
 
 from swarmd.lib.bell import Bell
 from swarmd.lib.layered import Members
@@ -54,7 +54,12 @@ class Prober:
     @property
     def warnings(self) -> tuple[str, ...]:
         """A warning about nodes that do not answer probes, if there are any."""
-        nodes = list(filter(None, map(self._plane.node, self._silent)))
+        return self.list_warnings(())
+
+    def list_warnings(self, down: Collection[str]) -> tuple[str, ...]:
+        """`warnings`, but for the nodes in `down`."""
+        silent = (node_id for node_id in self._silent if node_id not in down)
+        nodes = list(filter(None, map(self._plane.node, silent)))
         if not nodes:
             return ()
         first = min(nodes, key=lambda node: node.data_path)

@@ -10,7 +10,7 @@ from swarmd.dispatcher.scheduler.readiness import may_finish
 from swarmd.model.routes import is_in_mesh
 from swarmd.model.service import Service
 from swarmd.model.settings import ONE_SHOT
-from swarmd.model.spec import SECOND, ContainerSpec
+from swarmd.model.spec import SECOND, ContainerSpec, ServiceSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
@@ -33,15 +33,21 @@ def find_stopped_servers(view: View, service: Service, now: Timestamp) -> list[T
     ]
 
 
+def is_declared_server(spec: ServiceSpec) -> bool:
+    """Whether the spec has a port, a route or a health check, or says that it is no one-shot."""
+    container = spec.task_template.container_spec or ContainerSpec()
+    is_checked = container.healthcheck is not None and container.healthcheck.test != ("NONE",)
+    return bool(is_checked or spec.ports or is_in_mesh(spec) or spec.labels.get(ONE_SHOT) == "no")
+
+
 def _was_server(view: View, service: Service, task: Task) -> bool:
     spec = view.spec(service)
     if spec.labels.get(ONE_SHOT) == "no":
         return True
     if not task.running_at or may_finish(view, service):
         return False
-    container = spec.task_template.container_spec or ContainerSpec()
-    is_checked = container.healthcheck is not None and container.healthcheck.test != ("NONE",)
-    if is_checked or spec.ports or is_in_mesh(spec):
+    if is_declared_server(spec):
         return True
+    container = spec.task_template.container_spec or ContainerSpec()
     has_own_command = container.command or container.args
     return not task.ended_within(_MAX_ONE_SHOT_TIME if has_own_command else UPDATE_MONITOR)

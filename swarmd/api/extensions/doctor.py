@@ -6,21 +6,26 @@
 
 `InLine` are the nodes whose part of the swarm's networks is as the managers want it.  A manager asks all
 nodes; `?local=1` is about the node that is asked alone, as is any answer of a
-worker or of a daemon without a swarm.
+worker or of a daemon without a swarm.  A report on all nodes begins with the leader's list of problems.
 """
 
 from collections.abc import Mapping, Sequence
+from http import HTTPStatus
 from typing import Protocol, TypeAlias
 
 import msgspec
 
 from swarmd.api import respond
 from swarmd.api.message import Handler, Request, Response
+from swarmd.dispatcher.nodes import ENGINE_AWAY
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
-from swarmd.dispatcher.scheduler.stateful import doubt, homes
+from swarmd.dispatcher.scheduler.stateful import homes
+from swarmd.errors import SwarmError, UnavailableError
 from swarmd.health.doctor import host_findings, swarm_findings
 from swarmd.health.doctor.facts import Answered, Finding, Severity
-from swarmd.health.losses import find_losses
+from swarmd.health.doctor.listed import Row, format_problem, merge_findings
+from swarmd.health.hosts import has_expired, node_key
+from swarmd.health.losses import find_doubts, find_losses
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import PUBLISH_ON
@@ -59,7 +64,11 @@ class Examination(Protocol):
 class Doctor:
     """The handler for `/swarmd/doctor`."""
 
-    def __init__(self, examination: Examination, crypto: Crypto) -> None:
+    def __init__(
+        self, examination: Examination, crypto: Crypto, list_problems: Handler | None = None
+    ) -> None:
+        """`list_problems` answers `GET /swarmd/problems`, on the leader."""
+        self._list_problems = list_problems
         self._examination, self._crypto = examination, crypto
 
     def handlers(self) -> Mapping[str, Handler]:
@@ -81,12 +90,43 @@ class Doctor:
         if is_local or not standing.is_manager:
             return respond.json(report(nodes))
         view, now = self._examination.view(), self._examination.now()
+        plain = without_route(view, nodes)
+        if self._list_problems is None or any(node.is_leaderless for node in nodes):
+            return respond.json(report(nodes, self._read_records(view, now), plain))
+        try:
+            listed = await _fetch_problems(self._list_problems, request)
+        except SwarmError as error:
+            text = f"The swarm's problems cannot be listed: {error}."
+            failure = "", Finding(severity=Severity.PROBLEM, text=text)
+            return respond.json(report(nodes, [failure, *self._read_records(view, now)], plain))
+        rows = [format_problem(problem, _elaborate(view, problem, now)) for problem in listed]
+        return respond.json({**report(nodes, _list_unheard(view), plain, rows), "IsWhole": True})
+
+    def _read_records(self, view: View, now: Timestamp) -> list[Told]:
+        """Without the leader's list: the part of it that stays true while the records age."""
         routes = [
             ("", Finding(severity=Severity.PROBLEM, text=text, remedy="swarmd route ls"))
             for text in route_problems(view, self._crypto, now)
         ]
-        found = [*_losses(view, now), *down(view, now), *doubts(view), *backups(view, now), *routes]
-        return respond.json(report(nodes, found, without_route(view, nodes)))
+        return [*_losses(view, now), *down(view, now), *doubts(view), *backups(view, now), *routes]
+
+
+async def _fetch_problems(handler: Handler, request: Request) -> list[Row]:
+    """Raises SwarmError."""
+    response = await handler(msgspec.structs.replace(request, target="/swarmd/problems", query={}))
+    if response.status != HTTPStatus.OK or not isinstance(response.body, bytes):
+        raise UnavailableError(f"the leader answered with status {response.status}")
+    return msgspec.json.decode(response.body, type=list[Row])
+
+
+def _elaborate(view: View, problem: Row, now: Timestamp) -> str:
+    """The text for a lost host.  Tenants see the list, so that names neither slots nor removal."""
+    node = view.node(problem["NodeID"])
+    if node is None or problem["Key"] != node_key(node.id):
+        return ""
+    if node.status.state is not NodeState.DOWN or node.status.message == ENGINE_AWAY:
+        return ""
+    return _describe_down(view, node, now).text
 
 
 def _losses(view: View, now: Timestamp) -> list[Told]:
@@ -99,10 +139,9 @@ def _losses(view: View, now: Timestamp) -> list[Told]:
 def doubts(view: View) -> list[Told]:
     """A finding for each sticky slot whose home may have old data, even if its task runs."""
     return [
-        ("", Finding(severity=Severity.PROBLEM, text=f"Service {service.name}: {why}."))
-        for service in view.services().values()
-        for slot in sorted({t.slot for t in view.tasks_of(service.id).values() if t.is_wanted})
-        if (why := doubt(view, service, slot))
+        ("", Finding(severity=Severity.PROBLEM, text=f"Service {service.name}: {problem.cause}."))
+        for problem in find_doubts(view)
+        if (service := view.service(problem.service_id))
     ]
 
 
@@ -146,23 +185,24 @@ def backups(view: View, now: Timestamp) -> list[Told]:
 def down(view: View, now: Timestamp | None = None) -> list[Told]:
     """A finding for each node that is down or never reported, unless it left the swarm."""
     nodes = [node for node in view.nodes().values() if not node.status.has_left]
-    return [
-        *(
-            (
-                "",
-                swarm_findings.down(
-                    node.hostname,
-                    node.id,
-                    _waiting(view, node),
-                    is_manager=bool(node.member),
-                    advice=advise_if_lost(view, list_stranded_slots(view, node), now),
-                ),
-            )
-            for node in nodes
-            if node.status.state is NodeState.DOWN
-        ),
-        *(("", swarm_findings.unheard(node.id)) for node in nodes if not node.hostname),
-    ]
+    lost = (node for node in nodes if node.status.state is NodeState.DOWN)
+    return [*(("", _describe_down(view, node, now)) for node in lost), *_list_unheard(view)]
+
+
+def _describe_down(view: View, node: Node, now: Timestamp | None) -> Finding:
+    return swarm_findings.down(
+        node.hostname,
+        node.id,
+        _waiting(view, node),
+        is_manager=bool(node.member),
+        advice=advise_if_lost(view, list_stranded_slots(view, node), now),
+        has_expired=has_expired(node, now),
+    )
+
+
+def _list_unheard(view: View) -> list[Told]:
+    nodes = (node for node in view.nodes().values() if not node.status.has_left)
+    return [("", swarm_findings.unheard(node.id)) for node in nodes if not node.hostname]
 
 
 def _waiting(view: View, node: Node) -> list[str]:
@@ -172,7 +212,10 @@ def _waiting(view: View, node: Node) -> list[str]:
 
 
 def report(
-    nodes: Sequence[Answered], more: Sequence[Told] = (), plain: Sequence[Told] = ()
+    nodes: Sequence[Answered],
+    more: Sequence[Told] = (),
+    plain: Sequence[Told] = (),
+    listed: Sequence[Row] = (),
 ) -> Mapping[str, object]:
     """Build the response document, with problems before warnings.  `more` may quote records, `plain` not."""
     own = [
@@ -187,9 +230,7 @@ def report(
     return {
         "Nodes": [node.hostname for node in nodes],
         "InLine": [node.hostname for node in nodes if _is_in_line(node)],
-        "Findings": sorted(
-            [*own, *shared, *others], key=lambda one: one["Severity"] != Severity.PROBLEM
-        ),
+        "Findings": merge_findings(listed, [*own, *shared, *others]),
     }
 
 

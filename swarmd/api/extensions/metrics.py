@@ -10,7 +10,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 import swarmd
 from swarmd.api.docker.services import counted
 from swarmd.health.find import Found
-from swarmd.health.problem import Topic
+from swarmd.health.problem import Problem, Topic
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import NodeState
 from swarmd.model.receiver import Severity
@@ -142,6 +142,18 @@ def of_backups(view: View, now: Timestamp) -> Iterator[Metric]:
     yield _metric(
         "backup_failed", "1 if the last backup, trial or prune failed.", "slot action", failed
     )
+
+
+def of_lasting_problems(view: View, problems: Iterable[Problem]) -> Iterator[Metric]:
+    """What receivers are told of, for the alerts.  Keys and titles may name tokens, so none is a label."""
+    counts = Counter[tuple[str, ...]]()
+    for problem in problems:
+        service, node = view.service(problem.service_id), view.node(problem.node_id)
+        names = service.name if service else "", node.hostname if node else ""
+        counts[problem.topic, problem.severity, problem.stack, *names, problem.node_id] += 1
+    text = "Problems that have outlasted their grace time."
+    labels = "kind severity stack service hostname node_id"
+    yield _metric("lasting_problems", text, labels, counts.items())
 
 
 def of_problems(found: Found) -> Iterator[Metric]:

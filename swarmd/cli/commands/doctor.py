@@ -31,9 +31,9 @@ _PATIENCE_S = 5.0
 def doctor(session: Session, args: list[str], /, **flags: Any) -> int:
     """Diagnose problems of this host and the swarm.
 
-    On a manager it checks all nodes and the network between them.  Anywhere else it checks this
-    host, even without a daemon.  It changes nothing.  The exit status is 1 if there is a problem,
-    and 0 if there are warnings only.
+    On a manager it prints the problems of `swarmd status`, and probes all nodes and the network
+    between them.  Anywhere else it checks this host, even without a daemon.  It changes nothing.
+    The exit status is 1 if that of `status` is, or if a probe finds a problem.  Warnings give 0.
 
     With --bundle it writes a .tar.gz with the findings, the swarm's objects and each node's log.
     The exit status is then 0 if the file was written.
@@ -46,6 +46,8 @@ def doctor(session: Session, args: list[str], /, **flags: Any) -> int:
         click.echo(json.dumps(report, indent=4, ensure_ascii=False))
     else:
         click.echo(told(report), nl=False)
+        if report.get("InLine") and not report.get("IsWhole"):
+            click.echo("The swarm's services were not checked: run `swarmd status` on a manager.")
     return int(any(finding["Severity"] == PROBLEM for finding in report["Findings"]))
 
 

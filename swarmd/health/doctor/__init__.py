@@ -1,5 +1,6 @@
 """Diagnoses a host and the network between hosts, and suggests fixes.
 
+listed          puts the list of problems into the report
 facts           types for observations and findings
 checks          has each node check itself and probe the others
 collect         collects a host's facts without changing anything

@@ -51,18 +51,19 @@ class Checker:
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
         """Run the checks that a manager requests: `Asked` → `Examined`."""
-        return pack(await self.examine(unpack(payload, Asked).ways))
+        asked = unpack(payload, Asked)
+        return pack(await self.examine(asked.ways, asked.down))
 
-    async def examine(self, ways: Sequence[Way]) -> Examined:
+    async def examine(self, ways: Sequence[Way], down: Collection[str] = ()) -> Examined:
         """Check this host, and probe the network paths to the nodes in `ways`."""
         ports = self._ports
         async with asyncio.TaskGroup() as group:
             trying = [group.create_task(self._try(way)) for way in ways]
-            looking = group.create_task(self._look())
+            looking = group.create_task(self._look(down))
         reaches = tuple(task.result() for task in trying)
         return Examined(host=looking.result(), reaches=reaches, wall=ports.clock.wall())
 
-    async def _look(self) -> HostFacts:
+    async def _look(self, down: Collection[str]) -> HostFacts:
         ports, planes = self._ports, self._planes
         overlay_port = await planes.overlay_port()
         port = split_address(Address(self._identity().listen_address))[1]
@@ -71,7 +72,7 @@ class Checker:
         )
         kept = planes.kept
         kept = msgspec.structs.replace(kept, failures=(*ports.crashing(), *kept.failures))
-        return msgspec.structs.replace(seen, kept=kept, warnings=planes.warnings)
+        return msgspec.structs.replace(seen, kept=kept, warnings=planes.list_warnings(down))
 
     async def examine_worker(self) -> Examined:
         """Check this host and the paths to the managers, of which a worker needs at least one."""
@@ -132,22 +133,25 @@ class Checker:
         own = self._identity().advertise_address
         nodes = [n for n in view.nodes().values() if n.status.state is not NodeState.DOWN]
         ways = [_way(view, node, port_of(node, own)) for node in nodes if node.status.addr]
+        down = tuple(sorted(set(self._alive()).difference(node.id for node in nodes)))
         async with asyncio.TaskGroup() as group:
             asking = [
-                group.create_task(self._ask(way, (ways * 2)[at + 1 : at + len(ways)][:_MOST_WAYS]))
+                group.create_task(
+                    self._ask(way, (ways * 2)[at + 1 : at + len(ways)][:_MOST_WAYS], down)
+                )
                 for at, way in enumerate(ways)
             ]
         return [task.result() for task in asking]
 
-    async def _ask(self, way: Way, others: Sequence[Way]) -> Answered:
+    async def _ask(self, way: Way, others: Sequence[Way], down: tuple[str, ...] = ()) -> Answered:
         clock = self._ports.clock
         began = clock.wall()
         silent = Answered(node_id=way.node_id, hostname=way.hostname, examined=None)
         try:
             if way.node_id == self._identity().node_id:
-                examined = await self.examine(others)
+                examined = await self.examine(others, down)
             else:
-                asked = pack(Asked(ways=tuple(others)))
+                asked = pack(Asked(ways=tuple(others), down=down))
                 link = await self._peers.to(way.address)
                 if link.peer.node_id != way.node_id:  # nodes behind one router share its address
                     return silent

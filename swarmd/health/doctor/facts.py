@@ -25,7 +25,7 @@ class Severity(enum.StrEnum):
 
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """A sentence that says what is wrong, and the command that fixes it."""
+    """A line of the report.  What the leader can know without a probe is a `Problem` instead."""
 
     severity: Severity
     text: str
@@ -178,6 +178,8 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
     """A request to a node to check itself and to probe the nodes in `ways`."""
 
     ways: tuple[Way, ...] = ()
+    #: the ids of nodes that are down but still gossip; their silence is no fault of the network
+    down: tuple[str, ...] = ()
 
 
 class Answered(msgspec.Struct, frozen=True, kw_only=True):

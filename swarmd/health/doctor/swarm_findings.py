@@ -33,7 +33,13 @@ def findings(nodes: Sequence[Answered]) -> list[Finding]:
 
 
 def down(
-    hostname: str, node_id: str, waiting: Sequence[str], *, is_manager: bool, advice: str = ""
+    hostname: str,
+    node_id: str,
+    waiting: Sequence[str],
+    *,
+    is_manager: bool,
+    advice: str = "",
+    has_expired: bool = False,
 ) -> Finding:
     """The warning for a node that is down, and so was not checked.
 
@@ -50,9 +56,12 @@ def down(
     steps = f"If both run, `swarmd doctor` there says why. If it is lost for good: {forget}"
     if advice:
         steps = f"{advice}. Then remove the node, and with it all data that has no backup: {forget}"
+    first = "start the host, or its swarmd"
+    if has_expired:
+        first = "its certificate has expired, so the managers refuse it even if host and swarmd run"
     return Finding(
         severity=Severity.WARNING,
-        text=f"{hostname or node_id} is down{held}: start the host, or its swarmd. {steps}.",
+        text=f"{hostname or node_id} is down{held}: {first}. {steps}.",
     )
 
 

@@ -54,6 +54,11 @@ class Watch:
             if (grace := problems[0].grace) is not None and now - self._first[key] >= grace
         ]
 
+    @property
+    def lasting(self) -> list[Problem]:
+        """The problems that have outlasted their grace time, and their effects."""
+        return [problem for incident in self._ripe for problem in incident]
+
     def advanced(self, view: View, receiver: Receiver) -> Receiver:
         """The receiver with a notice for each incident that has begun or ended."""
         if receiver.heartbeat:

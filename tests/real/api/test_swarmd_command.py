@@ -164,6 +164,7 @@ def test_the_doctor_opens_a_host_that_was_closed_by_hand(swarm: RealSwarm) -> No
     swarm.lab.run(swarm.host(3), ["sysctl", "-w", "net.ipv4.ip_forward=0"])
     try:
         found = json.loads(ran(swarm, "doctor", "--json", by=3).stdout)["Findings"]
+        found = [one for one in found if "Key" not in one]  # the probes'
         remedies = [
             one["Remedy"] for one in found if one["Severity"] == "problem" and one["Remedy"]
         ]
@@ -171,7 +172,7 @@ def test_the_doctor_opens_a_host_that_was_closed_by_hand(swarm: RealSwarm) -> No
         assert [remedy.split()[0] for remedy in remedies] == ["sysctl", "nft", "nft"]
         for remedy in remedies:
             swarm.lab.run(swarm.host(3), ["sh", "-c", remedy])
-        assert "PROBLEM" not in swarmd(swarm, "doctor")
+        swarm.eventually("the doctor is content", lambda: ran(swarm, "doctor").returncode == 0)
     finally:
         swarm.lab.run(swarm.host(3), ["nft", "delete table inet hand"])
 

@@ -29,7 +29,8 @@ def watched(hosts):
     create = ("service", "create", "--detach", "--name")
     web = ("--mode", "global", "--limit-cpu", "0.05", "--publish", "8080:80")
     hosts.docker(1, *create, "web", *web, "busybox", "sh", "-c", BUSY)
-    hosts.docker(1, *create, "stuck", "--constraint", "node.labels.none==such", "busybox")
+    nowhere = ("--constraint", "node.labels.none==such", "--label", "swarmd.progress-deadline=10s")
+    hosts.docker(1, *create, "stuck", *nowhere, "busybox")
     hosts.settled("web", 3)
     return hosts
 
@@ -83,7 +84,7 @@ def test_the_past_of_a_service_adds_up_all_nodes(watched):
 
 def test_prometheus_discovers_the_nodes_and_notices_a_service_that_does_not_run(watched, query):
     assert {row["instance"] for row in query("up")} == set(map(watched.host, watched.numbers))
-    alerts = watched.awaited("an alert", lambda: query('ALERTS{severity="critical"}') or None)
+    alerts = watched.awaited("an alert", lambda: query('ALERTS{severity="critical"}') or None, 120)
     assert [(a["alertname"], a["service"]) for a in alerts] == [("SwarmdServiceDown", "stuck")]
 
 
@@ -102,7 +103,7 @@ def test_the_metrics_are_documented_well_named_and_all_that_the_alerts_need(watc
     assert served <= set(re.findall(r"`(\w+)`", (ROOT / "docs/monitoring.md").read_text()))
 
 
-@pytest.mark.parametrize("subject", ["backup", "certificate"])
+@pytest.mark.parametrize("subject", ["backup", "certificate", "problem"])
 def test_what_is_overdue_or_has_failed_raises_alerts(subject: str):
     cases = Path(__file__).with_name(f"{subject}_alerts.yml")
     subprocess.run(["promtool", "test", "rules", cases], check=True)

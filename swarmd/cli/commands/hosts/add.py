@@ -84,7 +84,9 @@ def _examine(swarm: Client, patience_s: float) -> int:
 
 
 def _is_ill(report: Json) -> bool:
-    return any(finding["Severity"] == PROBLEM for finding in report["Findings"])
+    """Only the probes count: a crashing service or a lost host is no fault of the new nodes."""
+    probed = (finding for finding in report["Findings"] if "Key" not in finding)
+    return any(finding["Severity"] == PROBLEM for finding in probed)
 
 
 def _current_manager(session: Session) -> Client | None:

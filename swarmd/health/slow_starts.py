@@ -1,0 +1,42 @@
+"""Tasks that take too long to get ready.  Pure."""
+
+from swarmd.dispatcher.control.slots import current_tasks, key_of
+from swarmd.health.problem import SLOW, called
+from swarmd.model.service import Service
+from swarmd.model.settings import progress_deadline
+from swarmd.model.task import Task, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+
+
+def find_never_ready(view: View, service: Service, now: Timestamp) -> Task | None:
+    """A task of the current version that is overdue, even if an old task serves in its place."""
+    spec = view.spec(service)
+    patience = max(SLOW, progress_deadline(spec.labels) or 0)
+    for task in () if spec.runs_to_completion else current_tasks(view, service):
+        is_starting = task.node_id and not (task.running_at or task.is_terminal)
+        is_due = is_starting and task.desired_state is TaskState.RUNNING
+        # The first comparison spares most tasks the walk of the second.
+        if (
+            is_due
+            and now - (task.tried_since or task.created_at) >= patience
+            and now - _find_start(view, task) >= patience
+        ):
+            return task
+    return None
+
+
+def _find_start(view: View, task: Task) -> Timestamp:
+    """When its slot first tried this version.  The wait for the old task's stop does not count."""
+    stops = (
+        old.observed_at
+        for old in view.tasks_of(task.service_id).values()
+        if key_of(old) == key_of(task) and old.running_at and old.is_terminal
+    )
+    return max(task.tried_since or task.created_at, max(stops, default=0))
+
+
+def describe_start(view: View, task: Task) -> str:
+    """Such as "web.1 on node2 is still starting: not ready: status 503"."""
+    why = f": {task.status.err}" if task.status.err else ""
+    return f"{called(view, task)} is still {task.state.value}{why}"

@@ -1,0 +1,40 @@
+"""Tokens that are in use, and expire.  Pure."""
+
+from collections.abc import Iterator
+
+from swarmd.health.problem import DAY, Finding, Problem, Topic, Undecided
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+from swarmd.wire.times import rfc3339
+
+#: A token with a shorter life is meant to expire.
+_MIN_LIFETIME = 7 * DAY
+#: A token is listed from this long before its end until this long after it.
+_NOTICE = 14 * DAY
+#: It is in use if it was used within this time of its end.  That covers a monthly job.
+_IN_USE = _NOTICE + 31 * DAY
+
+
+def find_expiring_tokens(view: View, now: Timestamp) -> Iterator[Finding]:
+    """A warning for each, in the last quarter of its life at the earliest."""
+    for token in view.cluster.tokens if view.cluster else ():
+        key, lifetime = f"token/{token.name}", token.expires_at - token.created_at
+        since = token.expires_at - min(_NOTICE, lifetime // 4)
+        is_in_use = token.used_at and token.expires_at - token.used_at <= _IN_USE
+        if now < since or lifetime < _MIN_LIFETIME or not is_in_use:
+            continue
+        if now >= token.expires_at + _NOTICE:
+            yield Undecided(key)  # nobody has missed it, but nothing is resolved either
+            continue
+        has_expired = now >= token.expires_at
+        yield Problem(
+            key=key,
+            topic=Topic.TOKEN,
+            title=f"the token {token.name} {'expired' if has_expired else 'expires'} on "
+            f"{rfc3339(token.expires_at)[:10]}",
+            cause=f"it was last used on {rfc3339(token.used_at)[:10]}. Give its clients a new "
+            "token, then remove this one",
+            command="swarmd token ls",
+            since=since,
+            occasion=int(has_expired),
+        )
