@@ -60,6 +60,7 @@ def routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Problem]:
     if found.entries:
         yield from _find_blocked_ports(view)
     faults = Counter(entry.route.service_id for entry in found.entries if entry.problem)
+    closed = {entry.route.service_id for entry in found.entries if entry.route.is_closed}
     for entry in found.entries:
         host, address, service_id = entry.route.host, entry.route.key[1], entry.route.service_id
         if entry.problem and (count := faults.pop(service_id, 0)):
@@ -67,6 +68,7 @@ def routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Problem]:
             yield Problem(
                 key=f"route/{service_id}",
                 topic=Topic.ROUTE,
+                severity=Severity.CRITICAL if service_id in closed else Severity.WARNING,
                 title=f"{which} of {entry.service} {'have' if count > 1 else 'has'} a fault",
                 cause=entry.problem,
                 command="swarmd route ls",

@@ -20,6 +20,7 @@ def list_faults(ports: Ports, planes: DataPlanes) -> Iterator[Fault]:
     if crashing := ports.crashing():
         yield Fault(kind=FaultKind.CRASHING_LOOP, detail="; ".join(crashing))
     yield from planes.list_faults()
+    yield from planes.proxy.list_faults()
 
 
 def current_facts(

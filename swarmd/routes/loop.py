@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import logging
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -15,6 +15,7 @@ from swarmd import __version__
 from swarmd.errors import ProgramError, SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.settled import Settled
+from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.ids import ServiceID
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.model.networking.dataplane_diff import changed_services
@@ -138,11 +139,7 @@ class ProxyLoop:
     @property
     def problems(self) -> tuple[str, ...]:
         """Why this node does not answer routes, or not on both ports."""
-        taken = (
-            f"routes are not answered on port {port}: {user}. Free the port, or set the node "
-            "label swarmd.proxy=no"
-            for port, user in self._taken.items()
-        )
+        taken = map(self._describe_taken, self._taken)
         problem = self._problem
         if not problem and len(self._hangs) >= _MAX_HANGS:
             problem = (
@@ -150,6 +147,24 @@ class ProxyLoop:
                 "each time. Look for the cause in the system's log, and upgrade HAProxy"
             )
         return (*([f"the proxy of routes fails: {problem}"] if problem else []), *taken)
+
+    def list_faults(self) -> Iterator[Fault]:
+        """The problems and refusals, for the leader."""
+        if self._problem:
+            yield Fault(kind=FaultKind.PROXY, detail=self._problem)
+        for port in self._taken:
+            detail = self._describe_taken(port)
+            yield Fault(kind=FaultKind.PROXY_PORT, subject=str(port), detail=detail)
+        hosts = {item.host for item in self._refused if isinstance(item, SiteCertificate)}
+        for route in self._routes if self._refused else ():
+            if route in self._refused or route.host in hosts:
+                yield Fault(kind=FaultKind.REFUSED_ROUTE, subject=route.service_id)
+
+    def _describe_taken(self, port: int) -> str:
+        return (
+            f"routes are not answered on port {port}: {self._taken[port]}. Free the port, or set "
+            "the node label swarmd.proxy=no"
+        )
 
     @property
     def warnings(self) -> tuple[str, ...]:

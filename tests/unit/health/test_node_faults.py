@@ -1,5 +1,7 @@
 """The faults that nodes report, on a simulated swarm of three managers."""
 
+import json
+
 import pytest
 
 from swarmd.dataplane.withdrawal_delivery import Delivery
@@ -79,3 +81,25 @@ def test_oom_kills_inside_a_task_are_counted_without_a_write(shop: Shop) -> None
     shop.ok("service update -d --limit-memory 1G web")
     shop.wait(5)
     assert listed(shop) == []
+
+
+def test_a_failing_proxy_a_refused_route_and_a_crashing_loop_are_named(shop: Shop) -> None:
+    first, second, third = shop.swarm.world.machines
+    second.host.proxy.refused_hosts.add("shop.test")
+    third.host.proxy.is_missing = True
+    for _ in range(3):
+        first.daemon.crashes.record("mesh", KeyError("hunter2"), shop.swarm.loop.time())
+    shop.deploy({"web": {"deploy": {"labels": {"swarmd.route": "shop.test:80"}}}})
+    shop.wait(20)
+    assert listed(shop) == [
+        "critical: a part of swarmd keeps crashing on h1",
+        "critical: a route of shop_web is not served",
+        "critical: the proxy of h3 fails",
+        "  critical: the routes of shop have no working proxy on h3",
+    ]
+    loop, _, proxy, _ = (problem["Cause"] for problem in json.loads(shop("status --json").out))
+    assert '"mesh" loop keeps crashing (3 times, last with KeyError' in loop
+    assert proxy == "HAProxy is not installed: install the package haproxy"
+    third.host.proxy.is_missing = False
+    shop.wait(12)
+    assert len(listed(shop)) == 2

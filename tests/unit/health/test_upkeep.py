@@ -38,4 +38,4 @@ def test_the_closed_routes_of_a_service_are_one_problem(shop: Shop) -> None:
     routes = "--label swarmd.route=a.test:80,b.test:80 --label swarmd.route-auth=missing"
     shop.ok(f"{CREATE} web {routes} busybox")
     shop.wait(10)
-    assert listed(shop) == ["warning: 2 routes of web have a fault"]
+    assert listed(shop) == ["critical: 2 routes of web have a fault"]
