@@ -11,6 +11,7 @@ from swarmd.health.node_faults import find_node_faults, list_reported
 from swarmd.health.paths import find_blocked_paths
 from swarmd.health.problem import PLANNED, SLOW, Facts, Finding, Problem, Topic, of_service
 from swarmd.health.services import Examiner, service_key
+from swarmd.health.slow_starts import find_stalled_update
 from swarmd.health.tokens import find_expiring_tokens
 from swarmd.health.writers import find_foreign_writers, find_unchecked_nodes
 from swarmd.model.dependencies import awaited_names
@@ -84,6 +85,7 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
         own = jobs.findings(view, service, examiner, now) if is_work else examiner.server(service)
         for finding in (
             *own,
+            *find_stalled_update(view, service, now),  # a failure has the same key, and wins
             *deployments.of_update(service, judge),
             *find_foreign_writers(view, service, facts),
         ):

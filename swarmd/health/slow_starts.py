@@ -1,7 +1,10 @@
 """Tasks that take too long to get ready.  Pure."""
 
+from collections.abc import Iterator
+
 from swarmd.dispatcher.control.slots import current_tasks, key_of
-from swarmd.health.problem import SLOW, called
+from swarmd.health.deployments import update_key
+from swarmd.health.problem import SLOW, Problem, Topic, called
 from swarmd.model.service import Service
 from swarmd.model.settings import progress_deadline
 from swarmd.model.task import Task, TaskState
@@ -9,7 +12,23 @@ from swarmd.ports import Timestamp
 from swarmd.store.view import View
 
 
-def find_never_ready(view: View, service: Service, now: Timestamp) -> Task | None:
+def find_stalled_update(view: View, service: Service, now: Timestamp) -> Iterator[Problem]:
+    """An update that has not failed only because nothing limits its wait for a task."""
+    status = service.update_status
+    if status and status.state.is_under_way and (task := _find_never_ready(view, service, now)):
+        yield Problem(
+            key=update_key(service.id),
+            topic=Topic.DEPLOYMENT,
+            title=f"the update of {service.name} is stuck",
+            cause=describe_start(view, task),
+            command=f"swarmd service explain {service.name}",
+            since=status.started_at,
+            occasion=service.seen_version,
+            task_id=task.id,
+        )
+
+
+def _find_never_ready(view: View, service: Service, now: Timestamp) -> Task | None:
     """A task of the current version that is overdue, even if an old task serves in its place."""
     spec = view.spec(service)
     patience = max(SLOW, progress_deadline(spec.labels) or 0)

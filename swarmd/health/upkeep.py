@@ -60,7 +60,11 @@ def routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Problem]:
     if found.entries:
         yield from _find_blocked_ports(view)
     faults = Counter(entry.route.service_id for entry in found.entries if entry.problem)
-    closed = {entry.route.service_id for entry in found.entries if entry.route.is_closed}
+    closed = {
+        entry.route.service_id
+        for entry in found.entries
+        if entry.is_served and entry.route.is_closed
+    }
     for entry in found.entries:
         host, address, service_id = entry.route.host, entry.route.key[1], entry.route.service_id
         if entry.problem and (count := faults.pop(service_id, 0)):
