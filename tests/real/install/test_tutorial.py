@@ -14,7 +14,7 @@ pytestmark = pytest.mark.real
 PAGE = Path(__file__).parents[3] / "docs" / "tutorial.md"
 _TOKEN = "SWMTKN-1-…"
 #: A word of a command → its exit status, where that is not 0.
-_STATUS = {"plan": 2, "wrong port": 1}
+_STATUS = {"plan": 2, "wrong port": 1, "status": 1}
 
 
 def test_each_command_of_the_tutorial_prints_what_the_page_shows(
