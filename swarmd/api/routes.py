@@ -134,6 +134,7 @@ _OURS = """
     POST   /swarmd/services/{id}/stop              service_stop         operate     service
     POST   /swarmd/services/{id}/start             service_start        operate     service
     POST   /swarmd/services/{id}/restart           service_restart      operate     service
+    GET    /swarmd/services/{id}/progress          service_progress     operate     service
     GET    /swarmd/services/{id}/versions          service_versions     read        service
     POST   /swarmd/services/{id}/rollback          service_rollback     operate     service
     GET    /swarmd/rebalance                       rebalance            operate     swarm

@@ -3,6 +3,7 @@
 content    what a stack consists of, now and at a revision
 recording  adds revisions to the writes that change a stack
 progress   how far each service of a deployment is
+convergence  when a command on a single service stops waiting
 stopped    tells a server that has stopped from a one-shot
 outcome    what came of a revision
 compare    the differences between two revisions

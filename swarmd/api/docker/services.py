@@ -15,6 +15,7 @@ from swarmd.api.message import Request, Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
 from swarmd.api.writes import payload_refs as decide_payload_refs
 from swarmd.api.writes import service as decide_service
+from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.quota import with_default_limits
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.published import find_route_blockers, list_route_ports
@@ -23,6 +24,7 @@ from swarmd.dispatcher.control.versions import canary_share, last_good, previous
 from swarmd.errors import InvalidArgumentError, NotPermittedError, UnclassifiedError
 from swarmd.lib.memo import Memo
 from swarmd.model.autoscale import policy_of, scaled
+from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
 from swarmd.model.networking.port_addresses import opened
 from swarmd.model.node import NodeState
@@ -38,6 +40,7 @@ from swarmd.model.task_api import socket_warning
 from swarmd.model.validation.pitfalls import pitfalls
 from swarmd.model.validation.spec_size import body_problem, size_problem
 from swarmd.model.validation.validate import check_service, normalised
+from swarmd.stacks.convergence import judge_convergence
 from swarmd.store.find import find_service
 from swarmd.store.view import View
 from swarmd.volumes.repository import NO_REPOSITORY, location_of
@@ -280,6 +283,13 @@ async def roll_back(call: Call) -> Response:
     return respond.json({"Warnings": warnings or None})
 
 
+async def progress(call: Call) -> Response:
+    """Whether a service has converged."""
+    now, view = await call.time(), call.view
+    check_level(view, DEPLOYMENTS_LEVEL, "the progress of deployments")
+    return respond.json(judge_convergence(view, find_service(view, call.request.params["id"]), now))
+
+
 async def versions(call: Call) -> Response:
     """A service's current, previous and last good version; null for one that it lacks."""
     view = call.view
@@ -344,6 +354,7 @@ HANDLERS: Mapping[str, CallHandler] = {
     "service_update": update,
     "service_remove": remove,
     "service_rollback": roll_back,
+    "service_progress": progress,
     "service_versions": versions,
 }
 

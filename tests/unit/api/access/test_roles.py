@@ -23,7 +23,7 @@ OPEN = {
         stack_history stack_list quota_list stack_quota swarm_volumes task_explain task_logs usage*""",
     "operate": """node_update* plan rebalance* service_rollback service_run service_update
         service_abort service_pause service_promote service_resume
-        service_restart service_start service_stop
+        service_progress service_restart service_start service_stop
         stack_progress state_index* whatif*""",
     "deploy": """backup_list config_create config_inspect config_list config_remove config_update
         distribution exec_create exec_inspect exec_resize exec_start network_create network_remove
