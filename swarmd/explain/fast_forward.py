@@ -57,7 +57,14 @@ def fast_forwarded(view: View, horizon: Timestamp) -> tuple[Sequence[PutSpec], b
         for update in updates
         if factor > 1 or update.duration >= horizon
     ]
-    return shorter, factor <= 1
+    specs = {service.id: view.current(service) for service in view.services().values()}
+    changed = {put.record.service_id: put.record for put in shorter}
+    # A forecast has no traffic, so no verdict on answers would come.
+    return [
+        PutSpec(record=msgspec.structs.replace(stored, answers=None))
+        for stored in (specs | changed).values()
+        if stored.answers or stored.service_id in changed
+    ], factor <= 1
 
 
 def _update(view: View, service: Service) -> _Update | None:

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from swarmd.autoscale.scaler import current_scaling
+from swarmd.dispatcher.control.monitor import find_bad_answers, find_pending_check
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, current_tasks, key_of
 from swarmd.dispatcher.control.versions import way_back
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline, priority_of
@@ -22,9 +23,10 @@ from swarmd.model.autoscale import policy_of
 from swarmd.model.container_options import options_of
 from swarmd.model.names import login_advice
 from swarmd.model.schedule import is_scheduled, schedule_of, skips_runs, unknown_zone_problem
-from swarmd.model.service import Awaited, Service, UpdateState
+from swarmd.model.service import Awaited, CheckState, Service, UpdateState
 from swarmd.model.settings import TIME_ZONE
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.migration import find_written_data
 from swarmd.model.task import FAILED_STATES, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
@@ -155,6 +157,7 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
         else "",
         cause=_describe_stop(service)
         or blocked
+        or _describe_answers(view, service)
         or _cause(view, service, now or view.time)
         or _unready(view, wanted)
         or _no_run(view, service),
@@ -172,11 +175,23 @@ def _describe_stop(service: Service) -> str:
     )
 
 
+def _describe_answers(view: View, service: Service) -> str:
+    if failure := find_bad_answers(view, service, view.current(service)):
+        return (
+            f"{failure.cause}. Deploy a corrected version, or if that is intended, run "
+            f"`swarmd service update --answer-check off {service.name}`"
+        )
+    is_doubted = find_pending_check(view, service) is CheckState.DOUBTED
+    return "its new tasks have failed requests, so the update waits for more" * is_doubted
+
+
 def _way_back(view: View, service: Service) -> str:
     """The command that takes a paused update back; empty if there is none."""
     to = way_back(view, service)
     if to is None or (to.is_untried and view.current(service).proven_at):
         return ""
+    if view.current(service).answers_failed_at and find_written_data(view.spec(service), to.spec):
+        return ""  # the new image may have migrated that data
     flag = "" if to.version == service.previous_spec_version else " --last-good"
     return f"swarmd service rollback{flag} {service.name}"
 

@@ -106,6 +106,7 @@ class Slots:
                     requests=sum(int(row[column] or 0) for column in _ANSWERED) + lost,
                     errors=int(row["hrsp_5xx"] or 0) + lost,
                     times=tuple(int(times.get(f"{slot}.{n}", 0)) for n in range(classes)),
+                    client_errors=int(row["hrsp_4xx"] or 0),
                 )
 
 

@@ -6,9 +6,10 @@ One that was taken back leaves a working service, so it is a problem for a day, 
 import shlex
 from collections.abc import Iterator
 
+from swarmd.dispatcher.control.monitor import find_bad_answers
 from swarmd.health.problem import CERTAIN, DAY, Finding, Problem, Topic, Undecided
 from swarmd.model.receiver import Severity
-from swarmd.model.service import ABORTED, Service
+from swarmd.model.service import ABORTED, Failure, Service
 from swarmd.model.stack import AtomicState
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import AUTOMATIC_ROLLBACK, open_deployment, revisions
@@ -29,6 +30,11 @@ def stack_key(stack: str) -> str:
 def of_update(service: Service, judge: Judge) -> Iterator[Finding]:
     """An update that is paused or stuck, or that the leader has rolled back."""
     status, key = service.update_status, update_key(service.id)
+    current = judge.view.current(service)
+    failure = find_bad_answers(judge.view, service, current)
+    if failure and not (status and status.state.is_paused):
+        yield _describe_bad_release(service, failure, current.answers_failed_at)
+        return
     if status is None:
         return
     is_paused = status.state.is_paused
@@ -64,6 +70,20 @@ def of_update(service: Service, judge: Judge) -> Iterator[Finding]:
         )
     elif status.state.is_under_way:
         yield Undecided(key)
+
+
+def _describe_bad_release(service: Service, failure: Failure, since: Timestamp) -> Problem:
+    return Problem(
+        key=update_key(service.id),
+        topic=Topic.DEPLOYMENT,
+        severity=Severity.CRITICAL,
+        title=f"the new version of {service.name} fails its requests",
+        cause=failure.cause,
+        command=f"swarmd service explain {service.name}",
+        since=since,
+        grace=CERTAIN,
+        task_id=failure.task_id or "",
+    )
 
 
 def of_stack(view: View, stack: str, now: Timestamp) -> Iterator[Finding]:

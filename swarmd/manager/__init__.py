@@ -19,6 +19,7 @@ Only on the leader:
     gossip_keys         rotates the gossip key twice a day, and all keys after a removal
     announce_leader     sends the leader's address to the nodes after a recovery
     canary_verdicts     reads the proxies' figures while a canary awaits its verdict
+    release_verdicts    judges ordinary updates by the answers of their routes
     atomic_deployments  watches them, and takes failed ones back
     stack_cleanup       deletes expired plans and the revisions of removed stacks
 """

@@ -16,6 +16,7 @@ from swarmd.manager.canary_verdicts import CanaryVerdicts
 from swarmd.manager.gossip_keys import GossipKeys
 from swarmd.manager.hooks import RoleWatcherHooks
 from swarmd.manager.raft_membership import Membership
+from swarmd.manager.release_verdicts import ReleaseVerdicts
 from swarmd.manager.root_rotation import RootRotation
 from swarmd.manager.stack_cleanup import clean_up
 from swarmd.ports.bundle import Ports
@@ -55,6 +56,7 @@ class LeaderLoops:
         self._need = Bell()
         self.routes = RouteFeed(store, ports.crypto, self._need.ring)
         self.traffic = TrafficMonitor(store, self.routes, node.proxies)
+        self._releases = ReleaseVerdicts(store, self.traffic.windows)
         self._ordering = Ordering(store, ports, self.routes.take_certificates, self._need.ring)
         self.survey = Survey(
             store, raft, node.usage, ports.crypto, node.writers, reports=self.dispatcher.reports
@@ -81,6 +83,7 @@ class LeaderLoops:
                 ("stack cleanup", lambda: clean_up(self._store)),
                 ("atomic deployments", self._deployments.run),
                 ("verdicts on canaries", self._verdicts.run),
+                ("verdicts on releases", self._releases.run),
                 ("summons", self.announcer.run),
                 ("autoscaling", self.autoscaling.run),
                 ("pre-pulls", self.pre_pulls.run),

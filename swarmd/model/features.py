@@ -155,3 +155,5 @@ OPERATION_RETRIES_LEVEL = 9
 CLOCKS_LEVEL = 9
 #: A node reports what the clients of its proxy got, keeps failed requests, and ejects tasks.
 TRAFFIC_LEVEL = 9
+#: Adds the verdict on the answers of an ordinary update, and 4xx to the figures of a canary.
+ANSWER_CHECK_LEVEL = 9

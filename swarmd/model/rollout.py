@@ -2,9 +2,10 @@
 
 from enum import StrEnum
 
-from swarmd.model.features import ROLLOUT_LEVEL
+from swarmd.model.features import ANSWER_CHECK_LEVEL, ROLLOUT_LEVEL
 from swarmd.model.setting_types import DURATION, YES_NO, Setting, one_of
 
+ANSWER_CHECK = "swarmd.answer-check"
 AUTO_ROLLBACK = "swarmd.auto-rollback"
 HEALTH_WAIT = "swarmd.health-wait"
 PORT_WAIT = "swarmd.port-wait"
@@ -19,7 +20,24 @@ class PullPolicy(StrEnum):
     NEVER = "never"
 
 
+class CheckMode(StrEnum):
+    """What follows if a new version fails far more requests than the last good one."""
+
+    #: the update meets its failure action
+    ENFORCE = "enforce"
+    #: it is a problem, and the version is not good
+    REPORT = "report"
+    OFF = "off"
+
+
 _ROWS = (
+    Setting(
+        ANSWER_CHECK,
+        one_of(*CheckMode),
+        'If a new version fails far more requests: "report" it, "enforce" the failure action, or "off"',
+        default=CheckMode.REPORT.value,
+        level=ANSWER_CHECK_LEVEL,
+    ),
     Setting(
         AUTO_ROLLBACK,
         YES_NO,

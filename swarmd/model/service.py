@@ -56,6 +56,8 @@ class Failure(Record, frozen=True, kw_only=True):
     cause: str
     #: a task whose log may tell more
     task_id: TaskID | None = None
+    #: its tasks ran, but failed their requests; from `model.features.ANSWER_CHECK_LEVEL` on
+    has_bad_answers: bool = False
 
 
 class Figures(Record, frozen=True, kw_only=True):
@@ -64,6 +66,42 @@ class Figures(Record, frozen=True, kw_only=True):
     requests: int = 0
     errors: int = 0
     times: tuple[int, ...] = ()
+    #: answers with a status of 4xx; from `model.features.ANSWER_CHECK_LEVEL` on
+    client_errors: int = 0
+
+    @property
+    def is_mostly_4xx(self) -> bool:
+        """Whether nine answers in ten are.  Fewer are put down to the clients."""
+        return 10 * self.client_errors >= 9 * (self.requests - self.errors)
+
+
+class CheckState(StrEnum):
+    """What the answers of a new version have shown."""
+
+    #: too few have come, so its update does not complete yet
+    AWAITED = "awaited"
+    #: they look bad, so its update replaces no further task either
+    DOUBTED = "doubted"
+    PASSED = "passed"
+    FAILED = "failed"
+
+
+class AnswerCheck(Record, frozen=True, kw_only=True):
+    """The comparison of an untried version's answers with those of the last good one."""
+
+    state: CheckState
+    #: what the old tasks did in the minute before the update
+    baseline: Figures
+    #: while it is FAILED, the figures as a clause
+    cause: str = ""
+    #: when it last became FAILED; a retry keeps that
+    failed_at: Timestamp = 0
+
+    def retry(self) -> "AnswerCheck":
+        """The check after a user has asked for the same version again."""
+        if self.state is not CheckState.FAILED:
+            return self
+        return msgspec.structs.replace(self, state=CheckState.DOUBTED, cause="")
 
 
 class Trial(Record, frozen=True, kw_only=True):
@@ -270,6 +308,18 @@ class StoredSpec(Record, frozen=True, kw_only=True):
     #: another image that a one-off task has run on this version's data; from
     #: `features.ONE_OFF_LEVEL` on
     migrated_by: str = ""
+    #: of an untried version whose routes have traffic; from `features.ANSWER_CHECK_LEVEL` on
+    answers: AnswerCheck | None = None
+
+    @property
+    def check_state(self) -> CheckState:
+        """What its answers have shown; PASSED if they are not checked."""
+        return self.answers.state if self.answers and self.is_untried else CheckState.PASSED
+
+    @property
+    def answers_failed_at(self) -> Timestamp:
+        """When its answers last kept it from being proven; 0 if they never did."""
+        return self.answers.failed_at if self.answers and self.is_untried else 0
 
     @property
     def is_untried(self) -> bool:

@@ -152,6 +152,8 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
     errors: int
     #: answers by the classes of `ANSWER_TIMES_MS`
     times: tuple[int, ...]
+    #: answers with a status of 4xx; 0 from a node of 0.3
+    client_errors: int = 0
 
 
 class Proxy(Protocol):

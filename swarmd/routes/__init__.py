@@ -17,6 +17,8 @@ windows  their sums for the last minutes (pure)
 outages  which routes fail their clients (pure)
 ejection which tasks get no requests for a while (pure)
 failures the rows of `route logs`
+releases which updates are judged by their answers, and each version's figures (pure)
+release_watch  judges such an update (pure)
 feed     the leader issues certificates, and gives the table to the nodes
 loop     a node's loop: it keeps the proxy in line with the table and the data plane
 report   what the nodes say of their proxies, and the rows of `route ls`

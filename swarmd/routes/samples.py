@@ -107,7 +107,8 @@ class Growth:
             for (slot, address), now in self._last[node_id].items():
                 step = plus(now, last.get((slot, address), now), -1)
                 if all(
-                    0 <= one < _IMPLAUSIBLE for one in (step.requests, step.errors, *step.times)
+                    0 <= one < _IMPLAUSIBLE
+                    for one in (step.requests, step.errors, step.client_errors, *step.times)
                 ):
                     grown[address] = plus(grown.get(address, Figures()), step)
         return grown
@@ -115,4 +116,9 @@ class Growth:
 
 def _figures(sample: Sample) -> Figures:
     times = sample.times[: len(ANSWER_TIMES_MS) + 1]
-    return Figures(requests=sample.requests, errors=sample.errors, times=times)
+    return Figures(
+        requests=sample.requests,
+        errors=sample.errors,
+        times=times,
+        client_errors=sample.client_errors,
+    )

@@ -1,4 +1,4 @@
-"""Judges a canary by its figures and those of the old tasks.
+"""Judges a canary, or another new version, by its figures and those of the old tasks.
 
 A canary is *worse* if it has more errors or slow answers by a margin, even when chance is assumed to
 have been against it and for the old tasks (Wilson's interval of a proportion).
@@ -22,6 +22,10 @@ _DOUBT, _EARLY_DOUBT = 2.0, 4.0
 #: The canaries may have this multiple of the old tasks' proportion, and these margins on top.
 _FACTOR, _ERROR_MARGIN, _SLOW_MARGIN = 1.1, 0.01, 0.1
 _MOST = 0.9
+#: The same for an ordinary update, whose user has asked for no close comparison.
+FAR_FACTOR, FAR_MARGIN = 2.0, 0.05
+#: Of 4xx: a service whose clients got many before is not judged by them.
+_REJECTED_MARGIN = 0.2
 
 
 class Verdict(Enum):
@@ -48,9 +52,23 @@ def judge(new: Figures, old: Figures, *, is_due: bool) -> tuple[Verdict, str]:
     return Verdict.TOO_LITTLE_TRAFFIC, f"too little traffic: {needs} ({figures})"
 
 
+def is_far_worse(new: Figures, old: Figures) -> bool:
+    """Whether the new tasks fail so much more often that an ordinary update has failed."""
+    sides = (new.errors, new.requests), (old.errors, old.requests)
+    return _is_worse(*sides, FAR_MARGIN, _DOUBT, FAR_FACTOR)
+
+
+def is_mostly_rejected(new: Figures, old: Figures, doubt: float = _DOUBT) -> bool:
+    """Whether nearly all answers have turned into 4xx."""
+    sides = (new.client_errors, new.requests), (old.client_errors, old.requests)
+    return new.is_mostly_4xx and _is_worse(*sides, _REJECTED_MARGIN, doubt)
+
+
 def _fault(new: Figures, old: Figures, doubt: float) -> str:
     if _is_worse((new.errors, new.requests), (old.errors, old.requests), _ERROR_MARGIN, doubt):
         return "failed more often"
+    if is_mostly_rejected(new, old, doubt):
+        return f"answered {new.client_errors} of {new.requests} requests with 4xx"
     # Each class of times ends at twice the time of the one before.
     for number in range(1, len(ANSWER_TIMES_MS)):
         slow = sum(new.times[number + 1 :]), sum(new.times)
@@ -59,11 +77,13 @@ def _fault(new: Figures, old: Figures, doubt: float) -> str:
     return ""
 
 
-def _is_worse(new: tuple[int, int], old: tuple[int, int], margin: float, doubt: float) -> bool:
+def _is_worse(
+    new: tuple[int, int], old: tuple[int, int], margin: float, doubt: float, factor: float = _FACTOR
+) -> bool:
     """Each side is (bad ones, all)."""
     if new[0] < _LEAST_BAD or not old[1]:
         return False
-    return _bound(*new, -doubt) > _bound(*old, doubt) * _FACTOR + margin
+    return _bound(*new, -doubt) > _bound(*old, doubt) * factor + margin
 
 
 def _bound(bad: int, count: int, doubt: float) -> float:
@@ -88,4 +108,5 @@ def plus(one: Figures, other: Figures, factor: int = 1) -> Figures:
         requests=one.requests + factor * other.requests,
         errors=one.errors + factor * other.errors,
         times=tuple(mine + factor * theirs for mine, theirs in times),
+        client_errors=one.client_errors + factor * other.client_errors,
     )

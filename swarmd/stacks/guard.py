@@ -8,7 +8,8 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from swarmd.dispatcher.control.versions import last_good, way_back
+from swarmd.dispatcher.control.monitor import is_check_enforced
+from swarmd.dispatcher.control.versions import last_good, list_failed_releases, way_back
 from swarmd.dispatcher.swarm_logins import repository_of
 from swarmd.model.names import NAMESPACE_LABEL, short_image
 from swarmd.model.rollout import AUTO_ROLLBACK
@@ -35,6 +36,8 @@ def select_triggers(
 
     def is_trigger(failure: Progress) -> bool:
         service = view.services()[failure.id]
+        if failure.has_bad_answers and not is_check_enforced(view, service):
+            return False
         has_way_back = service.id not in former or last_good(view, service) is not None
         return has_way_back and bool(value(view.spec(service).labels, AUTO_ROLLBACK))
 
@@ -52,6 +55,15 @@ def find_risks(view: View, after: View, stack: str) -> dict[str, str]:
         for service in view.services_in(stack)
         if (risk := _describe_risk(view, service, restored))
     }
+
+
+def describe_service_risk(view: View, service: Service, target: StoredSpec) -> str:
+    """Why one service must not go back to `target`; empty if that is safe for its data."""
+    stack = view.spec(service).labels.get(NAMESPACE_LABEL)
+    others = view.services_in(stack) if stack else ()
+    writers = (other for other in others if shares_format(view.current(other), target))
+    risks = (_describe_risk(view, writer, [target]) for writer in (service, *writers))
+    return next(filter(None, risks), "")
 
 
 def _describe_risk(view: View, service: Service, restored: Sequence[StoredSpec]) -> str:
@@ -114,6 +126,7 @@ def list_started_versions(view: View, service: Service) -> Iterator[StoredSpec]:
     versions = {t.spec_version for t in view.tasks_of(service.id).values() if _may_have_run(t)}
     if status and any(view.task(task_id) is None for task_id in status.failed_tasks):
         versions.add(service.spec_version)  # the history of tasks is too short to tell
+    versions.update(stored.version for stored in list_failed_releases(view, service))
     if good:
         yield good
     for version in sorted(versions):

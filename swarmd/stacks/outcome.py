@@ -1,10 +1,11 @@
 """What came of a stack's newest revision, read from the services that it changed."""
 
 from swarmd.dispatcher.control.slots import Cleanliness
-from swarmd.model.service import Service, UpdateState
+from swarmd.model.sameness import is_same_work
+from swarmd.model.service import CheckState, Service, UpdateState
 from swarmd.model.stack import StackRevision
 from swarmd.model.task import TaskState
-from swarmd.stacks.content import changed_in, content_at
+from swarmd.stacks.content import AUTOMATIC_ROLLBACK, changed_in, content_at, revisions
 from swarmd.store.view import View
 
 #: Services named in one outcome.
@@ -31,6 +32,32 @@ def outcome(view: View, revision: StackRevision) -> str:
     return "; ".join(problems) or "converged"
 
 
+def list_superseded(view: View, stack: str, number: int) -> list[str]:
+    """The services of a revision that a client has since removed, or given other tasks.
+
+    Scaling does not count.  Nor does a rollback of the revision's own update, which is its failure.
+    """
+    later = {
+        revision.number
+        for revision in revisions(view, stack)
+        if revision.number > number
+        and revision.principals
+        and not revision.action.startswith(AUTOMATIC_ROLLBACK)
+    }
+    if not later:
+        return []
+    content, names = content_at(view, stack, number), set()
+    for written in view.stack_objects(stack).values():
+        sent = content.get((written.kind, written.name))
+        if written.number in later and sent and sent.service:
+            service, new = view.service(sent.object_id), written.service
+            is_older = new and new.version < sent.service.version
+            is_aborted = is_older and service and service.was_rolled_back
+            if not (is_aborted or (new and is_same_work(new.spec, sent.service.spec))):
+                names.add(written.name)
+    return sorted(names)
+
+
 def _problem(view: View, service: Service) -> str:
     if service.is_stopped and view.current(service).is_untried:
         return "stopped"
@@ -39,6 +66,8 @@ def _problem(view: View, service: Service) -> str:
         return "update paused" if status.state is UpdateState.PAUSED else "rollback paused"
     if status is not None and status.awaits:
         return f"awaits {status.awaits}"
+    if view.current(service).check_state is CheckState.FAILED:
+        return "fails its requests"
     clean = Cleanliness(view, service)
     tasks = view.tasks_of(service.id).values()
     if view.spec(service).runs_to_completion:

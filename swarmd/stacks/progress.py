@@ -15,7 +15,11 @@ from swarmd.agent.statuses import UNHEALTHY
 from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.global_services import takes_updates
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
-from swarmd.dispatcher.control.monitor import is_exit_success
+from swarmd.dispatcher.control.monitor import (
+    find_bad_answers,
+    find_pending_check,
+    is_exit_success,
+)
 from swarmd.dispatcher.control.restart import given_up_task, may_run
 from swarmd.dispatcher.control.slots import current_tasks, key_of
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
@@ -26,7 +30,7 @@ from swarmd.model.names import short_image
 from swarmd.model.project import START_DEADLINE, is_compose
 from swarmd.model.rollout import PORT_WAIT
 from swarmd.model.schedule import is_scheduled
-from swarmd.model.service import Awaited, Failure, Service
+from swarmd.model.service import Awaited, CheckState, Failure, Service
 from swarmd.model.settings import progress_deadline, value
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.writers import WAITING_FOR_WRITER
@@ -74,6 +78,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     stopped_slots: int = 0
     #: a user has stopped it
     is_stopped: bool = False
+    #: of a failure: its tasks ran, but failed their requests
+    has_bad_answers: bool = False
 
     @property
     def has_failed(self) -> bool:
@@ -111,6 +117,7 @@ class _Release:
             self._patience = progress_deadline(self._spec.labels) or max(PATIENCE, judge.timeout)
         status = service.update_status
         self._deployed_at = status.started_at if status else service.meta.updated_at
+        self._check = find_pending_check(self._view, service)
         self._all = list(self._view.tasks_of(service.id).values())
         self._tasks = current_tasks(self._view, service)
         self._wanted = [task for task in self._tasks if task.is_wanted]
@@ -136,6 +143,7 @@ class _Release:
             task_id=task.id if task else "",
             slot=node.hostname if node else str(task.shown_slot) if task else "",
             is_stopped=self._service.is_stopped,
+            has_bad_answers=bool(failure and failure.has_bad_answers),
             stopped_slots=len(find_stopped_servers(self._view, self._service, self._judge.now)),
         )
 
@@ -182,7 +190,7 @@ class _Release:
 
     def _has_started(self) -> bool:
         is_retried = any(task.tried_since for task in self._wanted)
-        return self._ready() >= self._slots() and not is_retried
+        return self._ready() >= self._slots() and not (is_retried or self._check)
 
     def _done(self) -> str:
         """What to say of a service that has arrived; empty if it has not."""
@@ -228,6 +236,10 @@ class _Release:
         return self.told(State.RECOVERING, f"rolling back to {image}", failure)
 
     def _failure(self) -> Failure | None:
+        if failure := find_bad_answers(
+            self._view, self._service, self._view.current(self._service)
+        ):
+            return failure
         if task := given_up_task(self._view, self._service):
             attempts = len(task.restarts) + 1
             times = f", {attempts} times" if attempts > 1 and not task.is_overdue else ""
@@ -316,6 +328,8 @@ class _Release:
             return obstacle if not ready else f"{ready}/{slots} running; {obstacle}"
         if self._spec.runs_to_completion:
             text = f"running, {ready}/{slots} completed" if slots > 1 else "running"
+        elif self._check is CheckState.DOUBTED:
+            text = f"checking failed requests, {ready}/{slots} updated"
         elif ready >= slots:
             text = f"verifying, {ready}/{slots} running"
         elif status:

@@ -31,7 +31,7 @@ from swarmd.stacks.content import (
     open_deployment,
     revisions,
 )
-from swarmd.stacks.outcome import outcome
+from swarmd.stacks.outcome import list_superseded, outcome
 from swarmd.stacks.progress import judged
 from swarmd.stacks.recording import catch_up, purged
 from swarmd.stacks.surplus import list_stopping_services
@@ -217,11 +217,18 @@ async def progress(call: Call) -> Response:
     timeout = call.request.query.get("timeout", "0")
     if not re.fullmatch("[0-9]{1,19}", timeout):
         raise BadRequestError("invalid timeout: write a number of nanoseconds")
+    since = call.request.query.get("since", "")
+    if not re.fullmatch("[0-9]{0,19}", since):
+        raise BadRequestError("invalid since: write the number of a revision")
+    newest = max((kept.number for kept in revisions(view, stack)), default=0)
+    base = int(since) if since else revision.number if revision else newest
     is_watched = revision and revision.atomic  # then the leader's own verdict counts
     services = judged(view, view.services_in(stack), now, 0 if is_watched else int(timeout))
     return respond.json(
         {
             "Services": services,
+            "Since": base,
+            "Superseded": list_superseded(view, stack, base),
             "Stopping": list_stopping_services(view, stack),
             "Revision": revision and _summary(view, revision),
         }

@@ -9,7 +9,7 @@ quota                       sets a stack's quota, and holds writes to it
 steering                    pauses, resumes, promotes and aborts an update
 traefik                     updates services when the swarm begins or ceases to read Traefik's labels
 rollback                    returns a whole stack to one of its revisions
-verdict                     promotes or aborts a canary by its figures
+verdict                     promotes or aborts a canary by its figures; fails an update by its answers
 atomic                      ends an atomic deployment, or takes it back
 cleanup                     deletes old plans, revisions and retired networks
 transaction                 combines several writes into one log entry

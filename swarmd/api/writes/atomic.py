@@ -10,6 +10,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarmd.api.writes.rollback import RollbackDecision
+from swarmd.dispatcher.control.monitor import find_pending_check
 from swarmd.errors import ConflictError
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.spec import SECOND
@@ -17,12 +18,14 @@ from swarmd.model.stack import Atomic, AtomicState, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import (
     AUTOMATIC_ROLLBACK,
+    changed_in,
     forked,
     open_deployment,
     revisions,
     written_since,
 )
 from swarmd.stacks.guard import find_risks, select_triggers
+from swarmd.stacks.outcome import list_superseded
 from swarmd.stacks.partial_rollback import PartialRollback
 from swarmd.stacks.progress import PATIENCE, State, judged
 from swarmd.stacks.recording import Author, recorded
@@ -56,21 +59,31 @@ def _judged(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp)
     found = judged(
         view, [one for one in view.services_in(revision.stack) if one.id in changed], now
     )
+    # No verdict on answers, nor the wait for one, puts an old image on a new one's data.
+    guarded = replace(revision, atomic=replace(atomic, is_guarded=True))
     failures = [service for service in found if service.has_failed]
     if failures and atomic.is_guarded:
         failures = select_triggers(view, revision.stack, atomic.to, failures)
     if failures:
         first = next((service for service in failures if service.task_id), failures[0])
+        if any(service.has_bad_answers for service in failures):
+            revision = guarded
         return [failed(revision, f"{first.name}: {first.cause}", now)]
     working = [service for service in found if service.state is not State.DONE]
     if not working:
-        return [_put(revision, AtomicState.SUCCEEDED, "converged")]
+        own = {member.name for member in changed_in(view, revision) if member.service}
+        is_superseded = own.intersection(list_superseded(view, revision.stack, revision.number))
+        return [
+            _put(revision, AtomicState.SUCCEEDED, "superseded" if is_superseded else "converged")
+        ]
     if atomic.is_guarded and not any(service.state is State.WORKING for service in working):
         # The rest is up to the services' own failure actions, or to a user.
         return [PutStackRevision(record=replace(revision, atomic=None))]
     # A power cut may have used up the time.  A new leader gives the services a moment to come back.
     least = view.contact.since + min(PATIENCE, atomic.deadline - revision.created_at)
     if atomic.deadline and max(atomic.deadline, least) <= now:
+        if all(find_pending_check(view, view.services()[service.id]) for service in working):
+            revision = guarded
         return [failed(revision, f"timed out; {working[0].name}: {working[0].text}", now)]
     return []
 

@@ -16,7 +16,7 @@ from swarmd.api.writes.quota import with_default_limits
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.revisions import outdated
-from swarmd.dispatcher.control.versions import last_good, missing, with_image_of
+from swarmd.dispatcher.control.versions import find_data_owner, last_good, missing, with_image_of
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.model.autoscale import policy_of
 from swarmd.model.features import CANARY_LEVEL
@@ -367,7 +367,8 @@ def _that_worked(view: View, one: StackObject) -> StackObject:
     # The revision's copy may be older than the proof.
     stored = view.stored_spec(service.id, one.service.version) or one.service
     good = last_good(view, service)
-    if good is None or not stored.is_untried or missing(view, good.spec):
+    good = good and find_data_owner(view, service, good)
+    if good is None or good is stored or not stored.is_untried or missing(view, good.spec):
         return one
     if stored.spec.slots == 0 or policy_of(stored.spec):
         return one  # it may have had no task to show that it works

@@ -34,7 +34,7 @@ def _pause(_view: View, service: Service, _now: Timestamp) -> list[Change]:
     ]
 
 
-def _resume(_view: View, service: Service, now: Timestamp) -> list[Change]:
+def _resume(view: View, service: Service, now: Timestamp) -> list[Change]:
     status = service.update_status
     if status and status.state.is_paused:  # it has failed, and is judged anew
         is_back = status.state.is_rollback
@@ -45,7 +45,10 @@ def _resume(_view: View, service: Service, now: Timestamp) -> list[Change]:
         raise PreconditionError(f"service {service.name} is not paused: its {status.message}")
     elif not (status and status.awaits):
         raise PreconditionError(f"service {service.name} has no paused update to resume")
-    return [with_status(service, _going_on(status, "resumed", now))]
+    changes = [with_status(service, _going_on(status, "resumed", now))]
+    if (current := view.current(service)).answers:
+        changes.append(PutSpec(record=replace(current, answers=current.answers.retry())))
+    return changes
 
 
 def _promote(view: View, service: Service, now: Timestamp) -> list[Change]:

@@ -1,4 +1,4 @@
-"""The leader's write that adds up a canary's figures, and promotes or aborts it by them.  Pure."""
+"""The leader's writes that act on the figures of a canary, or of an ordinary update.  Pure."""
 
 from collections.abc import Mapping, Sequence
 from functools import reduce
@@ -6,12 +6,17 @@ from functools import reduce
 from msgspec.structs import replace
 
 from swarmd.api.writes.steering import aborted, promoted, with_status
+from swarmd.dispatcher.control.monitor import find_bad_answers, is_check_enforced
 from swarmd.dispatcher.control.slots import Cleanliness
-from swarmd.dispatcher.control.versions import canary_share, canary_shares
+from swarmd.dispatcher.control.step import update_config
+from swarmd.dispatcher.control.versions import canary_share, canary_shares, way_back
 from swarmd.errors import PreconditionError
+from swarmd.model.features import ANSWER_CHECK_LEVEL
 from swarmd.model.routes import CANARY_VERDICT
 from swarmd.model.service import (
+    AnswerCheck,
     Awaited,
+    CheckState,
     Failure,
     Figures,
     Service,
@@ -20,10 +25,12 @@ from swarmd.model.service import (
     UpdateStatus,
 )
 from swarmd.model.settings import value
+from swarmd.model.spec import FailureAction
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.routes.verdict import FEW_REQUESTS, Verdict, judge, plus
-from swarmd.store.entry import Change
+from swarmd.stacks.guard import describe_service_risk
+from swarmd.store.entry import Change, PutSpec, level_of
 from swarmd.store.view import View
 
 
@@ -49,6 +56,8 @@ def weigh(
     before = status.trial or Trial(began_at=now)
     new = _added(before.new, canaries, grown)
     old = _added(before.old, [task for task in tasks if task.spec_version not in shares], grown)
+    if level_of(view.cluster) < ANSWER_CHECK_LEVEL:
+        new, old = replace(new, client_errors=0), replace(old, client_errors=0)
     is_idle = before.is_overdue and new.requests == before.new.requests
     if is_idle and before.old.requests >= FEW_REQUESTS:
         # A canary that nobody asks may wait for days, and must not cause writes meanwhile.
@@ -62,7 +71,7 @@ def weigh(
     if verdict is Verdict.PROMOTE:
         return promoted(view, service, status, now, f"canary promoted, because {text}")
     if verdict is Verdict.ABORT:
-        return _taken_back(view, service, status, text, now)
+        return _take_back(view, service, status, Failure(cause=text), now)
     return [with_status(service, status)] if status != service.update_status else ()
 
 
@@ -71,14 +80,54 @@ def _added(figures: Figures, tasks: Sequence[Task], grown: Mapping[str, Figures]
     return reduce(plus, (grown[one] for one in addresses if one in grown), figures)
 
 
-def _taken_back(
-    view: View, service: Service, status: UpdateStatus, why: str, now: Timestamp
+def record_check(
+    view: View, service: Service, check: AnswerCheck, now: Timestamp
+) -> Sequence[Change]:
+    """Store what the current version's answers have shown, and apply its failure action."""
+    current, status = view.current(service), service.update_status
+    changes: list[Change] = []
+    if current.answers is None or current.answers.state is not check.state:
+        failed_at = now if check.state is CheckState.FAILED else current.answers_failed_at
+        current = replace(current, answers=replace(check, failed_at=failed_at))
+        changes.append(PutSpec(record=current))
+    failure = find_bad_answers(view, service, current)
+    if not (failure and is_check_enforced(view, service)) or (status and status.state.is_paused):
+        return changes
+    status = status or UpdateStatus(state=UpdateState.UPDATING, started_at=now)
+    action = update_config(current.spec, is_rollback=False).failure_action
+    target = way_back(view, service)
+    if action is not FailureAction.ROLLBACK or target is None:
+        return [*changes, _pause(service, status, failure)]
+    if risk := describe_service_risk(view, service, target):
+        failure = replace(failure, cause=f"{failure.cause}; not rolled back, because {risk}")
+        return [*changes, _pause(service, status, failure)]
+    return [*changes, *_take_back(view, service, status, failure, now)]
+
+
+def _take_back(
+    view: View, service: Service, status: UpdateStatus, failure: Failure, now: Timestamp
 ) -> Sequence[Change]:
     """If the service cannot go back, its update is paused, which stops the canaries too."""
-    status = replace(status, failure=Failure(cause=why))
+    action = "update rolled back" if failure.has_bad_answers else "canary aborted,"
     try:
-        return aborted(view, service, status, now, f"canary aborted, because {why}")
+        return aborted(
+            view,
+            service,
+            replace(status, failure=failure),
+            now,
+            f"{action} because {failure.cause}",
+        )
     except PreconditionError as error:
-        state = UpdateState.ROLLBACK_PAUSED if status.state.is_rollback else UpdateState.PAUSED
-        message = f"update paused because {why}; {error}"
-        return [with_status(service, replace(status, state=state, awaits=None, message=message))]
+        return [_pause(service, status, failure, f"; {error}")]
+
+
+def _pause(service: Service, status: UpdateStatus, failure: Failure, note: str = "") -> Change:
+    paused = replace(
+        status,
+        state=UpdateState.ROLLBACK_PAUSED if status.state.is_rollback else UpdateState.PAUSED,
+        awaits=None,
+        is_held=False,
+        message=f"update paused because {failure.cause}{note}",
+        failure=failure,
+    )
+    return with_status(service, paused)

@@ -5,7 +5,15 @@ from dataclasses import replace
 
 from swarmd.compose.convert import StackSpecs
 from swarmd.model.container_options import NETWORK_OF, READY
-from swarmd.model.rollout import AUTO_ROLLBACK, HEALTH_WAIT, PORT_WAIT, PULL_POLICY, PullPolicy
+from swarmd.model.rollout import (
+    ANSWER_CHECK,
+    AUTO_ROLLBACK,
+    HEALTH_WAIT,
+    PORT_WAIT,
+    PULL_POLICY,
+    CheckMode,
+    PullPolicy,
+)
 from swarmd.model.routes import ROUTE
 from swarmd.model.settings import ONE_SHOT, PRE_PULL
 from swarmd.model.storage.volumes import Spec
@@ -16,6 +24,7 @@ _PLAN_TEXTS = {
     PORT_WAIT: "without a health check, a new task waits up to {} for its port",
     HEALTH_WAIT: "an update fails if its health check keeps a service down for {}",
     PULL_POLICY: 'nodes pull by the policy "{}"',
+    ANSWER_CHECK: 'the check of a new version\'s answers is set to "{}"',
     AUTO_ROLLBACK: "a failed update is taken back, unless a new image has run on its data",
 }
 
@@ -34,6 +43,8 @@ def add_safeguards(specs: StackSpecs, policies: Mapping[str, PullPolicy]) -> Sta
             labels[AUTO_ROLLBACK] = "yes"
         if "Replicated" in spec["Mode"] or "Global" in spec["Mode"]:
             labels[PRE_PULL] = _PRE_PULL_TIMEOUT
+            if any(label == ROUTE or label.startswith("traefik.") for label in spec["Labels"]):
+                labels[ANSWER_CHECK] = CheckMode.ENFORCE.value
             if _has_unchecked_port(spec) and name not in shared:
                 labels[PORT_WAIT] = _PORT_TIMEOUT
         guarded[name] = {**spec, "Labels": labels | spec["Labels"]}

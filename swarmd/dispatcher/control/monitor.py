@@ -15,13 +15,15 @@ from collections.abc import Iterator, Sequence
 from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.restart import is_last
 from swarmd.dispatcher.control.slots import Cleanliness, current_tasks
-from swarmd.dispatcher.control.step import Wake, restart_policy
+from swarmd.dispatcher.control.step import Wake, restart_policy, update_config
 from swarmd.dispatcher.control.versions import canary_share
 from swarmd.dispatcher.scheduler.quota import is_shut_out
 from swarmd.dispatcher.scheduler.readiness import is_confirmed, may_finish
 from swarmd.model.ids import TaskID
-from swarmd.model.service import Failure, Service, UpdateStatus
-from swarmd.model.spec import SECOND, UpdateConfig
+from swarmd.model.rollout import ANSWER_CHECK, CheckMode
+from swarmd.model.service import CheckState, Failure, Service, StoredSpec, UpdateStatus
+from swarmd.model.settings import value
+from swarmd.model.spec import SECOND, FailureAction, UpdateConfig
 from swarmd.model.task import Task, TaskState, ending
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
@@ -142,6 +144,37 @@ class Monitor:
         """Whether a watched task is on a node that may have lost it without saying so yet."""
         placed = (task for task in self.tasks if task.is_active and task.takes_room)
         return not all(is_confirmed(self._view, task) for task in placed)
+
+
+def find_pending_check(view: View, service: Service) -> CheckState | None:
+    """The state of the current version's answers if its update has to wait for them; else None."""
+    state = view.current(service).check_state
+    if state is CheckState.FAILED:
+        return state if is_check_enforced(view, service) else None
+    if state is CheckState.PASSED:
+        return None
+    is_serving = any(task.is_wanted and task.is_ready for task in current_tasks(view, service))
+    return state if is_serving else None
+
+
+def is_check_enforced(view: View, service: Service) -> bool:
+    """Whether bad answers pause its update, or take it back.  They never stop a rollback."""
+    spec, status = view.spec(service), service.update_status
+    return (
+        value(spec.labels, ANSWER_CHECK) == CheckMode.ENFORCE
+        and update_config(spec, is_rollback=False).failure_action is not FailureAction.CONTINUE
+        and not (status and status.state.is_rollback)
+    )
+
+
+def find_bad_answers(view: View, service: Service, current: StoredSpec) -> Failure | None:
+    """The failure of the current version's answers, with the task that has served longest."""
+    if current.answers is None or current.check_state is not CheckState.FAILED:
+        return None
+    running = (task for task in current_tasks(view, service) if task.is_running)
+    first = min(running, key=lambda task: task.running_at, default=None)
+    task_id = first.id if first else None
+    return Failure(cause=current.answers.cause, task_id=task_id, has_bad_answers=True)
 
 
 def is_exit_success(view: View, service: Service) -> bool:

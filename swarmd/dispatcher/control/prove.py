@@ -1,8 +1,9 @@
 """Prove: records that a version of a service has worked, which makes it the last good one.
 
 The current version is proven when no update to it is unfinished, and one of its tasks has run for
-a few seconds or has done its work.  A first version may be replaced sooner than that.  It counts if
-it ran and never failed, because nothing better is known.
+a few seconds or has done its work.  If its answers are checked, they must have passed.  A first
+version may be replaced sooner than that.  It counts if it ran and never failed, because nothing better
+is known.
 """
 
 from collections.abc import Sequence
@@ -13,14 +14,14 @@ from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.monitor import is_exit_success
 from swarmd.dispatcher.control.slots import Cleanliness, current_tasks
 from swarmd.dispatcher.control.step import NOTHING, Step, earliest, update_config
-from swarmd.dispatcher.control.versions import last_good
+from swarmd.dispatcher.control.versions import last_good, list_failed_releases
 from swarmd.dispatcher.scheduler.readiness import has_completed, is_confirmed
 from swarmd.model.features import CANARY_LEVEL, GOOD_VERSIONS_LEVEL
 from swarmd.model.ids import Version
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.schedule import is_scheduled
-from swarmd.model.service import Service, StoredSpec
+from swarmd.model.service import CheckState, Service, StoredSpec
 from swarmd.model.settings import CANARY
 from swarmd.model.task import PortState, Task, TaskState
 from swarmd.ports import Timestamp
@@ -31,6 +32,8 @@ from swarmd.store.view import View
 def prove(view: View, service: Service, now: Timestamp) -> Step:
     """Record the current version once it has worked; without any good one, an earlier that did."""
     good, current = last_good(view, service), view.current(service)
+    if good is current and list_failed_releases(view, service):
+        return _proven(current, now)  # the service has returned from them
     if good is current or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
         return NOTHING
     if good is not None and current.proven_at and is_equivalent(good.spec, current.spec):
@@ -38,7 +41,8 @@ def prove(view: View, service: Service, now: Timestamp) -> Step:
     status = service.update_status
     is_updating = status and (status.state.is_under_way or status.state.is_paused)
     is_judged = not (is_updating or is_scheduled(current.spec.labels))
-    step = evidence(view, service, now) if is_judged else NOTHING
+    has_passed = current.check_state is CheckState.PASSED
+    step = evidence(view, service, now) if is_judged and has_passed else NOTHING
     if step is None:
         return _proven(_record_answer(current, current_tasks(view, service)), now)
     if good is not None or service.job is not None or len(view.specs_of(service.id)) == 1:
@@ -115,5 +119,7 @@ def _record_answer(stored: StoredSpec, tasks: Sequence[Task]) -> StoredSpec:
 
 
 def _proven(stored: StoredSpec, now: Timestamp) -> Step:
-    put = PutSpec(record=replace(stored, proven_at=now), reason=Reason(Cause.VERSION_PROVEN))
+    put = PutSpec(
+        record=replace(stored, proven_at=now, answers=None), reason=Reason(Cause.VERSION_PROVEN)
+    )
     return Step(changes=(put,))

@@ -8,6 +8,7 @@ An update is *held* while a dependency is not ready.  It stops no task then, and
 dependency does.  An untried version that had no task to replace gets its update with its first task.
 
 An update that *awaits* a user, who has paused it or is to promote its `canary`, still watches its tasks.
+So does one whose answers are in doubt.  The verdict on those comes from `api.writes.verdict`.
 
 Source: swarmkit orchestrator/update/updater.go.
 """
@@ -20,7 +21,7 @@ from itertools import chain
 import msgspec
 
 from swarmd.dispatcher.control.canary import awaiting, start_canaries
-from swarmd.dispatcher.control.monitor import Monitor, has_run
+from swarmd.dispatcher.control.monitor import Monitor, find_pending_check, has_run
 from swarmd.dispatcher.control.outdated import Work, work_of
 from swarmd.dispatcher.control.prove import evidence
 from swarmd.dispatcher.control.reasons import because
@@ -58,6 +59,7 @@ from swarmd.model.sameness import is_equivalent
 from swarmd.model.service import (
     UPDATE_IN_PROGRESS,
     Awaited,
+    CheckState,
     Failure,
     Service,
     UpdateState,
@@ -115,6 +117,8 @@ def _needs_watching(view: View, service: Service, now: Timestamp) -> bool:
     back = way_back(view, service)
     if back is None or is_equivalent(back.spec, current.spec):
         return False
+    if status is None and find_pending_check(view, service):
+        return True
     began = status.completed_at if status else 0
     tasks = view.tasks_of(service.id).values()
     is_starting = any(task.is_active and task.created_at > began for task in tasks)
@@ -138,7 +142,9 @@ class _Update:
         self._monitor = Monitor(view, service, status, self._config)
         self._waits = waits(view, view.current(service), status.started_at)
         self._share = canary_share(view, service)
-        self._is_suspended = status.awaits is Awaited.RESUME
+        self._check = None if self._is_rollback else find_pending_check(view, service)
+        is_doubted = self._check in (CheckState.DOUBTED, CheckState.FAILED)
+        self._is_suspended = status.awaits is Awaited.RESUME or is_doubted
         #: this look has stopped a task to make room
         self._makes_room = False
         spec = view.scaled_spec(service)
@@ -171,7 +177,7 @@ class _Update:
         if self._share is not None:
             return self._with_canaries(status, work, stalls_at, now)
         step = self._replace(work, now)
-        is_open = work.dirty_count or is_in_doubt or self._is_suspended
+        is_open = work.dirty_count or is_in_doubt or self._is_suspended or self._check
         done_at = None if is_open else self._monitor.done_at()
         if done_at is not None and done_at <= now:
             message = f"{self._word} completed"

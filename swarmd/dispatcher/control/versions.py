@@ -13,9 +13,10 @@ from msgspec.structs import replace
 from swarmd.model.features import CANARY_LEVEL, GOOD_VERSIONS_LEVEL
 from swarmd.model.ids import ID_LENGTH, ServiceID, Version
 from swarmd.model.payload import payload_references
-from swarmd.model.rollout import AUTO_ROLLBACK, PULL_POLICY, PullPolicy
+from swarmd.model.rollout import ANSWER_CHECK, AUTO_ROLLBACK, PULL_POLICY, CheckMode, PullPolicy
+from swarmd.model.routes import routes_of
 from swarmd.model.sameness import is_equivalent, is_same_work
-from swarmd.model.service import Service, StoredSpec
+from swarmd.model.service import AnswerCheck, Service, StoredSpec
 from swarmd.model.settings import CANARY, value
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.migration import find_written_data, is_same_image
@@ -43,6 +44,26 @@ def way_back(view: View, service: Service) -> StoredSpec | None:
     good = last_good(view, service)
     if good is None or good.version == service.spec_version:
         return previous(view, service)
+    return find_data_owner(view, service, good, skips_current=True)
+
+
+def list_failed_releases(view: View, service: Service) -> list[StoredSpec]:
+    """The versions whose answers have failed since the last good one ran, the latest first."""
+    failed = [stored for stored in view.specs_of(service.id).values() if stored.answers_failed_at]
+    good = last_good(view, service) if failed else None
+    since = (good and good.proven_at) or 0
+    recent = (stored for stored in failed if stored.answers_failed_at > since)
+    return sorted(recent, key=lambda stored: (-stored.answers_failed_at, -stored.version))
+
+
+def find_data_owner(
+    view: View, service: Service, good: StoredSpec, *, skips_current: bool = False
+) -> StoredSpec:
+    """`good`, unless a release with bad answers has since run another image on its data."""
+    for stored in list_failed_releases(view, service):
+        is_skipped = skips_current and is_equivalent(stored.spec, view.spec(service))
+        if _may_have_migrated(stored, good) and not is_skipped:
+            return stored
     return good
 
 
@@ -101,6 +122,7 @@ def slot_version(view: View, service: Service, old: Task | None) -> Version:
     own = view.stored_spec(service.id, old.spec_version) if old else None
     kept = last_good(view, service) if own is None or own.is_untried else own
     if kept and kept is not own:
+        kept = find_data_owner(view, service, kept)
         has_crashed = status is not None and status.failed_tasks
         newer = own or (view.current(service) if has_crashed else None)
         kept = newer if newer and _may_have_migrated(newer, kept) else kept
@@ -120,7 +142,8 @@ def _may_have_migrated(newer: StoredSpec, older: StoredSpec) -> bool:
 
 
 def _is_guarded_upgrade(newer: StoredSpec, older: StoredSpec) -> bool:
-    return bool(value(newer.spec.labels, AUTO_ROLLBACK)) and not is_same_image(newer, older)
+    is_guarded = value(newer.spec.labels, AUTO_ROLLBACK) or newer.answers_failed_at
+    return bool(is_guarded) and not is_same_image(newer, older)
 
 
 def missing(view: View, spec: ServiceSpec) -> list[str]:
@@ -152,11 +175,22 @@ def successor(view: View, service: Service, spec: ServiceSpec) -> StoredSpec:
     made = untried(view, service.id, next_version(view, service), spec)
     for source in (view.current(service), last_good(view, service)):
         if source is not None and is_equivalent(source.spec, spec):
-            return replace(source, version=made.version, spec=spec)
+            answers = _inherit_check(source, spec)
+            return replace(source, version=made.version, spec=spec, answers=answers)
     current = view.current(service)
     if not is_same_work(current.spec, spec):
         return replace(made, digest=current.digest) if _keeps_digest(current.spec, spec) else made
     return replace(with_image_of(current, made), is_promoted=current.is_promoted)
+
+
+def _inherit_check(source: StoredSpec, spec: ServiceSpec) -> AnswerCheck | None:
+    """Scaling keeps a verdict.  After any other write the same tasks are judged anew."""
+    if (
+        not (source.answers and routes_of(spec))
+        or value(spec.labels, ANSWER_CHECK) == CheckMode.OFF
+    ):
+        return None
+    return source.answers if source.spec.replicas != spec.replicas else source.answers.retry()
 
 
 def _keeps_digest(old: ServiceSpec, new: ServiceSpec) -> bool:

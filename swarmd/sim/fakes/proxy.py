@@ -69,6 +69,7 @@ class ProxyState:
             requests=sum(times),
             errors=errors + (last.errors if last else 0),
             times=tuple(times),
+            client_errors=client_errors + (last.client_errors if last else 0),
         )
         for route in [route for route in self.table.routes if route.service_id == service_id][:1]:
             build = partial(

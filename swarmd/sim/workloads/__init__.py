@@ -11,6 +11,7 @@ Modules:
     operators    changes nodes
     rivals       clients that compete for one service
     releases     deploys versions, some of them broken; steers canaries, and sends them requests
+    bad_releases updates a routed service under load; invariants of the verdicts
     jobs         clients and invariants of jobs
     payloads     clients and invariants of secrets and configs
     wishes       records acknowledged requests

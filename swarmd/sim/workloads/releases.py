@@ -18,6 +18,7 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.sim.checks.history import UnansweredError
 from swarmd.sim.fakes.engine_state import BROKEN
+from swarmd.sim.workloads.bad_releases import BadReleases, find_open_verdict, find_wrong_verdict
 from swarmd.sim.workloads.client import Client, Found
 from swarmd.sim.workloads.wishes import Wishes
 from swarmd.sim.world import World
@@ -222,6 +223,7 @@ class Canaries:
         self._world, self._client, self._has_route = world, client, has_route
         self._chance = Random(f"canaries {world.seed}")
         self._release = 0
+        self._bad_releases = BadReleases(world, client) if has_route else None
         self._view: View | None = None
         world.on_newer.append(self._newer)
 
@@ -243,6 +245,8 @@ class Canaries:
         if self._view is not None:
             self._ask_route(self._view)
         try:
+            if self._bad_releases:
+                await self._bad_releases.once()
             # A verdict needs some time in which no user acts.
             await self._change(self._chance.random() * (3 if self._has_route else 1))
         except UnansweredError:
@@ -322,6 +326,8 @@ class CanaryChecks:
             self._world.violate(f"a bad release replaced a good one: {status.message}")
 
     def _newer(self, before: View | None, view: View, _touched: object) -> None:
+        if before is not None and (wrong := find_wrong_verdict(before, view)):
+            self._world.violate(wrong)
         if (service := view.service_named(_TRIED)) is None:
             return
         if before is not None:
@@ -356,4 +362,4 @@ class CanaryChecks:
         if status and status.awaits is Awaited.PROMOTION and len(running) == replicas:
             return f"{_TRIED} awaits a promotion without a canary"
         is_hung = status and status.state.is_under_way and status.awaits in (None, Awaited.VERDICT)
-        return f"the update of {_TRIED} hangs" if is_hung else ""
+        return f"the update of {_TRIED} hangs" if is_hung else find_open_verdict(view)

@@ -114,6 +114,7 @@ def test_bad_canaries_are_taken_back_and_a_good_one_is_promoted(swarm: RealSwarm
 
     for fault, grounds in (
         ("STATUS=500", "failed more often"),
+        ("STATUS=404", "answered"),
         ("PORT=8001", "failed more often"),
         ("DELAY=0.25", "answered more slowly"),
     ):

@@ -80,3 +80,12 @@ def test_only_what_a_counter_adds_for_the_same_task_counts():
     assert grown(one=("s0", "a", 511), two=("s0", "a", 75)) == {"a": 6}
     assert grown(one=("s0", "b", 600), two=("s0", "a", 3)) == {}, "another task; a new process"
     assert grown(one=("s0", "b", 602), two=("s0", "a", 4)) == {"b": 2, "a": 1}
+
+
+@pytest.mark.parametrize(
+    ("new", "old", "verdict"),
+    [(200, 10, Verdict.ABORT), (150, 10, Verdict.PROMOTE), (200, 170, Verdict.PROMOTE)],
+)
+def test_4xx_count_only_if_nearly_all_answers_turn_into_them(new: int, old: int, verdict: Verdict):
+    sides = (Figures(requests=200, client_errors=count) for count in (new, old))
+    assert judge(*sides, is_due=True)[0] is verdict

@@ -1,0 +1,104 @@
+"""The leader's loop around `routes.release_watch`.  It stores a verdict only when that changes."""
+
+import logging
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from swarmd.api.writes.verdict import record_check
+from swarmd.dispatcher.control.step import update_config
+from swarmd.errors import SwarmError
+from swarmd.lib.bell import Bell
+from swarmd.model.ids import RequestID, ServiceID, Version
+from swarmd.model.service import AnswerCheck, Service
+from swarmd.ports import Seconds, Timestamp
+from swarmd.routes.release_watch import ReleaseWatch
+from swarmd.routes.releases import begin_check, is_watched, list_old_readings, read_release
+from swarmd.routes.windows import Windows
+from swarmd.store.apply import Touched
+from swarmd.store.entry import Change, Kind
+from swarmd.store.sequencer import Write
+from swarmd.store.store import Store
+from swarmd.store.view import View
+
+log = logging.getLogger(__name__)
+
+_INTERVAL_S: Seconds = 1.0
+
+
+@dataclass(slots=True)
+class _Watched:
+    version: Version
+    watch: ReleaseWatch
+    read_at: Timestamp
+
+
+class ReleaseVerdicts:
+    """Runs during one leadership term.  It has no timer while all routed services are proven."""
+
+    def __init__(self, store: Store, windows: Windows) -> None:
+        self._store, self._windows, self._bell = store, windows, Bell()
+        #: None while the service has no traffic
+        self._services: dict[ServiceID, _Watched | None] = {}
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        unwatch = self._store.watch(self._on_change)
+        try:
+            self._on_change(None)
+            while True:
+                for service_id in list(self._services):
+                    await self._judge(service_id)
+                await self._bell.wait(_INTERVAL_S if self._services else None)
+        finally:
+            unwatch()
+
+    def _on_change(self, touched: Sequence[Touched] | None) -> None:
+        view = self._store.glance()
+        changed = (ServiceID(item.id) for item in touched or () if item.kind is Kind.SERVICE)
+        for service_id in view.services() if touched is None else changed:
+            if (service := view.service(service_id)) and is_watched(view, service):
+                self._services.setdefault(service_id)
+                self._bell.ring()
+
+    async def _judge(self, service_id: ServiceID) -> None:
+        view, read_at = self._store.view(), self._windows.read_at
+        service = view.service(service_id)
+        if service is None or not is_watched(view, service):
+            del self._services[service_id]
+            return
+        watched = self._services[service_id] = self._find_watch(view, service)
+        if watched is None:
+            return
+        if watched.read_at and watched.read_at != read_at:
+            watched.watch.add(read_release(view, service, self._windows, watched.read_at))
+        watched.read_at = read_at
+        await self._record(service, view.current(service).answers, watched.watch.check)
+
+    def _find_watch(self, view: View, service: Service) -> _Watched | None:
+        """A new one if a user has changed or resumed the service, or the last write has failed."""
+        known, stored = self._services[service.id], view.current(service).answers
+        is_same = known is not None and known.version == service.spec_version
+        if known and is_same and stored and stored.state is known.watch.check.state:
+            return known
+        if (check := stored or begin_check(view, service, self._windows)) is None:
+            return None
+        monitor = update_config(view.spec(service), is_rollback=False).monitor or 0
+        watch = ReleaseWatch(check, monitor, list_old_readings(view, service, self._windows))
+        return _Watched(service.spec_version, watch, self._windows.read_at)
+
+    async def _record(self, seen: Service, before: AnswerCheck | None, check: AnswerCheck) -> None:
+        def decide(view: View, now: Timestamp) -> Sequence[Change]:
+            service = view.service(seen.id)
+            if service is None or service.spec_version != seen.spec_version:
+                return ()
+            is_same = is_watched(view, service) and view.current(service).answers == before
+            return record_check(view, service, check, now) if is_same else ()
+
+        if decide(self._store.view(), self._store.now()):
+            try:
+                await self._store.write(
+                    Write(request_id=RequestID(""), principal="answer check", decide=decide)
+                )
+            except SwarmError as error:
+                extra = {"service": seen.id, "reason": str(error)}
+                log.warning("could not store the verdict on a release", extra=extra)

@@ -1,0 +1,202 @@
+"""Judges the new version of an ordinary update by its answers: a core.
+
+While both versions serve, they are compared over the same readings.  Without old tasks, the new ones
+are compared with what those did last, but only until they have shown that they can answer.  So an
+outage that begins before the update, during it or after it is not blamed on the release.
+
+Time counts only while a new task is ready.
+"""
+
+from collections import deque
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from swarmd.model.service import AnswerCheck, CheckState, Figures
+from swarmd.model.spec import SECOND
+from swarmd.ports.traffic import Tally
+from swarmd.routes.verdict import FAR_FACTOR, FAR_MARGIN, is_far_worse, is_mostly_rejected
+
+#: With fewer requests in this period before its update, a service has no traffic.
+BASELINE_PERIOD, MIN_BASELINE_REQUESTS = 60 * SECOND, 8
+#: How many requests show what a version does now, and how many hint at it.
+_SAMPLE, _HINT = 10, 3
+#: A server may fail for this long while it warms up, or refuse connections while it starts.
+_WARM_UP, _START = 15 * SECOND, 60 * SECOND
+#: How long an update waits for a sample.  It waits less if the traffic has ceased.
+_MAX_WAIT, _MIN_IDLE = 21 * SECOND, 6 * SECOND
+#: How long doubts hold one update up in all, and how long one outlasts the traffic.
+_MAX_DOUBT, _DOUBT_IDLE = 120 * SECOND, 30 * SECOND
+#: For this long a version that has failed must answer well.
+_RECOVERY = 30 * SECOND
+_MAX_STEPS = 200
+
+
+class Reading(NamedTuple):
+    """What a service's tasks did since the reading before."""
+
+    #: nanoseconds; 0 unless a new task is ready
+    duration: int
+    new: Tally
+    old: Tally
+    has_old_tasks: bool = False
+    #: failures may have another cause, such as a database that is down
+    is_excused: bool = False
+
+
+class _Step(NamedTuple):
+    time: int
+    new: Tally
+    old: Tally
+
+
+class ReleaseWatch:
+    """One version of one service, under one leader."""
+
+    def __init__(self, check: AnswerCheck, monitor: int, last_old: Iterable[Tally] = ()) -> None:
+        """`last_old` are the old tasks' readings so far, the oldest first."""
+        self.check = check
+        self._warm_up = max(_WARM_UP, monitor)
+        #: only those with requests
+        self._steps: deque[_Step] = deque(maxlen=_MAX_STEPS)
+        self._last_old = deque((tally for tally in last_old if tally.requests), maxlen=_HINT)
+        self._time = self._asked_at = self._doubted_at = self._doubt_time = self._failing_at = 0
+        self._has_answered = check.state is CheckState.PASSED
+
+    def add(self, reading: Reading) -> None:
+        """Bring `check` up to date."""
+        if reading.old.requests:
+            self._last_old.append(reading.old)
+        if not reading.duration:
+            return
+        self._time += reading.duration
+        if reading.new.requests or reading.new.started:
+            self._asked_at = self._time
+        if self._asked_at == self._time or reading.old.requests:
+            self._steps.append(_Step(self._time, reading.new, reading.old))
+        if self.check.state is CheckState.FAILED:
+            self._judge_recovery()
+        elif self._is_suspect(reading):
+            self._judge_doubt(reading)
+        else:
+            self._judge_success()
+
+    def _judge_success(self) -> None:
+        new, _ = self._sum_last(_SAMPLE)
+        self._has_answered |= new.requests >= _SAMPLE and not _count_bad(new)
+        self._doubted_at = self._time
+        usual_gap = BASELINE_PERIOD // max(1, self.check.baseline.requests)
+        idle = _DOUBT_IDLE if self.check.state is CheckState.DOUBTED else _HINT * usual_gap
+        is_idle = self._time - self._asked_at > max(_MIN_IDLE, idle)
+        if new.requests >= _SAMPLE or is_idle or self._time >= _MAX_WAIT:
+            self._set(CheckState.PASSED)
+
+    def _judge_doubt(self, reading: Reading) -> None:
+        self._doubt_time += reading.duration
+        if reading.is_excused and not reading.old.requests:
+            self._doubted_at = self._time
+        is_over = self._doubt_time >= _MAX_DOUBT + self._warm_up
+        if cause := self._find_fault(reading):
+            self._failing_at = self._time
+            self._set(CheckState.FAILED, cause)
+        elif is_over or self._time - self._asked_at >= _DOUBT_IDLE:
+            self._set(CheckState.PASSED)
+        else:
+            self._set(CheckState.DOUBTED)
+
+    def _judge_recovery(self) -> None:
+        new, _ = self._sum_last(_SAMPLE)
+        if new.requests < _SAMPLE or _looks_worse(new, self._get_baseline()):
+            self._failing_at = self._time
+        elif self._time - self._failing_at >= _RECOVERY:
+            self._has_answered = True
+            self._set(CheckState.PASSED)
+
+    def _is_suspect(self, reading: Reading) -> bool:
+        if self._has_answered and not reading.has_old_tasks:
+            return False
+        new, old = self._sum_last(_SAMPLE)
+        if not new.requests:
+            return new.started >= _HINT
+        latest = sum(_take_last(self._last_old, _HINT), Tally())
+        if _count_bad(latest) > 1 and not _looks_worse(new, latest):
+            return False  # the old tasks fail too, or did in the end
+        return _looks_worse(new, old if old.requests >= _SAMPLE else self._get_baseline())
+
+    def _find_fault(self, reading: Reading) -> str:
+        """What the readings since the doubt began prove; empty if they prove nothing yet."""
+        steps = [step for step in self._steps if step.time > self._doubted_at]
+        (new, old), lasted = _sum(steps), self._time - self._doubted_at
+        if not new.requests:
+            is_hung = new.started >= _SAMPLE and lasted >= _MAX_DOUBT
+            return f"its new tasks answered none of {new.started} requests" if is_hung else ""
+        is_starting = 2 * new.unreachable > new.errors and lasted < _START
+        if lasted < self._warm_up or is_starting or not _count_bad(self._sum_last(_HINT)[0]):
+            return ""
+        when = "in the same time"
+        if not (reading.has_old_tasks and old.requests >= _SAMPLE):
+            if self._has_answered or not _looks_worse(new, old):
+                return ""
+            old, when = self._get_baseline(), "before the update"
+        if is_far_worse(to_figures(new), to_figures(old)):
+            fault, before = f"failed {new.errors} of {new.requests} requests", old.errors
+        elif self._has_lost_answers(new, lasted) and is_mostly_rejected(
+            to_figures(new), to_figures(old)
+        ):
+            fault = f"answered {new.client_errors} of {new.requests} requests with 4xx"
+            before = old.client_errors
+        else:
+            return ""
+        return f"its new tasks {fault}, and the old ones {before} of {old.requests} {when}"
+
+    def _has_lost_answers(self, new: Tally, period: int) -> bool:
+        """A scanner adds 404s, but takes no good answers away."""
+        usual = _count_good(self._get_baseline()) * period / BASELINE_PERIOD
+        return _count_good(new) < usual / 4
+
+    def _sum_last(self, count: int) -> tuple[Tally, Tally]:
+        """Both sides, over the last readings in which the new tasks had this many requests."""
+        length = len(_take_last([step.new for step in self._steps], count))
+        return _sum(list(self._steps)[len(self._steps) - length :])
+
+    def _get_baseline(self) -> Tally:
+        old = self.check.baseline
+        return Tally(requests=old.requests, errors=old.errors, client_errors=old.client_errors)
+
+    def _set(self, state: CheckState, cause: str = "") -> None:
+        self.check = replace(self.check, state=state, cause=cause)
+
+
+def to_figures(tally: Tally) -> Figures:
+    """The part of a tally that is stored."""
+    return Figures(requests=tally.requests, errors=tally.errors, client_errors=tally.client_errors)
+
+
+def _looks_worse(new: Tally, old: Tally) -> bool:
+    """Without regard to chance, but one failure among good answers is none."""
+    bad = _count_bad(new)
+    limit = FAR_FACTOR * _count_bad(old) / max(1, old.requests) + FAR_MARGIN
+    return bad >= min(2, new.requests) and bad > limit * new.requests
+
+
+def _count_bad(tally: Tally) -> int:
+    return tally.errors + tally.client_errors * to_figures(tally).is_mostly_4xx
+
+
+def _count_good(tally: Tally) -> int:
+    return tally.requests - tally.errors - tally.client_errors
+
+
+def _take_last(tallies: Sequence[Tally], requests: int) -> list[Tally]:
+    taken = []
+    for tally in reversed(tallies):
+        taken.append(tally)
+        requests -= tally.requests
+        if requests <= 0:
+            break
+    return taken
+
+
+def _sum(steps: Sequence[_Step]) -> tuple[Tally, Tally]:
+    return sum((step.new for step in steps), Tally()), sum((step.old for step in steps), Tally())

@@ -1,0 +1,117 @@
+"""Which updates are judged by their answers, and what the proxies' figures say of them.  Pure."""
+
+from collections.abc import Iterator, Mapping
+
+from swarmd.dispatcher.control.slots import Cleanliness
+from swarmd.dispatcher.control.versions import canary_share, last_good, list_failed_releases
+from swarmd.dispatcher.scheduler.readiness import is_up
+from swarmd.model.features import ANSWER_CHECK_LEVEL
+from swarmd.model.rollout import ANSWER_CHECK, CheckMode
+from swarmd.model.routes import routes_of
+from swarmd.model.sameness import is_equivalent
+from swarmd.model.service import AnswerCheck, CheckState, Service, StoredSpec
+from swarmd.model.settings import value
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+from swarmd.ports.traffic import Tally
+from swarmd.routes.outages import is_one_clients_fault
+from swarmd.routes.release_watch import BASELINE_PERIOD, MIN_BASELINE_REQUESTS, Reading, to_figures
+from swarmd.routes.windows import Windows
+from swarmd.store.entry import level_of
+from swarmd.store.view import View
+
+#: A service that has been down for longer was not needed by the old version, which answered.
+_RECENT_OUTAGE = 300 * SECOND
+#: The period in which one client's requests are told from those of the others.
+_CLIENT_PERIOD = 12 * SECOND
+
+
+def is_watched(view: View, service: Service) -> bool:
+    """Whether the answers of its current version count, if it has traffic."""
+    current = view.current(service)
+    if not (current.is_untried and routes_of(current.spec)) or service.is_stopped:
+        return False
+    if current.answers:
+        return True
+    return (
+        level_of(view.cluster) >= ANSWER_CHECK_LEVEL
+        and value(current.spec.labels, ANSWER_CHECK) != CheckMode.OFF
+        and not current.spec.runs_to_completion
+        and last_good(view, service) is not None
+        and canary_share(view, service) is None
+    )
+
+
+def begin_check(view: View, service: Service, windows: Windows) -> AnswerCheck | None:
+    """None without traffic.  The release after a bad one has to match the last good one."""
+    _, old = _split(view, service, windows.sum_by_task(service.id, _get_start(windows)))
+    if old.requests >= MIN_BASELINE_REQUESTS:
+        return AnswerCheck(state=CheckState.AWAITED, baseline=to_figures(old))
+    previous = view.stored_spec(service.id, service.previous_spec_version or service.spec_version)
+    for stored in (previous, *list_failed_releases(view, service)):
+        if stored and stored.answers and windows.list_steps(service.id, _get_start(windows)):
+            return AnswerCheck(state=CheckState.AWAITED, baseline=stored.answers.baseline)
+    return None
+
+
+def list_old_readings(view: View, service: Service, windows: Windows) -> Iterator[Tally]:
+    """What the old tasks did in each of the recent readings."""
+    for _, summary in windows.list_steps(service.id, _get_start(windows)):
+        yield _split(view, service, summary.tasks)[1]
+
+
+def read_release(view: View, service: Service, windows: Windows, since: Timestamp) -> Reading:
+    """What both versions did in the readings after `since`."""
+    new, old = _split(view, service, windows.sum_by_task(service.id, since))
+    clean, versions, now = Cleanliness(view, service), view.specs_of(service.id), windows.read_at
+    ready = [
+        task for task in view.tasks_of(service.id).values() if task.is_wanted and task.is_ready
+    ]
+    good = last_good(view, service)
+    return Reading(
+        duration=max(0, now - since) if any(map(clean.is_clean, ready)) else 0,
+        new=new,
+        old=old,
+        has_old_tasks=any(_has_worked(versions[task.spec_version], good) for task in ready),
+        is_excused=_is_neighbour_down(view, service, now)
+        or is_one_clients_fault(windows, service.id, now - _CLIENT_PERIOD),
+    )
+
+
+def _get_start(windows: Windows) -> Timestamp:
+    return windows.read_at - BASELINE_PERIOD
+
+
+def _split(view: View, service: Service, tallies: Mapping[str, Tally]) -> tuple[Tally, Tally]:
+    """Those of the current version's tasks, and of versions that have worked."""
+    clean, versions = Cleanliness(view, service), view.specs_of(service.id)
+    good = last_good(view, service)
+    new = old = Tally()
+    for task in view.tasks_of(service.id).values():
+        if tally := tallies.get(task.id):
+            if clean.is_clean(task):
+                new += tally
+            elif _has_worked(versions[task.spec_version], good):
+                old += tally
+    return new, old
+
+
+def _has_worked(stored: StoredSpec, good: StoredSpec | None) -> bool:
+    """If a service is scaled during its update, only the later of the two versions is proven."""
+    return not stored.is_untried or (good is not None and is_equivalent(stored.spec, good.spec))
+
+
+def _is_neighbour_down(view: View, service: Service, now: Timestamp) -> bool:
+    """Whether a server in one of its networks has lately lost all its tasks."""
+    networks = {network.target for network in view.spec(service).task_template.networks}
+    for other in view.services().values() if networks else ():
+        spec = view.spec(other)
+        is_near = any(network.target in networks for network in spec.task_template.networks)
+        if other.id == service.id or spec.runs_to_completion or not is_near:
+            continue
+        tasks = view.tasks_of(other.id).values()
+        if tasks and not any(task.is_ready and is_up(view, task) for task in tasks):
+            last = max(tasks, key=lambda task: task.created_at)
+            if (last.tried_since or last.meta.updated_at) + _RECENT_OUTAGE > now:
+                return True
+    return False

@@ -1,0 +1,88 @@
+"""The verdict on an ordinary update, from readings that are three seconds apart."""
+
+from random import Random
+
+import pytest
+
+from swarmd.model.service import AnswerCheck, CheckState, Figures
+from swarmd.model.spec import SECOND
+from swarmd.ports.traffic import Tally
+from swarmd.routes.release_watch import Reading, ReleaseWatch
+
+NONE, GOOD, BAD = Tally(), Tally(requests=12), Tally(requests=12, errors=12)
+REFUSED = Tally(requests=12, errors=12, unreachable=12)
+ONE, ONE_BAD = Tally(requests=1), Tally(requests=1, errors=1)
+
+
+def read(count: int, new: Tally, old: Tally | None = None, **options: bool) -> list[Reading]:
+    return [Reading(3 * SECOND, new, old or NONE, old is not None, **options)] * count
+
+
+def judge(readings: list[Reading], usual: int = 240, errors: int = 0, monitor_s: int = 0) -> str:
+    """The first letter of the state after each reading."""
+    check = AnswerCheck(state=CheckState.AWAITED, baseline=Figures(requests=usual, errors=errors))
+    watch, states = ReleaseWatch(check, monitor_s * SECOND), ""
+    for reading in readings:
+        watch.add(reading)
+        states += watch.check.state[0]
+    return states
+
+
+CASES = {
+    "good": (read(2, GOOD), "pp"),
+    "one error": (read(1, Tally(requests=12, errors=1)), "p"),
+    "the traffic has ceased": (read(3, NONE), "aap"),
+    "bad beside old tasks": (read(5, BAD, GOOD), "ddddf"),
+    "bad after the old tasks": (read(5, BAD), "ddddf"),
+    "bad in part": (read(5, Tally(requests=12, errors=4)), "ddddf"),
+    "bad later, beside old tasks": (read(1, GOOD, GOOD) + read(5, BAD, GOOD), "pddddf"),
+    "only 404": (read(5, Tally(requests=12, client_errors=12)), "ddddf"),
+    "many 404": (read(2, Tally(requests=12, client_errors=9)), "pp"),
+    "a scanner": (read(45, Tally(requests=512, client_errors=500)), "d" * 44 + "p"),
+    "warms up": (read(4, BAD) + read(1, GOOD), "ddddp"),
+    "listens late": (read(19, REFUSED) + read(1, GOOD), "d" * 19 + "p"),
+    "never listens": (read(20, REFUSED), "d" * 19 + "f"),
+    "hangs": (read(40, Tally(started=3)), "d" * 39 + "f"),
+    "an outage before": ([Reading(0, NONE, BAD), *read(9, BAD)], "a" + "p" * 9),
+    "an outage meanwhile": (read(3, BAD, BAD) + read(9, BAD), "p" * 12),
+    "an outage afterwards": (read(1, GOOD) + read(9, BAD), "p" * 10),
+    "a neighbour restarts": (
+        read(9, BAD, is_excused=True) + read(3, BAD) + read(1, GOOD),
+        "d" * 12 + "p",
+    ),
+    "bad after its restart": (read(9, BAD, is_excused=True) + read(5, BAD), "d" * 13 + "f"),
+    "recovers": (read(5, BAD) + read(10, GOOD), "dddd" + "f" * 10 + "p"),
+    "its clients give up": (read(5, BAD) + read(99, NONE), "dddd" + "f" * 100),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_verdict(name: str):
+    readings, states = CASES[name]
+    assert judge(readings) == states
+
+
+def test_the_monitor_period_allows_a_longer_warm_up():
+    assert judge(read(10, BAD), monitor_s=30) == "d" * 9 + "f"
+
+
+def test_ten_requests_a_minute_are_enough():
+    assert judge((read(1, NONE) + read(1, ONE)) * 4, usual=10) == "aaaaaapp"
+    states = judge((read(1, NONE) + read(1, ONE_BAD)) * 10, usual=10)
+    assert (states[-1], "p" in states) == ("f", False)
+    shared = read(1, ONE_BAD, NONE) + (read(1, NONE, NONE) + read(1, NONE, ONE)) * 3
+    states = judge((shared + read(1, NONE, NONE)) * 6, usual=10)
+    assert (states[-1], "p" in states) == ("f", False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rate", [0.02, 0.1, 0.4])
+def test_chance_condemns_no_release(rate: float):
+    chance = Random(1)
+
+    def draw(count: int) -> Tally:
+        return Tally(requests=count, errors=sum(chance.random() < rate for _ in range(count)))
+
+    for run in range(100):
+        readings = [read(1, draw(3), draw(3) if run % 2 else None)[0] for _ in range(20)]
+        assert "f" not in judge(readings, usual=60, errors=draw(60).errors)
