@@ -78,11 +78,11 @@ class Swarm:
     def users(self, volume: str) -> Iterator[Spec]:
         """The stack's services that mount the volume."""
         specs = self.services.values()
-        return (spec for spec in specs if any(one.name == volume for one in _list_volumes(spec)))
+        return (spec for spec in specs if any(used.name == volume for used in _list_volumes(spec)))
 
     def copies(self, name: str) -> list[Mapping[str, Any]]:
         """The volumes of that name."""
-        return [one for one in self.volumes()["Volumes"] if one["Name"] == name]
+        return [copy for copy in self.volumes()["Volumes"] if copy["Name"] == name]
 
     def homes(self, service: str) -> set[str]:
         """The nodes with the home label of the service's first slot."""
@@ -135,14 +135,14 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
     `specs` are those of the whole project.  Raises ComposeError.
     """
     services: Mapping[str, Spec] = specs.services
-    mounted = [one for name, spec in services.items() for one in _stores(name, spec, swarm)]
-    filled = [one for one in mounted if one.has_data]
-    stores = [one for one in mounted if any(_overlap(one, other) for other in filled)]
+    mounted = [store for name, spec in services.items() for store in _stores(name, spec, swarm)]
+    filled = [store for store in mounted if store.has_data]
+    stores = [store for store in mounted if any(_overlap(store, other) for other in filled)]
     links = [(a.service, b.service) for a in filled for b in stores if _overlap(a, b)]
     links += [(name, other) for name, spec in services.items() for other in list_partners(spec)]
     found = []
     for members in _connected(links):
-        own = [one for one in stores if one.service in members]
+        own = [store for store in stores if store.service in members]
         is_global = all("Global" in services[name]["Mode"] for name in members)
         if own and not is_global and not members.isdisjoint(chosen):
             found.append(_Placing(specs, swarm, sorted(members), own, chosen).group())
@@ -201,22 +201,28 @@ def _stores(name: str, spec: Spec, swarm: Swarm) -> Iterator[_Store]:
             yield _Store(name, path, not mount.get("ReadOnly"), path)
     has_own_homes = has_replicas(spec) or any("{{" in volume.name for volume in _list_volumes(spec))
     named = (mount for mount in mounts if mount["Type"] == "volume")
-    for mount, one in zip(named, _list_volumes(spec), strict=True):
-        if one.name != mount.get("Source", "") and has_own_homes:
+    for mount, volume in zip(named, _list_volumes(spec), strict=True):
+        if volume.name != mount.get("Source", "") and has_own_homes:
             continue
         is_external = "Labels" not in mount.get("VolumeOptions", {})
-        if not one.name or "{{" in one.name or not (one.is_local or one.device == "tmpfs"):
+        if (
+            not volume.name
+            or "{{" in volume.name
+            or not (volume.is_local or volume.device == "tmpfs")
+        ):
             continue
-        if not (is_external and any(copy["Driver"] != "local" for copy in swarm.copies(one.name))):
-            path, has_data = one.device * one.is_local, one.is_writable or is_external
-            has_data |= is_folder_volume(one.name) and not is_store(one.name)
-            yield _Store(name, one.name, has_data, path, is_external, not one.is_local)
+        if not (
+            is_external and any(copy["Driver"] != "local" for copy in swarm.copies(volume.name))
+        ):
+            path, has_data = volume.device * volume.is_local, volume.is_writable or is_external
+            has_data |= is_folder_volume(volume.name) and not is_store(volume.name)
+            yield _Store(name, volume.name, has_data, path, is_external, not volume.is_local)
 
 
-def _overlap(one: _Store, other: _Store) -> bool:
-    if one.path and other.path:
-        return is_within(one.path, other.path) or is_within(other.path, one.path)
-    return one.name == other.name
+def _overlap(store: _Store, other: _Store) -> bool:
+    if store.path and other.path:
+        return is_within(store.path, other.path) or is_within(other.path, store.path)
+    return store.name == other.name
 
 
 def list_partners(spec: Spec, kinds: Collection[str] = PARTNER_LABELS) -> list[str]:
@@ -269,10 +275,10 @@ class _Placing:
         return self._specs.locate_mounts(service).refusal(text)
 
     def group(self) -> Group:
-        data = sorted({one.name for one in self._stores})
+        data = sorted({store.name for store in self._stores})
         for name, spec in self._members.items():
             if "Replicated" not in spec["Mode"] or any(
-                "{{" in one.name for one in _list_volumes(spec)
+                "{{" in volume.name for volume in _list_volumes(spec)
             ):
                 raise self._refusal(
                     name,
@@ -284,13 +290,15 @@ class _Placing:
 
     def _node(self) -> str:
         swarm, homes = self._swarm, self._swarm.homes(self._owner)
-        named = {one.name: one for one in self._stores if one.name != one.path}
+        named = {store.name: store for store in self._stores if store.name != store.path}
         if named and swarm.is_lost(self._owner):
             self._check_loss(named)
             named = {}  # any copy is an old one: the leader avoids those, or awaits the restore
-        places = {name: self._place(one) for name, one in named.items() if not one.is_in_memory}
+        places = {
+            name: self._place(store) for name, store in named.items() if not store.is_in_memory
+        }
         nodes = set[str]().union(*places.values())
-        path = next((one for one in self._stores if one.path), None)
+        path = next((store for store in self._stores if store.path), None)
         nodes |= homes if path or not nodes else set()
         if len(nodes) > 1:
             where = [f"{name} is on {swarm.names(ids)}" for name, ids in places.items() if ids]
@@ -341,7 +349,7 @@ class _Placing:
 
     def _silent(self) -> set[str]:
         return {
-            one["NodeID"] for one in self._swarm.volumes()["Missing"]
+            node["NodeID"] for node in self._swarm.volumes()["Missing"]
         } & self._swarm.nodes.keys()
 
     def _place(self, store: _Store) -> set[str]:
@@ -375,7 +383,7 @@ class _Placing:
 
     def _by_copies(self, store: _Store, homes: set[str]) -> set[str]:
         swarm, prefix, mark = self._swarm, f"{self._specs.stack}_", old_copy_label(store.name)
-        states = {one["NodeID"]: one["State"] for one in swarm.copies(store.name)}
+        states = {copy["NodeID"]: copy["State"] for copy in swarm.copies(store.name)}
         old = swarm.labelled(mark.__eq__)
         if found := homes | {key for key, state in states.items() if state == "in use"} - old:
             return found

@@ -213,15 +213,15 @@ class _Carrier:
                 command = f"swarmd volume import SERVICE {shlex.quote(shown)}"
                 advice += f". To bring a folder's data along, run `{command}` first"
             raise at.refusal(f"{shown} {error}{advice}") from error
-        if files and any(posixpath.basename(one.name) not in PLACEHOLDERS for one in files):
+        if files and any(posixpath.basename(file.name) not in PLACEHOLDERS for file in files):
             if refusal := _explain_refusal(shown, files, is_written=writer is not None):
                 raise at.refusal(refusal)
             self._upload(path, files, uses)
             is_open = is_inside and not any(use.mount.get("read_only") is False for use in uses)
             advice = f". {_FOR_WRITES if is_open else _FOR_DATA}; if not, add :ro" if writer else ""
-            size = size_text(sum(len(one.data) for one in files))
+            size = size_text(sum(len(file.data) for file in files))
             self._lines.append(f"{shown} is uploaded ({size}), and is read-only{advice}")
-            self._lines += [f"  {shown}/{one.name}" for one in files if one.name]
+            self._lines += [f"  {shown}/{file.name}" for file in files if file.name]
             return None
         if not is_inside:
             raise at.refusal(
@@ -237,7 +237,7 @@ class _Carrier:
     def _is_file(self, path: str) -> bool:
         """A file that was missing at an earlier deployment has left a volume of its name."""
         try:
-            return any(not one.name for one in self._look(path) or ())
+            return any(not file.name for file in self._look(path) or ())
         except InvalidArgumentError:
             return False  # a folder with the data of a local run
 
@@ -254,14 +254,16 @@ class _Carrier:
     def _upload(self, path: str, files: Sequence[LocalFile], uses: Sequence[Use]) -> None:
         for service, mount, *_ in uses:
             target = posixpath.normpath(mount.get("target", ""))
-            others = (posixpath.normpath(one.get("target", "")) for one in service["volumes"])
-            covered = [one for one in others if one != target and is_within(one, target)]
+            others = (posixpath.normpath(other.get("target", "")) for other in service["volumes"])
+            covered = [other for other in others if other != target and is_within(other, target)]
             covered += [
-                one.get("target", "") for key in SECTIONS.values() for one in service.get(key, [])
+                payload.get("target", "")
+                for key in SECTIONS.values()
+                for payload in service.get(key, [])
             ]
             for file in files:
                 place = posixpath.normpath(posixpath.join(target, file.name))
-                if not any(is_within(place, one) for one in covered if one):
+                if not any(is_within(place, other) for other in covered if other):
                     self._add(service, posixpath.join(path, file.name).rstrip("/"), file, place)
             index = service["volumes"].index(mount)
             # It hides what the image has there, and takes no writes.
