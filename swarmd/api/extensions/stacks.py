@@ -38,6 +38,7 @@ from swarmd.stacks.surplus import list_stopping_services
 from swarmd.stacks.uploads import find_unneeded
 from swarmd.store.entry import Change, Kind, PutStackRevision
 from swarmd.store.view import View
+from swarmd.wire.codec import to_docker
 from swarmd.wire.templates import without_values
 from swarmd.wire.times import rfc3339
 
@@ -90,9 +91,11 @@ async def inspect(call: Call) -> Response:
     stack = call.request.params["id"]
     view = _current(call.view, stack)
     revision = _named(view, stack, call.request.params["number"])
-    objects = [
-        {"Kind": kind, "Name": name} for kind, name in content_at(view, stack, revision.number)
-    ]
+    objects = []
+    for member in content_at(view, stack, revision.number).values():
+        stored = member.service if call.request.flag("specs") else None
+        spec = {"Spec": to_docker(stored.spec)} if stored else {}
+        objects.append({"Kind": member.kind, "Name": member.name, **spec})
     return respond.json({**_summary(view, revision), "Files": revision.files, "Objects": objects})
 
 
