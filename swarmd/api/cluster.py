@@ -88,6 +88,10 @@ class Cluster(Protocol):
         """What is wrong now.  Leader only."""
         ...
 
+    async def measure_clock_offset(self) -> int:
+        """See `Timekeeper.measure_offset`.  Leader only."""
+        ...
+
     async def hand_over(self, to: NodeID | None) -> NodeID:
         """Transfer leadership, to `to` if given, and return the new leader.  Leader only.
 

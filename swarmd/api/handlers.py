@@ -29,6 +29,7 @@ from swarmd.api.extensions.logins import Logins
 from swarmd.api.extensions.plan import Planning
 from swarmd.api.extensions.receivers import Receivers
 from swarmd.api.extensions.saved_plans import SavedPlans
+from swarmd.api.extensions.time_reset import TimeResets
 from swarmd.api.leader import ALONE, Forwarder, Leadership
 from swarmd.api.message import Handler
 from swarmd.ports import Crypto
@@ -76,6 +77,7 @@ class ClusterHandlers:
             **Settings(crypto).handlers(),
             **Logins(crypto).handlers(),
             **Receivers(crypto).handlers(),
+            **TimeResets(crypto).handlers(),
             **payloads,
             **planning.handlers(),
             **whatif.Forecasting(planning).handlers(),

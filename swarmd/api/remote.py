@@ -112,6 +112,7 @@ class RemoteApi:
         #: what new connections get, and all that it was made from
         self._context: ssl.SSLContext | None = None
         self._made_from: object = None
+        self._made_at = datetime.fromtimestamp(0, UTC)
         #: why the listener does not follow the settings; empty if it does
         self._problem = ""
 
@@ -175,9 +176,10 @@ class RemoteApi:
         now = datetime.fromtimestamp(self._manager.now() / SECOND, UTC)
         advertised = self._manager.standing().node_address
         made_from = (settings, cluster.signing_root, cluster.chain, clients, advertised, now.date())
-        if made_from == self._made_from:
+        # After a step back in time, the certificate would not be valid yet.
+        if made_from == self._made_from and now >= self._made_at:
             return
-        own = None
+        self._made_at, own = now, None
         if settings.secret is not None:
             chain, key = operators_certificate(self._crypto, settings.secret)
             own = Credentials(certificate=chain, key=key, trusted=clients)

@@ -168,6 +168,8 @@ _OURS = """
     POST   /swarmd/stacks/{id}/images              stack_image          deploy      stack
     GET    /swarmd/quotas                          quota_list           read        own
     POST   /swarmd/transfer-leadership             transfer_leadership  administer  swarm
+    GET    /swarmd/reset-time                      reset_time           administer  swarm
+    POST   /swarmd/reset-time                      reset_time           administer  swarm
     GET    /swarmd/index                           state_index          operate     swarm
     GET    /swarmd/users                           user_list            administer  swarm
     POST   /swarmd/users/create                    user_create          administer  swarm

@@ -70,7 +70,7 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
 
     #: empty if the node has no record
     role: str
-    #: cluster time of the newest entry in that copy
+    #: logical time of the newest entry in that copy
     as_of: Timestamp
 
 
@@ -83,7 +83,7 @@ def access_policy(
         cluster_id=cluster.id,
         removed=frozenset(str(entry.node_id) for entry in cluster.removed),
         demoted=cluster.demoted + told,
-        readmits_until=cluster.begun_at and cluster.begun_at + READMITTED_WITHIN,
+        readmits_until=cluster.begun_at and cluster.restored_at + READMITTED_WITHIN,
     )
 
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarmd.ca.issue import BACK_DATE
-from swarmd.model.cluster import HOUR, Cluster, Demoted, Removed
+from swarmd.model.cluster import HOUR, Cluster, Demoted, Removed, to_logical_time
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.ports import Peer, Timestamp
@@ -35,7 +35,7 @@ def with_removed(cluster: Cluster, node: Node, now: Timestamp) -> Cluster:
 def with_demoted(cluster: Cluster, node: Node, now: Timestamp) -> Cluster:
     """The cluster's record with the node listed as demoted."""
     still = (one for one in cluster.demoted if one.until > now and one.node_id != node.id)
-    new = Demoted(node_id=node.id, at=now, until=last_end(node, now))
+    new = Demoted(node_id=node.id, at=to_logical_time(cluster, now), until=last_end(node, now))
     return msgspec.structs.replace(cluster, demoted=(*still, new))
 
 

@@ -9,7 +9,7 @@ import hmac
 
 from swarmd.ca.tokens import join_token
 from swarmd.errors import ErrorCode, InvalidArgumentError
-from swarmd.model.cluster import HOUR, Cluster
+from swarmd.model.cluster import HOUR, Cluster, to_logical_time
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Role
 from swarmd.ports import CertificateFacts, Crypto, Timestamp
@@ -53,6 +53,7 @@ def facts_of_node(
     The start of validity is based on cluster time (`now`).  That can lag far behind a wall clock
     that was set forward, so the expiry counts from the later of `now` and `wall`.
     """
+    now = to_logical_time(cluster, now)
     return CertificateFacts(
         node_id=node_id,
         organizational_unit=_UNITS[role],

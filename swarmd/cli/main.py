@@ -92,6 +92,10 @@ swarm = LazyGroup(
         "join": ("swarmd.cli.commands.swarm.manage:join", "Join a swarm as a node and/or manager"),
         "join-token": ("swarmd.cli.commands.swarm.manage:join_token", "Manage join tokens"),
         "leave": ("swarmd.cli.commands.swarm.manage:leave", "Leave the swarm"),
+        "reset-time": (
+            "swarmd.cli.commands.swarm.reset_time:reset_time",
+            "Set the swarm's time to the managers' clocks",
+        ),
         "transfer-leadership": (
             "swarmd.cli.commands.swarm.leadership:transfer_leadership",
             "Transfer leadership to another manager",

@@ -245,20 +245,11 @@ class Daemon:
 
     def manager_statuses(self) -> Mapping[NodeID, ManagerStatus]:
         """See `Cluster`."""
-        manager = self._manager()
-        status = manager.raft.status()
-        members = {member.id: member for member in status.members}
-        statuses = {}
-        for node in self.view().nodes().values():
-            if node.member is None or node.member.is_learner:
-                continue
-            member = members.get(node.member.raft_id)  # type: ignore[call-overload]  # RaftID is a str
-            is_self = node.member.raft_id == status.id
-            statuses[node.id] = ManagerStatus(
-                is_leader=node.member.raft_id == status.leader,
-                is_reachable=is_self or (member is not None and member.is_connected),
-            )
-        return statuses
+        return self._manager().list_statuses()
+
+    async def measure_clock_offset(self) -> int:
+        """See `Cluster`."""
+        return await self._manager().timekeeper.measure_offset()
 
     def silent_nodes(self) -> Sequence[NodeID]:
         """See `Cluster`."""

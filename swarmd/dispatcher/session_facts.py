@@ -82,7 +82,7 @@ def announced_role(node: Node, peer: Peer, cluster: Cluster) -> Role:
 
 def held_lost(cluster: Cluster | None, now: Timestamp) -> frozenset[NodeID]:
     """The managers demoted by a recovery or restore within the last `BEGINNING`."""
-    if cluster is None or not cluster.begun_at or now > cluster.begun_at + BEGINNING:
+    if cluster is None or not cluster.begun_at or now > cluster.restored_at + BEGINNING:
         return frozenset()
     return frozenset(one.node_id for one in cluster.demoted if one.at >= cluster.begun_at)
 

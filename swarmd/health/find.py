@@ -6,6 +6,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.health import deployments, hosts, jobs, upkeep
+from swarmd.health.clocks import find_wrong_clocks
 from swarmd.health.losses import find_doubts, find_losses
 from swarmd.health.node_faults import find_node_faults, list_reported
 from swarmd.health.paths import find_blocked_paths
@@ -71,6 +72,7 @@ def find(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Found:
 def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterator[Finding]:
     yield from hosts.findings(view, facts, now)
     yield from find_losses(view, now)
+    yield from find_wrong_clocks(view, facts)
     yield from find_doubts(view)
     yield from find_unchecked_nodes(view, facts)
     reported = list_reported(view, facts)

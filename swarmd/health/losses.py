@@ -9,6 +9,7 @@ from swarmd.dispatcher.scheduler.lost_data import (
 )
 from swarmd.dispatcher.scheduler.stateful import doubt, label_of
 from swarmd.health.problem import CERTAIN, Problem, Topic, of_service
+from swarmd.model.cluster import from_logical_time
 from swarmd.model.receiver import Severity
 from swarmd.model.settings import is_sticky, move_after
 from swarmd.ports import Timestamp
@@ -61,7 +62,7 @@ def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:
             title=summarize_loss(view, loss),
             cause=advise_on_loss(view, loss, now),
             command=choose_restore_command(view, slot) if needs_restore else explain,
-            since=loss.lost_at,
+            since=from_logical_time(view.cluster, loss.lost_at),
             grace=CERTAIN,
         )
         yield of_service(view, service, problem)

@@ -30,6 +30,7 @@ class Topic(StrEnum):
     NODE = "node"
     MANAGERS = "managers"
     DISK = "disk"
+    CLOCK = "clock"
     REPLICAS = "replicas"
     CRASH_LOOP = "crash-loop"
     SCALING = "scaling"

@@ -8,6 +8,7 @@
     signer        signs certificates with the swarm's key or an external CA
     autolock      applies autolock changes to the disk
     secret_keys   destroys the keys of removed secrets
+    timekeeper    compares the managers' clocks, so that one cannot move cluster time
     export        its state for a backup, also without a leader
     recovery      the effect of a recovery or restore on records and nodes
 

@@ -23,7 +23,7 @@ from swarmd.errors import (
 from swarmd.lib.redact import redacted
 from swarmd.manager.signer import Signer
 from swarmd.model.assignment import ManagerAddress
-from swarmd.model.cluster import Cluster, Lock
+from swarmd.model.cluster import Cluster, Lock, to_logical_time
 from swarmd.model.ids import ClusterID, NodeID, RequestID, id_from
 from swarmd.model.node import Availability, Node, NodeSpec, NodeStatus, Role
 from swarmd.model.spec import SECOND
@@ -158,7 +158,7 @@ class Authority:
         Certificates are dated to the second: one of the same second would count as a worker's.
         """
         while node.role is Role.MANAGER:
-            now = self._store.now()
+            now = to_logical_time(self._cluster(), self._store.now())
             if not is_former_manager(node.id, now // SECOND * SECOND, self._cluster().demoted):
                 break
             await asyncio.sleep(DATE_AGAIN_S)

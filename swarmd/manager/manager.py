@@ -25,6 +25,7 @@ from swarmd.manager.raft_membership import remembering
 from swarmd.manager.recovery import first_changes
 from swarmd.manager.secret_keys import SecretKeys
 from swarmd.manager.signer import Signer
+from swarmd.manager.timekeeper import Timekeeper
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import Role
@@ -43,6 +44,7 @@ from swarmd.store.entry import Change, Kind, PutNode
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View
+from swarmd.wire.node import ManagerStatus
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
@@ -105,6 +107,8 @@ class Manager:
             self.store,
             config,
         )
+        self.timekeeper = Timekeeper(self.store, self.raft, ports.clock, links)
+        self.store.time_source = self.timekeeper
         self.issuing = Signer(ports, hooks.credentials)
         self.authority = Authority(
             self.store, ports.crypto, self.issuing, self.call_leader, self.is_leader
@@ -132,23 +136,24 @@ class Manager:
             keys = SecretKeys(self.store, self.raft)
             group.create_task(self._ports.supervise("secret keys", keys.run))
             group.create_task(self._ports.supervise("leading", self._lead))
+            group.create_task(self._ports.supervise("clocks", self.timekeeper.run))
 
     async def _lead(self) -> None:
         while True:
             term = await self._until_leading()
-            node = self._hooks.node
-            leading = LeaderLoops(self.store, self.raft, self._ports, term, node)
             log.info("this manager is now the leader", extra={"term": term})
             async with asyncio.TaskGroup() as group:
                 # Everything that earlier leaders acknowledged is here before anything is decided.
                 if not await self._has_caught_up(term):
                     continue
+                node, resets = self._hooks.node, self.store.resets
+                leading = LeaderLoops(self.store, self.raft, self._ports, term, node)
                 await self._begin_anew()
                 self.leading = leading
                 self._hooks.node.on_change()
                 task = group.create_task(leading.run())
                 try:
-                    await self._until_deposed(term)
+                    await self._until_deposed(term, resets)
                 finally:
                     self.leading = None
                     leading.dispatcher.end()
@@ -166,7 +171,8 @@ class Manager:
                     extra={"term": term, "reason": str(error)},
                 )
             else:
-                return True
+                await self.timekeeper.synchronize()
+                return self.raft.leading_term() == term
         return False
 
     async def _begin_anew(self) -> None:
@@ -189,10 +195,12 @@ class Manager:
             await self._changed.wait()
         return term
 
-    async def _until_deposed(self, term: int) -> None:
-        while self.raft.leading_term() == term:
-            self._changed.clear()
-            await self._changed.wait()
+    async def _until_deposed(self, term: int, resets: int) -> None:
+        """A reset of cluster time ends the loops too, because they keep times in memory."""
+        with self.store.ringing(Kind.CLUSTER, self._changed.set):
+            while self.raft.leading_term() == term and self.store.resets == resets:
+                self._changed.clear()
+                await self._changed.wait()
 
     def _on_raft(self) -> None:
         """Calls at a deposed leader are given up for the new one: its host may have no power."""
@@ -226,6 +234,22 @@ class Manager:
     def hears_leader(self) -> bool:
         """Whether this manager knows of a leader that was active a moment ago."""
         return self.raft.hears_leader
+
+    def list_statuses(self) -> Mapping[NodeID, ManagerStatus]:
+        """The voters as this manager sees them."""
+        status = self.raft.status()
+        members = {member.id: member for member in status.members}
+        statuses = {}
+        for node in self.store.view().nodes().values():
+            if node.member is None or node.member.is_learner:
+                continue
+            member = members.get(node.member.raft_id)  # type: ignore[call-overload]  # RaftID is a str
+            is_self = node.member.raft_id == status.id
+            statuses[node.id] = ManagerStatus(
+                is_leader=node.member.raft_id == status.leader,
+                is_reachable=is_self or (member is not None and member.is_connected),
+            )
+        return statuses
 
     def leader_address(self) -> str:
         """Where the leader listens.  Raises NoLeaderError."""
@@ -283,6 +307,7 @@ class Manager:
             methods.RENEW: self.authority.renew,
             methods.LOCK: self.authority.lock,
             methods.MANAGERS: self._managers,
+            methods.CLOCK: self.timekeeper.answer,
             methods.ENLIST: self._enlist,
             methods.RETIRE: self._retire,
             methods.POST_MAILBOX: mailboxes.post,

@@ -27,6 +27,7 @@ The other packages share these types.
     autoscale          the autoscaling policy of a service
     usage              what nodes report of their usage, and sums over nodes
     cluster            settings, root CA, keys
+    time_reset         a correction of cluster time, and the logical time that never goes back
     certificate        certificates from an ACME directory
     login              logins at registries
     receiver           receivers of notifications, and what they were told

@@ -10,6 +10,7 @@ from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.ids import ClusterID, NodeID
 from swarmd.model.meta import Meta
 from swarmd.model.spec import SECOND, Driver
+from swarmd.model.time_reset import TimeReset
 from swarmd.model.user import Token, User
 from swarmd.ports import Timestamp
 
@@ -121,7 +122,7 @@ class Demoted(Record, frozen=True, kw_only=True):
     """A manager that became a worker; its earlier certificates no longer grant the manager role."""
 
     node_id: NodeID
-    #: certificates issued until then are a worker's
+    #: certificates issued until this logical time are a worker's
     at: Timestamp
     #: when the last of those certificates expires
     until: Timestamp
@@ -181,7 +182,7 @@ class Cluster(Record, frozen=True, kw_only=True):
     gossip_keys_since: Timestamp = 0
     #: includes removed managers, since a manager is demoted before it is removed
     demoted: tuple[Demoted, ...] = ()
-    #: time of the last recovery or restore; 0 = never.  The later one wins.
+    #: logical time of the last recovery or restore; 0 = never.  The later one wins.
     begun_at: Timestamp = 0
     #: from `model.features.LOCK_LEVEL` on
     lock: Lock = Lock()
@@ -197,6 +198,8 @@ class Cluster(Record, frozen=True, kw_only=True):
     route_ca: RouteCA | None = None
     #: set in swarms that were founded from `model.features.LOG_ROTATION_LEVEL` on
     rotates_logs: bool = False
+    #: oldest first; from `model.features.CLOCKS_LEVEL` on
+    time_resets: tuple[TimeReset, ...] = ()
 
     def __repr__(self) -> str:
         return redacted(self, "root_key", "gossip_keys")
@@ -204,6 +207,11 @@ class Cluster(Record, frozen=True, kw_only=True):
     def with_expired_gossip_keys(self, now: Timestamp) -> "Cluster":
         """The record with so many rotations overdue that the leader replaces every gossip key."""
         return msgspec.structs.replace(self, gossip_keys_since=now - GOSSIP_KEY_LIFE)
+
+    @property
+    def restored_at(self) -> Timestamp:
+        """`begun_at` in cluster time."""
+        return from_logical_time(self, self.begun_at)
 
     @property
     def signing_root(self) -> tuple[str, str]:
@@ -222,3 +230,17 @@ class Cluster(Record, frozen=True, kw_only=True):
         """PEM of the roots that nodes trust; the one that signs comes first."""
         next_root = self.rotation.certificate if self.rotation is not None else ""
         return next_root + self.root_certificate
+
+
+def to_logical_time(cluster: Cluster | None, time: Timestamp) -> Timestamp:
+    """Convert cluster time to the time that never goes back (`time_reset`)."""
+    for reset in reversed(cluster.time_resets) if cluster else ():
+        time = reset.to_logical(time)
+    return time
+
+
+def from_logical_time(cluster: Cluster | None, time: Timestamp) -> Timestamp:
+    """The inverse of `to_logical_time`."""
+    for reset in cluster.time_resets if cluster else ():
+        time = reset.from_logical(time)
+    return time

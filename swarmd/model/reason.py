@@ -81,12 +81,14 @@ class Cause(StrEnum):
     CERTIFICATE = "certificate"
     LOGIN = "login"
     RECEIVER = "receiver"
+    TIME_RESET = "time-reset"
 
     @property
     def is_access(self) -> bool:
         """Whether somebody reached for an object or its data, and changed no record of it."""
         reached = (Cause.TERMINAL, Cause.EXEC, Cause.BACKUP, Cause.VOLUME, Cause.REFUSAL)
-        return self in reached or self in (Cause.CERTIFICATE, Cause.LOGIN, Cause.RECEIVER)
+        news = (Cause.CERTIFICATE, Cause.LOGIN, Cause.RECEIVER, Cause.TIME_RESET)
+        return self in reached or self in news
 
 
 class Reason(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -65,6 +65,7 @@ INVENTORY = "node.inventory"
 SUMMON = "node.summon"
 ENLIST = "raft.enlist"
 RETIRE = "raft.retire"
+CLOCK = "manager.clock"
 FORWARD = "api.forward"
 DISCOVER = "api.discover"
 #: not a call: the permission to open a Raft connection
@@ -136,6 +137,7 @@ RULES: Mapping[str, Access] = {
     SUMMON: Access.MANAGERS,
     ENLIST: Access.MANAGERS,
     RETIRE: Access.NODES,
+    CLOCK: Access.MANAGERS,
     FORWARD: Access.MANAGERS,
     DISCOVER: Access.NODES,
     STEP: Access.MANAGERS,

@@ -16,7 +16,7 @@ from swarmd.ca.authorize import (
     is_manager,
 )
 from swarmd.errors import NotManagerError, NotPermittedError
-from swarmd.model.cluster import Cluster, Demoted
+from swarmd.model.cluster import Cluster, Demoted, to_logical_time
 from swarmd.model.node import Role
 from swarmd.peers import methods
 from swarmd.peers.identity import Identity
@@ -112,7 +112,8 @@ class Trust:
         if view is None:
             return None
         node = view.node(peer.node_id)
-        return Standing(role=node.role.value if node is not None else "", as_of=view.time)
+        as_of = to_logical_time(view.cluster, view.time)
+        return Standing(role=node.role.value if node is not None else "", as_of=as_of)
 
     def _own_valid_from(self) -> Timestamp:
         certificate = self._identity().certificate

@@ -14,6 +14,7 @@ stacks     copies objects into stack revisions
 history    a bounded log of events
 recording  derives those events from entries
 clock      cluster time
+stored_times  every time in the records, and how a reset corrects it
 sequencer  decides writes on the leader
 batching   how long a batch waits for more writes
 store      the loop around all of these

@@ -1,7 +1,7 @@
 """Applying an entry: the same on every member, whatever its version of the code.
 
 The only thing computed here is what every put has in common: versions and times, and the events of
-the history.  Everything else was decided by the proposer.
+the history; and the effect of a reset of cluster time.  Everything else was decided by the proposer.
 An entry whose request was answered before changes nothing.
 """
 
@@ -24,14 +24,16 @@ from swarmd.store.entry import (
     PatchTask,
     Put,
     SnapshotHead,
+    count_time_resets,
     decode_head,
     decode_slice,
     encode_head,
     encode_slice,
     level_of,
 )
-from swarmd.store.recording import record_event, replaced_record, start_recording
+from swarmd.store.recording import record_event, record_time_reset, replaced_record, start_recording
 from swarmd.store.rows import ROW_OF, ROW_OF_PUT, ROWS
+from swarmd.store.stored_times import shift_times
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
@@ -67,7 +69,7 @@ def apply(tables: Tables, index: Version, entry: Entry) -> list[Touched]:
     if entry.request_id:
         tables.remember(entry.request_id, index)
     is_recorded = start_recording(tables, entry)
-    all_touched = []
+    all_touched, resets = [], count_time_resets(tables.cluster)
     for change in entry.changes:
         old = replaced_record(tables, change) if is_recorded else None
         touched = change_one(tables, index, entry.time, change)
@@ -75,6 +77,10 @@ def apply(tables: Tables, index: Version, entry: Entry) -> list[Touched]:
             all_touched.append(touched)
             if is_recorded:
                 record_event(tables, entry, change, touched.kind, old)
+    if tables.cluster and count_time_resets(tables.cluster) > resets:
+        reset = tables.cluster.time_resets[-1]
+        shift_times(tables, reset)
+        record_time_reset(tables, entry, reset.step)
     return all_touched
 
 

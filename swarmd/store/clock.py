@@ -1,10 +1,11 @@
 """Cluster time: what deadlines in the store are compared with.
 
 Cluster time is the time in the last entry applied plus this process's monotonic time since then.
-It never goes backwards.  The leader slews it towards its wall clock, by at most one part in twenty,
-so that a clock that jumps moves no deadline by more than that; after a full stop it begins at the
-later of the wall clock and the last entry.
+Only an operator's reset sets it back.  The leader slews it towards the managers' wall clocks, by at
+most one part in twenty; after a full stop it begins at the later of those clocks and the last entry.
 """
+
+from collections.abc import Sequence
 
 from swarmd.ports import Seconds, Timestamp
 
@@ -23,6 +24,12 @@ class ClusterTime:
         self._since = monotonic
         #: nanoseconds from there to the wall clock, to be made up little by little
         self._offset = 0
+        #: it no longer rests on this host's wall clock alone
+        self.is_synchronized = False
+
+    def set(self, time: Timestamp, monotonic: Seconds) -> None:
+        """Step to `time`, also backwards."""
+        self._time, self._since, self._offset = time, monotonic, 0
 
     def now(self, monotonic: Seconds) -> Timestamp:
         """Cluster time.  A clock that is ahead goes slower for a while; none is set back."""
@@ -33,10 +40,35 @@ class ClusterTime:
     def applied(self, time: Timestamp, monotonic: Seconds) -> None:
         """Advance to at least `time`, the cluster time of an applied entry."""
         if time > self.now(monotonic):
-            self._time, self._since, self._offset = time, monotonic, 0
+            self.set(time, monotonic)
 
     def slew(self, wall: Timestamp, monotonic: Seconds) -> Timestamp:
         """Start moving the leader's time towards its wall clock; return the signed offset."""
         now = self.now(monotonic)
         self._time, self._since, self._offset = now, monotonic, wall - now
         return self._offset
+
+
+def find_median_offset(offsets: Sequence[int], managers: int) -> int:
+    """How far a majority of the managers' clocks is from cluster time.  The silent ones count as 0."""
+    low, high = _find_medians([*offsets, *[0] * (managers - len(offsets))])
+    return max(low, min(high, 0))
+
+
+def find_agreed_offset(offsets: Sequence[int], managers: int) -> int | None:
+    """The offset that the clocks of a majority of the managers have, if there is one."""
+    for median in _find_medians(offsets) if offsets else ():
+        if 2 * sum(abs(offset - median) <= FAR_OFF_NS for offset in offsets) > managers:
+            return median
+    return None
+
+
+def choose_start(times: Sequence[Timestamp], last_entry: Timestamp) -> Timestamp:
+    """The median.  In a tie the earlier time wins, which expires nothing, unless the log refutes it."""
+    low, high = _find_medians(times)
+    return low if low >= last_entry - FAR_OFF_NS else high
+
+
+def _find_medians(values: Sequence[int]) -> tuple[int, int]:
+    ordered = sorted(values)
+    return ordered[(len(values) - 1) // 2], ordered[len(values) // 2]

@@ -269,6 +269,11 @@ def level_of(cluster: Cluster | None) -> int:
     return FEATURE_LEVEL if cluster is None else cluster.feature_level
 
 
+def count_time_resets(cluster: Cluster | None) -> int:
+    """How often cluster time was reset."""
+    return len(cluster.time_resets) if cluster else 0
+
+
 _encoder = msgspec.msgpack.Encoder()
 _batches = msgspec.msgpack.Decoder(tuple[Entry, ...])
 _slices = msgspec.msgpack.Decoder(tuple[Put, ...])

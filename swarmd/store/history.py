@@ -15,6 +15,7 @@ from swarmd.errors import WireError
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.model.history import Event, NodeSummary
 from swarmd.model.spec import SECOND
+from swarmd.model.time_reset import TimeReset
 from swarmd.ports import Timestamp
 
 #: Sizes before compression.  Tasks have their own log, so a crash loop evicts no change by a user.
@@ -158,6 +159,11 @@ class History(msgspec.Struct, frozen=True, gc=False):
             size, since, chunks = size - chunks[0].size, chunks[0].last_time, chunks[1:]
         return History(self.max_bytes, self.count, since, chunks)
 
+    def shift_times(self, reset: TimeReset) -> "History":
+        """The log with its times corrected."""
+        chunks = tuple(_shift_chunk(chunk, reset) for chunk in self.chunks())
+        return History(self.max_bytes, self.count, reset.shift(self.complete_since), chunks)
+
     def slices(self) -> Iterator[bytes]:
         """The log as slices of a snapshot."""
         tail = self._tail()
@@ -183,6 +189,19 @@ class History(msgspec.Struct, frozen=True, gc=False):
         return History(
             self.max_bytes, head.count, head.complete_since, closed, tail, size, head.tail_time
         )
+
+
+def _shift_chunk(chunk: Chunk, reset: TimeReset) -> Chunk:
+    """All else in an event stays encoded, so managers of different versions get the same bytes."""
+    if chunk.last_time <= reset.right_until:
+        return chunk
+    decode = msgspec.msgpack.decode
+    events = [
+        (number, reset.shift(decode(time)), *rest)
+        for number, time, *rest in decode(zlib.decompress(chunk.data), type=list[list[msgspec.Raw]])
+    ]
+    first, last, data = reset.shift(chunk.first_time), reset.shift(chunk.last_time), _encode(events)
+    return Chunk(first, last, chunk.first_number, len(data), zlib.compress(data, 1))
 
 
 def _is_node_status(event: Event) -> bool:

@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from swarmd.model.cluster import to_logical_time
 from swarmd.model.features import HOME_CHANGES_LEVEL
 from swarmd.model.node import Node
 from swarmd.model.settings import home_service
@@ -71,7 +72,7 @@ def overruled(view: View, now: Timestamp) -> Iterator[Node]:
 
     Otherwise such a claim would count again when that home is gone.
     """
-    lost = HomeChange(is_home=False, at=now)
+    lost = HomeChange(is_home=False, at=to_logical_time(view.cluster, now))
     for node in view.nodes_marked(REMEMBERING):
         if made := {label: lost for label, at in claims(node).items() if at < _since(view, label)}:
             changes = merged(NO_CHANGES, {**node.home_changes, **made})
@@ -114,7 +115,7 @@ def forgotten_changes(view: View, node: Node, remembered: HomeChanges) -> HomeCh
     """
     if view.cluster is None or level_of(view.cluster) < HOME_CHANGES_LEVEL:
         return NO_CHANGES
-    before = max(view.cluster.begun_at, node.meta.created_at)
+    before = max(view.cluster.begun_at, to_logical_time(view.cluster, node.meta.created_at))
     unknown = newer(remembered, recorded_changes(view, node))
     return merged(NO_CHANGES, {label: one for label, one in unknown.items() if one.at < before})
 
@@ -124,7 +125,7 @@ def relabelled(view: View, node: Node, labels: Mapping[str, str], now: Timestamp
     old, changes = node.spec.labels, node.home_changes
     if level_of(view.cluster) >= HOME_CHANGES_LEVEL:
         made = {
-            label: HomeChange(is_home=label in labels, at=now)
+            label: HomeChange(is_home=label in labels, at=to_logical_time(view.cluster, now))
             for label in filter(home_service, {**old, **labels})
             if old.get(label) != labels.get(label)
         }

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from swarmd.model.cluster import to_logical_time
 from swarmd.model.features import LOSSES_LEVEL
 from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_label, home_service, is_sticky
@@ -156,7 +157,7 @@ def record_removal(view: View, node: Node, now: Timestamp) -> Iterator[Change]:
                 service=service,
                 slot=number,
                 hostname=node.hostname or node.id,
-                lost_at=now,
+                lost_at=to_logical_time(view.cluster, now),
                 node_id=node.id,
                 is_accepted=True,
             )
@@ -176,7 +177,7 @@ def record_loss(
         service=slot[0],
         slot=slot[1],
         hostname=earlier.hostname if earlier else node.hostname or node.id,
-        lost_at=earlier.lost_at if earlier else now,
+        lost_at=earlier.lost_at if earlier else to_logical_time(view.cluster, now),
         node_id=node.id,
         bound_at=binding.at if binding else 0,
         awaits_restore=is_removed and find_last_backup(view, slot) is not None,

@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from swarmd.lib.golang import duration_text
 from swarmd.model.cluster import Cluster
 from swarmd.model.features import HISTORY_LEVEL, RIGHTS_LEVEL
 from swarmd.model.history import (
@@ -111,6 +112,12 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
         tables.task_history = tables.task_history.appended(event)
     else:
         tables.object_history = tables.object_history.appended(event)
+
+
+def record_time_reset(tables: Tables, entry: Entry, step: int) -> None:
+    """Append the event of a reset of cluster time."""
+    change = f"{'back' if step < 0 else 'forward'} by {duration_text(abs(round(step, -9)))}"
+    _record_access(tables, entry, Kind.CLUSTER, tables.cluster, Reason(Cause.TIME_RESET, change))
 
 
 def _record_elsewhere(tables: Tables, entry: Entry, change: Change, kind: Kind) -> None:

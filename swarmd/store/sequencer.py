@@ -11,11 +11,11 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from swarmd.errors import SequenceError, SwarmError
+from swarmd.errors import NoLeaderError, SequenceError, SwarmError
 from swarmd.model.ids import PROPOSED, RequestID, Version
 from swarmd.ports import Timestamp
 from swarmd.store.apply import change_one
-from swarmd.store.entry import Change, Entry, level_of
+from swarmd.store.entry import Change, Entry, count_time_resets, level_of
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
@@ -57,7 +57,13 @@ def sequence(
     The entries are to be proposed in that order, with no await between here and there.
     """
     proposed = Tables.of(committed)
-    return [_decide(proposed, write, proposer=proposer, now=now) for write in writes]
+    resets = count_time_resets(committed.cluster)
+    return [
+        _decide(proposed, write, proposer=proposer, now=now)
+        if count_time_resets(proposed.cluster) == resets
+        else Decided(refused=NoLeaderError())  # `now` is obsolete, and the caller tries again
+        for write in writes
+    ]
 
 
 def _decide(proposed: Tables, write: Write, *, proposer: str, now: Timestamp) -> Decided:

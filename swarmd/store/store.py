@@ -31,6 +31,7 @@ from swarmd.store.entry import (
     KEY_ROOM,
     Entry,
     Kind,
+    count_time_resets,
     decode,
     encode,
     joined,
@@ -82,6 +83,18 @@ class Log(Protocol):
         ...
 
 
+class TimeSource(Protocol):
+    """What the leader's store needs of the other managers' clocks."""
+
+    async def synchronize(self) -> None:
+        """Compare cluster time with the other managers, unless that was done."""
+        ...
+
+    def read_reference(self) -> Timestamp:
+        """The time to slew towards."""
+        ...
+
+
 class Store:
     """The records; a Raft state machine."""
 
@@ -91,6 +104,8 @@ class Store:
         self._tables = Tables()
         self._view: View | None = None
         self.time = ClusterTime(clock.wall(), clock.monotonic())
+        #: None: only this host's clock counts
+        self.time_source: TimeSource | None = None
         #: batches proposed here: what is applied are the very records, not decoded copies
         self._proposed: dict[bytes, tuple[Entry, ...]] = {}
         #: the entries that were applied last, for watchers
@@ -129,6 +144,11 @@ class Store:
         """Cluster time."""
         return self.time.now(self._clock.monotonic())
 
+    @property
+    def resets(self) -> int:
+        """How often cluster time was reset."""
+        return count_time_resets(self._tables.cluster)
+
     def watch(self, watcher: Watcher) -> Callable[[], None]:
         """Call `watcher` after each batch, inside the step that applied it.
 
@@ -165,14 +185,17 @@ class Store:
         Raises StateError for a batch that this version cannot read: to go on without it would be
         another state than the others'.
         """
-        batch = self._proposed.pop(command, None) or _readable(lambda: decode(command))
+        own, resets = self._proposed.pop(command, None), self.resets
+        batch = own or _readable(lambda: decode(command))
         self._view = None
         self.last_batch = batch
         touched: list[Touched] = []
         for entry in batch:
             touched.extend(apply(self._tables, Version(index), entry))
             self.time.applied(entry.time, self._clock.monotonic())
-        self._notify(touched)
+        if self.resets != resets:
+            self._step_time(is_proposer=own is not None)
+        self._notify(touched if self.resets == resets else None)
         return index.to_bytes(8, "big")
 
     def snapshot(self) -> Iterator[bytes]:
@@ -181,11 +204,27 @@ class Store:
 
     def install(self, index: int, chunks: Iterable[bytes]) -> None:
         """Replace everything by a snapshot.  Raises StateError if this version cannot read it."""
-        self._tables = _readable(lambda: restore(chunks))
+        resets, self._tables = self.resets, _readable(lambda: restore(chunks))
         assert self._tables.index <= index, (self._tables.index, index)
         self._view = None
         self.time.applied(self._tables.time, self._clock.monotonic())
+        if self.resets != resets:
+            self._step_time(is_proposer=False)
         self._notify(None)
+
+    def _step_time(self, *, is_proposer: bool) -> None:
+        """Follow a reset.  The other managers cannot tell its age, so they begin as at a start."""
+        cluster = self._tables.cluster
+        if is_proposer and cluster:
+            time = self.now() + cluster.time_resets[-1].step
+        else:
+            time, self.time.is_synchronized = self._clock.wall(), False
+        self.time.set(max(time, self._tables.time), self._clock.monotonic())
+        self._refuse_queued()  # they may carry times from before
+
+    def _refuse_queued(self) -> None:
+        while not self._queue.empty():
+            _refuse([self._queue.get_nowait()], NoLeaderError())
 
     def _notify(self, touched: Sequence[Touched] | None) -> None:
         for watcher in self._watchers:
@@ -240,8 +279,7 @@ class Store:
                 await asyncio.sleep(0)  # the answers leave before the next batch is decided
         finally:
             self._raft = None
-            while not self._queue.empty():
-                _refuse([self._queue.get_nowait()], NoLeaderError())
+            self._refuse_queued()
 
     async def _commit(self, raft: Log, batch: list[tuple[Write, asyncio.Future[Version]]]) -> None:
         try:
@@ -270,6 +308,8 @@ class Store:
             raise NoLeaderError
         if term != self._ready_term:
             await raft.barrier()
+            if self.time_source:
+                await self.time_source.synchronize()
             if raft.leading_term() != term:
                 raise NoLeaderError
             self._ready_term = term
@@ -291,10 +331,12 @@ class Store:
             self._queue.put_nowait(item)
 
     async def _propose(self, raft: Log, batch: list[tuple[Write, asyncio.Future[Version]]]) -> None:
-        offset = self.time.slew(self._clock.wall(), self._clock.monotonic())
+        wall = self.time_source.read_reference() if self.time_source else self._clock.wall()
+        offset = self.time.slew(wall, self._clock.monotonic())
         if abs(offset) > FAR_OFF_NS:
             log.warning(
-                "this host's clock is far from the cluster's time", extra={"offset_s": offset / 1e9}
+                "the managers' clocks are far from the cluster's time",
+                extra={"offset_s": offset / 1e9},
             )
         # Strictly later than any entry before, so that the order of records is that of their times.
         now = max(self.now(), self._tables.time + 1)

@@ -134,7 +134,11 @@ def _without_scratch(view: View, operation: Operation) -> list[Change]:
 
 def _step(view: View, operation: Operation, now: Timestamp, leader: NodeID) -> Iterator[Change]:
     """Raises WaitError while it cannot go on, and another SwarmError if it never will."""
-    if view.cluster and operation.queued_at < view.cluster.begun_at and not operation.must_finish:
+    if (
+        view.cluster
+        and operation.queued_at < view.cluster.restored_at
+        and not operation.must_finish
+    ):
         raise _InterruptedError("the swarm was restored or recovered meanwhile")
     if operation.phase is Phase.QUEUED:
         yield from _next(view, _begun(view, operation, leader), now)

@@ -122,7 +122,7 @@ def _is_retried(view: View, backup: Operation | None, now: Timestamp) -> bool:
     """One that stopped its slot waits for the schedule: each attempt is an outage."""
     if backup is None or backup.phase is not Phase.FAILED or backup.has_stopped:
         return False
-    is_of_earlier_epoch = view.cluster is not None and backup.queued_at < view.cluster.begun_at
+    is_of_earlier_epoch = view.cluster is not None and backup.queued_at < view.cluster.restored_at
     return is_of_earlier_epoch or now - backup.since > RETRY
 
 

@@ -19,6 +19,7 @@ from swarmd.model.payload import Payload
 from swarmd.model.spec import ModeKind
 from swarmd.ports import Timestamp
 from swarmd.store.apply import Touched
+from swarmd.store.clock import FAR_OFF_NS
 from swarmd.store.entry import Kind
 from swarmd.store.view import View
 from swarmd.wire.events import Event
@@ -81,6 +82,9 @@ class EventLog:
         self._facts = dict(_all_facts(store.glance()))
 
         def changed(touched: Sequence[Touched] | None) -> None:
+            nonlocal began
+            if store.now() < began:  # this manager's time was corrected
+                began = store.now() - FAR_OFF_NS
             if touched is None:
                 self._facts = dict(_all_facts(store.glance()))
                 return

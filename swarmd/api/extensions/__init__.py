@@ -26,5 +26,6 @@ doctor         diagnoses hosts, also outside a swarm
 node_logs      the log of a node's daemon
 vacate         stops this node's tasks before its engine or host stops
 leadership     transfers leadership
+time_reset     sets cluster time to the managers' clocks
 backup         exports and restores the swarm's state
 """

@@ -12,6 +12,7 @@ from swarmd.errors import BadRequestError, NotManagerError, SwarmError, Unavaila
 from swarmd.manager.manager import Manager
 from swarmd.manager.recovery import alone
 from swarmd.manager.role_watcher import go_on_alone
+from swarmd.model.cluster import to_logical_time
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Role
 from swarmd.node.node import Node
@@ -52,7 +53,8 @@ async def begin(request: InitRequest, runner: NodeRunner) -> NodeID:
         raise BadRequestError(IS_REMOVED)
     before = await _placed(node.identity, request, runner.ports)
     # A host without a battery may have yet to learn the time: what its records say was before.
-    identity = alone(before, max(runner.ports.clock.wall(), manager.store.now()))
+    now = max(runner.ports.clock.wall(), manager.store.now())
+    identity = alone(before, to_logical_time(manager.store.glance().cluster, now))
     with runner.on_trial():
         await _start(before, identity, runner)
         try:

@@ -15,7 +15,7 @@ from swarmd.daemon.node_runner import READY_S, NodeRunner
 from swarmd.errors import BadRequestError, SwarmError, UnavailableError, WireError
 from swarmd.manager.recovery import alone, first_term, own_address
 from swarmd.manager.signer import Signer
-from swarmd.model.cluster import Cluster
+from swarmd.model.cluster import Cluster, to_logical_time
 from swarmd.model.ids import NodeID, id_of
 from swarmd.model.labels import NODE_ID_LABEL
 from swarmd.model.node import Role
@@ -105,7 +105,7 @@ async def _identity(
         is_founding=True,
         lock=cluster.lock,
     )
-    return alone(identity, now)
+    return alone(identity, to_logical_time(cluster, now))
 
 
 async def _keep(identity: Identity, state: State, runner: NodeRunner) -> Identity:

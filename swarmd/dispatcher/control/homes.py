@@ -162,7 +162,7 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
     changed: dict[NodeID, Node] = {}
     losses: list[Change] = []
     wake: Wake = None
-    restored_at = view.cluster.begun_at if view.cluster else 0
+    restored_at = view.cluster.restored_at if view.cluster else 0
     for task in view.tasks_of(service.id).values():
         for node in homes(view, task) if task.is_wanted and not task.node_id else ():
             if node.status.state is not NodeState.DOWN or _awaits_restore(
@@ -191,7 +191,7 @@ def _awaits_restore(view: View, service: Service, task: Task, home: Node) -> boo
     )
     if restore and (not restore.has_ended or restore.queued_at > home.status.since):
         return True
-    begun_at = view.cluster.begun_at if view.cluster else 0
+    begun_at = view.cluster.restored_at if view.cluster else 0
     return bool(backup and backup.backup and begun_at and home.status.since < begun_at + BEGINNING)
 
 

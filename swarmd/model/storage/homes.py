@@ -24,7 +24,7 @@ class HomeChange(Record, frozen=True, kw_only=True):
     """The latest change of one `swarmd.home.*` label of one node."""
 
     is_home: bool
-    #: cluster time; 0 for a label that an older version wrote
+    #: logical time (`time_reset`); 0 for a label that an older version wrote
     at: Timestamp
 
 

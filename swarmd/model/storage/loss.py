@@ -14,6 +14,7 @@ class Loss(Record, frozen=True, kw_only=True):
     slot: int
     #: of the node that had the data
     hostname: str
+    #: a logical time (`time_reset`), like `bound_at`
     lost_at: Timestamp
     #: the slot's last home, and when it became that; all earlier homes have old copies
     node_id: NodeID

@@ -164,6 +164,9 @@ class FakeCluster:
     async def problems(self) -> Found:
         return find(self.view(), Facts(), X509Crypto(), self.now)
 
+    async def measure_clock_offset(self) -> int:
+        return 0
+
     async def hand_over(self, to: NodeID | None) -> NodeID:
         if self.failures:
             raise self.failures.pop(0)

@@ -6,4 +6,5 @@ leave_plan  the dry run of leave
 ca          shows and rotates the root certificate
 lock        unlock and unlock-key
 leadership  transfer-leadership
+reset_time  reset-time
 """

@@ -1,0 +1,106 @@
+"""`/swarmd/reset-time`: sets cluster time to the managers' clocks.  `GET` only tells the step."""
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.message import Response
+from swarmd.api.writes.levels import check_level
+from swarmd.dispatcher.control.homes import leases_on
+from swarmd.errors import ConflictError
+from swarmd.model.cluster import HOUR, Cluster
+from swarmd.model.features import CLOCKS_LEVEL
+from swarmd.model.node import NodeState
+from swarmd.model.time_reset import TimeReset
+from swarmd.ports import Crypto, Timestamp
+from swarmd.store.clock import FAR_OFF_NS
+from swarmd.store.entry import Change, PutCluster
+from swarmd.store.stored_times import list_event_times, merge_with_history
+from swarmd.store.view import View
+from swarmd.wire.times import rfc3339
+
+_TIMES_PER_SLICE = 2000
+
+
+class TimeResets:
+    """Runs on the leader."""
+
+    def __init__(self, crypto: Crypto) -> None:
+        self._crypto = crypto
+
+    def handlers(self) -> Mapping[str, CallHandler]:
+        """The handlers by route name."""
+        return {"reset_time": self._reset}
+
+    async def _reset(self, call: Call) -> Response:
+        check_level(call.view, CLOCKS_LEVEL, "a reset of the swarm's time")
+        before = call.view.cluster
+        assert before is not None
+        offset, now = await call.cluster.measure_clock_offset(), await call.time()
+        step = offset if abs(offset) > FAR_OFF_NS else 0
+        if step and call.request.method == "POST":
+            await self._write(call, before, step, await _find_right_until(call.view, now, step))
+        return respond.json(
+            {
+                "SwarmTime": rfc3339(now),
+                "ClockTime": rfc3339(now + offset),
+                "Step": step,
+                "Warnings": list(self._list_warnings(before, now + step)) if step else [],
+            }
+        )
+
+    async def _write(self, call: Call, before: Cluster, step: int, right_until: Timestamp) -> None:
+        def decide(view: View, now: Timestamp) -> Sequence[Change]:
+            cluster = view.cluster
+            if cluster is None or cluster.time_resets != before.time_resets:
+                raise ConflictError("somebody else has just reset the time: see `swarmd status`")
+            reset = TimeReset(at=now, step=step, right_until=right_until)
+            if cluster.route_ca and self._is_early(cluster.route_ca.certificate, reset.new_time):
+                cluster = replace(cluster, route_ca=None)
+            return [PutCluster(record=replace(cluster, time_resets=(*cluster.time_resets, reset)))]
+
+        await call.write(decide)
+
+    def _is_early(self, certificate: str, now: Timestamp) -> bool:
+        return now < self._crypto.facts(certificate).not_before
+
+    def _list_warnings(self, cluster: Cluster, now: Timestamp) -> Iterator[str]:
+        if cluster.route_ca and self._is_early(cluster.route_ca.certificate, now):
+            yield (
+                "the CA of the routes is dated in the future, so the reset replaces it. Afterwards, "
+                "give clients the new one from `swarmd route ca`"
+            )
+        if self._is_early(cluster.root_certificate, now):
+            yield (
+                "the swarm's root certificate is dated in the future, so clients of the remote API "
+                "refuse it. After the reset, replace it with `swarmd swarm ca --rotate`"
+            )
+
+
+async def _find_right_until(view: View, now: Timestamp, step: int) -> Timestamp:
+    """The last stored time that keeps its date.
+
+    A jump ahead has left a gap in which nothing happened, and the step back closes the newest gap
+    that is wide enough.  A step forward takes along what may be under way, so no lease ends early.
+    """
+    if step > 0:
+        down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
+        leased = [node.status.since for node in down if leases_on(view, node)]
+        return max(0, min([now - HOUR, *leased]) - 1)
+    times, later = {time async for time in _pace(list_event_times(view))}, now
+    async for time in _pace(merge_with_history(view, times)):
+        if time < later + step:
+            return time
+        later = min(later, time)
+    return 0
+
+
+async def _pace(times: Iterable[Timestamp]) -> AsyncIterator[Timestamp]:
+    """The leader must go on answering during a walk over all records."""
+    for count, time in enumerate(times, 1):
+        yield time
+        if count % _TIMES_PER_SLICE == 0:
+            await asyncio.sleep(0)

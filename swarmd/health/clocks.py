@@ -1,0 +1,57 @@
+"""Wrong clocks of nodes, and a cluster time that is far from the managers' clocks.  Pure."""
+
+from collections.abc import Iterator
+
+from swarmd.dispatcher.session_facts import managers_of
+from swarmd.health.problem import MINUTE, Facts, Finding, Problem, Topic, Undecided
+from swarmd.lib.golang import duration_text
+from swarmd.store.clock import find_median_offset
+from swarmd.store.view import View
+
+#: Schedules count in minutes.  An incident ends at half of it.
+_MAX_OFFSET = MINUTE
+#: After a boot, a time server may need a moment.
+_GRACE = 2 * MINUTE
+_SWARM_KEY = "swarm-time"
+
+
+def find_wrong_clocks(view: View, facts: Facts) -> Iterator[Finding]:
+    """Only managers have a say in whether the swarm's time is right."""
+    offsets = {node_id: report.clock_offset for node_id, report in facts.reports.items()}
+    managers = [manager.node_id for manager in managers_of(view)]
+    votes = [offsets[node_id] for node_id in managers if node_id in offsets]
+    median = find_median_offset(votes, len(managers)) if votes else 0
+    if abs(median) > _MAX_OFFSET:
+        yield Problem(
+            key=_SWARM_KEY,
+            topic=Topic.CLOCK,
+            title=f"the swarm's time is {_describe(-median)} the managers' clocks",
+            cause="schedules, tokens and certificates follow the swarm's time. Reset it if the "
+            "clocks are right, and otherwise correct them",
+            command="swarmd swarm reset-time --dry-run",
+            grace=_GRACE,
+        )
+    elif abs(median) > _MAX_OFFSET // 2 or 2 * len(votes) <= len(managers):
+        yield Undecided(_SWARM_KEY)
+    for node in view.nodes().values():
+        key, offset = f"clock/{node.id}", offsets.get(node.id, 0)
+        # While those two differ, a node that agrees with either may be right.
+        error = min(abs(offset), abs(offset - median))
+        if error > _MAX_OFFSET:
+            name = node.hostname or node.id
+            yield Problem(
+                key=key,
+                topic=Topic.CLOCK,
+                title=f"the clock of {name} is {_describe(offset)} the swarm's time",
+                cause="its tasks, its logs and its checks of certificates use that clock",
+                command=f"timedatectl set-ntp true    # on {name}",
+                grace=_GRACE,
+                node_id=node.id,
+            )
+        elif error > _MAX_OFFSET // 2 or node.id not in offsets:
+            yield Undecided(key)
+
+
+def _describe(offset: int) -> str:
+    rounded = round(abs(offset) / MINUTE) * MINUTE
+    return f"{duration_text(rounded)} {'ahead of' if offset > 0 else 'behind'}"

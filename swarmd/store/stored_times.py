@@ -1,0 +1,143 @@
+"""Every time that the records hold, and what a reset of cluster time does to it.  Pure.
+
+All records would not fit into one entry, so each manager corrects its own when it applies the
+reset.  The tables below are therefore part of the log's format: only new fields may be added.
+"""
+
+import functools
+import heapq
+import typing
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.model.certificate import Certificate
+from swarmd.model.cluster import Cluster
+from swarmd.model.login import Login
+from swarmd.model.meta import Meta
+from swarmd.model.node import NodeStatus
+from swarmd.model.payload import Config, Secret
+from swarmd.model.receiver import Incident, Receiver
+from swarmd.model.service import JobStatus, StoredSpec, Trial, UpdateStatus
+from swarmd.model.stack import Atomic, SavedPlan, StackRevision
+from swarmd.model.storage.operation import Backup, Operation
+from swarmd.model.task import Task, TaskStatus
+from swarmd.model.time_reset import TimeReset
+from swarmd.model.user import Token
+from swarmd.ports import Timestamp
+from swarmd.store.history import History
+from swarmd.store.rows import ROWS
+from swarmd.store.tables import Tables
+from swarmd.store.view import View
+
+#: When something happened, in cluster time.  A reset keeps their order.
+_EVENTS: Mapping[type, str] = {
+    Meta: "created_at updated_at",
+    NodeStatus: "since",
+    Task: "observed_at running_at created_at restarts tried_since",
+    StoredSpec: "proven_at",
+    UpdateStatus: "started_at completed_at resumed_at",
+    Trial: "began_at",
+    JobStatus: "started_at rescheduled_at",
+    Secret: "ahead_since",
+    Config: "ahead_since",
+    StackRevision: "created_at changed_at",
+    Atomic: "failed_at",
+    Operation: "queued_at since owed_since",
+    Certificate: "issued_at unused_since",
+    Login: "updated_at",
+    Token: "created_at used_at",
+}
+#: Computed from cluster time, as deadlines are.  They keep their distance from the present.
+_DERIVED: Mapping[type, str] = {
+    Cluster: "gossip_keys_since",
+    Task: "not_before",
+    Atomic: "deadline",
+    SavedPlan: "expires_at",
+    Certificate: "retry_at",
+    Receiver: "muted_until",
+    Incident: "since",
+    Token: "expires_at",
+}
+#: These may come from a host's clock, so only one in the future is known to be wrong.
+_REPORTED: Mapping[type, str] = {TaskStatus: "timestamp", Backup: "at"}
+
+
+def list_event_times(view: View) -> Iterator[Timestamp]:
+    """When the things happened that the records tell of, in no order."""
+    if view.cluster:
+        yield view.cluster.restored_at
+    for row in ROWS:
+        for record in row.each(view):
+            yield from _find_event_times(record)
+
+
+def merge_with_history(view: View, times: Iterable[Timestamp]) -> Iterator[Timestamp]:
+    """These times and those of the history, newest first."""
+    logs = map(_list_history_times, (view.object_history, view.task_history))
+    return heapq.merge(sorted(times, reverse=True), *logs, reverse=True)
+
+
+def shift_times(tables: Tables, reset: TimeReset) -> None:
+    """Correct all records and the history.  No version changes."""
+    for row in ROWS:
+        for record in list(row.each(tables)):
+            if (shifted := _shift(record, reset)) != record:
+                row.write(tables, shifted)
+    tables.object_history = tables.object_history.shift_times(reset)
+    tables.task_history = tables.task_history.shift_times(reset)
+    tables.time = reset.new_time
+
+
+def _list_history_times(log: History) -> Iterator[Timestamp]:
+    for chunk in reversed(log.chunks()):
+        yield from (event.time for event in chunk.events())
+    yield log.complete_since
+
+
+def _find_event_times(value: object) -> Iterator[Timestamp]:
+    if isinstance(value, int):
+        yield value
+    elif isinstance(value, msgspec.Struct):
+        kind: type = type(value)
+        for name in (*_EVENTS.get(kind, "").split(), *_list_nested_fields(kind)):
+            yield from _find_event_times(getattr(value, name))
+    elif isinstance(value, tuple | Mapping):
+        for item in value.values() if isinstance(value, Mapping) else value:
+            yield from _find_event_times(item)
+
+
+def _shift(value: Any, reset: TimeReset) -> Any:
+    if value is None:
+        return None
+    if isinstance(value, int):
+        return reset.shift(value)
+    if isinstance(value, tuple):
+        return tuple(_shift(item, reset) for item in value)
+    if not isinstance(value, msgspec.Struct):
+        return {key: _shift(item, reset) for key, item in value.items()}
+    kind: type = type(value)
+    names = [*_list_time_fields(kind), *_list_nested_fields(kind)]
+    if kind in _REPORTED and (reset.step > 0 or getattr(value, _REPORTED[kind]) <= reset.new_time):
+        names.remove(_REPORTED[kind])
+    if isinstance(value, Token) and value.created_at <= reset.right_until:
+        names.remove("expires_at")  # its owner was told the right date
+    return replace(value, **{name: _shift(getattr(value, name), reset) for name in names})
+
+
+@functools.cache
+def _list_time_fields(kind: type) -> list[str]:
+    return " ".join(table.get(kind, "") for table in (_EVENTS, _DERIVED, _REPORTED)).split()
+
+
+@functools.cache
+def _list_nested_fields(kind: Any) -> list[str]:
+    return [field.name for field in msgspec.structs.fields(kind) if _holds_times(field.type)]
+
+
+def _holds_times(annotation: Any) -> bool:
+    if isinstance(annotation, type) and issubclass(annotation, msgspec.Struct):
+        return bool(_list_time_fields(annotation) or _list_nested_fields(annotation))
+    return any(map(_holds_times, typing.get_args(annotation)))
