@@ -15,6 +15,7 @@ from swarmd.model.ids import NodeID, ServiceID
 STEP_S = 60
 #: The most points in a series: one day.
 POINTS = 24 * 60
+_MAX_TIME_CLASSES = 32
 
 #: The bounds also refuse NaN, so that one faulty node cannot spoil a sum.
 Amount = Annotated[float, msgspec.Meta(ge=0, le=1e18)]
@@ -49,21 +50,33 @@ class Current(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 class Series(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """A service's mean load in each step, oldest first."""
+    """A service's mean load and its counts in each step, oldest first."""
 
     cores: Points = ()
     memory_bytes: Points = ()
     connections: Points = ()
     #: empty if no proxy has counted them
     requests: Points = ()
+    #: Counts, which may begin later than the means, and which nodes before 0.4 lack: the requests
+    #: that have ended, those of them that failed, and the processes that ran out of memory.
+    answers: Points = ()
+    errors: Points = ()
+    oom_kills: Points = ()
+    #: the good answers, for each class of `ports.proxy.ANSWER_TIMES_MS`
+    answer_times: Annotated[Sequence[Points], msgspec.Meta(max_length=_MAX_TIME_CLASSES)] = ()
 
     def plus(self, other: "Series") -> "Series":
         """The sum of two series that end at the same moment."""
+        times = zip_longest(self.answer_times, other.answer_times, fillvalue=())
         return Series(
             cores=_added(self.cores, other.cores),
             memory_bytes=_added(self.memory_bytes, other.memory_bytes),
             connections=_added(self.connections, other.connections),
             requests=_added(self.requests, other.requests),
+            answers=_added(self.answers, other.answers),
+            errors=_added(self.errors, other.errors),
+            oom_kills=_added(self.oom_kills, other.oom_kills),
+            answer_times=tuple(_added(*pair) for pair in times),
         )
 
 

@@ -1,4 +1,4 @@
-"""What nodes and services really use: CPU, memory, disk space and connections.
+"""What nodes and services really use: CPU, memory, disk space and connections; also what clients got.
 
     recorder   turns one node's counters into rates, and keeps a day of them (pure)
     collector  samples this node, and collects from the others for a manager

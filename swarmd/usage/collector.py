@@ -19,6 +19,7 @@ from swarmd.peers.identity import Identity
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import DiskSpace, Peer, Seconds
 from swarmd.ports.bundle import Ports
+from swarmd.ports.traffic import Tally
 from swarmd.store.view import View
 from swarmd.usage.recorder import Recorder, Sample, TaskReading
 from swarmd.wire.packed import pack, unpack
@@ -41,9 +42,12 @@ class Sampler:
         connections: Callable[[], Awaitable[Mapping[ServiceID, int]]],
         counts: ContainerCounts,
         requests: Callable[[], Awaitable[Mapping[ServiceID, int]]],
+        read_answers: Callable[[], Awaitable[Mapping[str, Tally]]] | None = None,
+        get_oom_kills: Callable[[], Mapping[ServiceID, int]] = dict,
     ) -> None:
         self._ports, self._connections, self._counts = ports, connections, counts
         self._requests = requests
+        self._read_answers, self._get_oom_kills = read_answers, get_oom_kills
         self.recorder = Recorder()
         self._running: Sequence[LocalContainer] = ()
         self._disk = DiskSpace()
@@ -71,8 +75,11 @@ class Sampler:
             vip_connections = await self._counts.connections()
             packets = await self._counts.packets()
         requests = self.recorder.sample.requests if self.recorder.sample else {}
+        answers = self.recorder.sample.answers if self.recorder.sample else {}
         with contextlib.suppress(OSError):
             requests = await self._requests()
+            if requests and self._read_answers:
+                answers = await self._read_answers()
         meters = self._ports.meters
         readings = meters.containers({one.container_id: one.pid for one in self._running})
         tasks = {
@@ -96,6 +103,8 @@ class Sampler:
                 vip_connections=vip_connections,
                 packets=packets,
                 requests=requests,
+                answers=answers,
+                oom_kills=dict(self._get_oom_kills()),
             )
         )
 

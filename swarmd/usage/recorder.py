@@ -2,15 +2,18 @@
 
 from array import array
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from itertools import zip_longest
 
 import msgspec
 
 from swarmd.model.ids import ServiceID, TaskID
 from swarmd.model.usage import POINTS, STEP_S, Current, Load, Series
 from swarmd.ports import DiskSpace, Reading, Seconds
+from swarmd.ports.traffic import Tally
 
-#: Series are kept for so many services that no longer use this node.  A full one takes 23 KiB.
+#: Series are kept for so many services that no longer use this node.  A full one takes 23 KiB,
+#: and 6 KiB more for each of the 16 counts that it has had.
 MOST_IDLE = 100
 
 
@@ -38,6 +41,10 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
     packets: Mapping[ServiceID, int] = {}
     #: requests that this node's proxy has got so far
     requests: Mapping[ServiceID, int] = {}
+    #: what the clients of each routed service have got from it so far
+    answers: Mapping[str, Tally] = {}
+    #: so far, of the services that had any
+    oom_kills: Mapping[ServiceID, int] = {}
 
 
 class _Track:
@@ -45,12 +52,14 @@ class _Track:
 
     def __init__(self) -> None:
         self.columns = tuple(array("f", [0]) for _ in range(4))
+        #: in the order of `_list_totals`; each is empty until it has counted something
+        self.counts: list[array[float]] = []
         #: samples in the last point
         self._count = 0
 
     def advance(self, steps: int) -> None:
         self._count = 0
-        for column in self.columns:
+        for column in filter(None, (*self.columns, *self.counts)):
             column.extend([0] * min(steps, POINTS))
             del column[:-POINTS]
 
@@ -59,6 +68,14 @@ class _Track:
         values = (load.cores, load.memory_bytes, load.connections, load.requests)
         for column, value in zip(self.columns, values, strict=True):
             column[-1] += (value - column[-1]) / self._count
+
+    def add_counts(self, counts: Sequence[int]) -> None:
+        self.counts += (array("f") for _ in counts[len(self.counts) :])
+        for column, count in zip(self.counts, counts, strict=False):
+            if column:
+                column[-1] += count
+            elif count:
+                column.append(count)
 
 
 class Recorder:
@@ -80,27 +97,56 @@ class Recorder:
         if steps := int(sample.at // STEP_S - before.at // STEP_S):
             for track in self._tracks.values():
                 track.advance(steps)
-        loads = self.current.services
-        for service_id in loads:
+        loads, counts = self.current.services, _count_growth(before, sample)
+        active = dict.fromkeys((*loads, *counts))
+        for service_id in active:
             self._tracks[service_id] = self._tracks.pop(service_id, _Track())
-        for service_id in list(self._tracks)[: -len(loads) - MOST_IDLE]:
+        for service_id in list(self._tracks)[: -len(active) - MOST_IDLE]:
             del self._tracks[service_id]
         for service_id, track in self._tracks.items():
             track.add(loads.get(service_id) or Load())
+            track.add_counts(counts.get(service_id, ()))
 
     def series(self, service_id: ServiceID) -> Series:
         """A service's load since it first used this node, for at most a day."""
         track = self._tracks.get(service_id)
         is_counted = self.sample is not None and service_id in self.sample.requests
+        no_answers = [0.0] if self.sample and service_id in self.sample.answers else ()
         if track is None:
-            return Series(requests=[0] if is_counted else ())
+            return Series(requests=[0] if is_counted else (), answers=no_answers)
         cores, memory, connections, requests = (column.tolist() for column in track.columns)
+        kills, answers, errors, *times = [column.tolist() for column in track.counts] or [[]] * 3
         return Series(
             cores=cores,
             memory_bytes=memory,
             connections=connections,
             requests=requests if is_counted or any(requests) else (),
+            answers=answers or no_answers,
+            errors=errors,
+            oom_kills=kills,
+            answer_times=times,
         )
+
+
+def _list_totals(oom_kills: int, tally: Tally) -> tuple[int, ...]:
+    return oom_kills, tally.requests, tally.errors, *tally.times
+
+
+def _count_growth(before: Sample, after: Sample) -> dict[ServiceID, list[int]]:
+    """How far the totals have grown, for the services where any has."""
+    growth = {}
+    for service_id in map(ServiceID, (*after.answers, *after.oom_kills)):
+        tally = after.answers.get(service_id, Tally())
+        # A route that is added again may bring its old totals.
+        earlier = before.answers.get(service_id, tally)
+        pairs = zip_longest(
+            _list_totals(before.oom_kills.get(service_id, 0), earlier),
+            _list_totals(after.oom_kills.get(service_id, 0), tally),
+            fillvalue=0,
+        )
+        if any(counts := [max(0, new - old) for old, new in pairs]):
+            growth[service_id] = counts
+    return growth
 
 
 def _between(before: Sample, after: Sample) -> Current:

@@ -3,7 +3,9 @@
 The manager that is asked collects the figures itself, so they are available without a leader.
 """
 
-from collections.abc import Callable, Collection, Mapping
+from bisect import bisect_left
+from collections.abc import Callable, Collection, Mapping, Sequence
+from itertools import accumulate
 from typing import Protocol
 
 import msgspec
@@ -15,8 +17,12 @@ from swarmd.model.autoscale import policy_of
 from swarmd.model.ids import NodeID, ServiceID
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.usage import STEP_S, Current, Series
+from swarmd.ports.proxy import ANSWER_TIMES_MS
 from swarmd.store.find import find_service
 from swarmd.store.view import View
+
+#: The last class has no end, and is given as twice its start.
+_CLASS_ENDS_MS = (*ANSWER_TIMES_MS, 2 * ANSWER_TIMES_MS[-1])
 
 
 class Collecting(Protocol):
@@ -63,9 +69,34 @@ class UsageHandlers:
                 "MemoryBytes": [round(value) for value in series.memory_bytes],
                 "Connections": [round(value, 3) for value in connections],
                 "Requests": [round(value, 3) for value in series.requests],
+                **_describe_counts(series),
                 "Missing": _missing(view, answered),
             }
         )
+
+
+def _describe_counts(series: Series) -> dict[str, Sequence[int | None]]:
+    """The counts, for as many steps as the means have.  Answers that nobody counts stay empty."""
+    length = max(len(series.cores), len(series.answers))
+
+    def pad(points: Sequence[float]) -> list[int]:
+        return ([0] * length + [round(point) for point in points])[len(points) :]
+
+    classes = series.answer_times[: len(_CLASS_ENDS_MS)] or [()]
+    steps = [list(accumulate(counts)) for counts in zip(*map(pad, classes), strict=True)]
+    answers: dict[str, Sequence[int | None]] = {
+        "Answers": pad(series.answers),
+        "Errors": pad(series.errors),
+        "LatencyP50Ms": [_find_percentile(step, 0.5) for step in steps],
+        "LatencyP95Ms": [_find_percentile(step, 0.95) for step in steps],
+    }
+    shown = answers if series.answers else dict.fromkeys(answers, ())
+    return {**shown, "OOMKills": pad(series.oom_kills)}
+
+
+def _find_percentile(cumulative_counts: Sequence[int], share: float) -> int | None:
+    total = cumulative_counts[-1]
+    return _CLASS_ENDS_MS[bisect_left(cumulative_counts, share * total)] if total else None
 
 
 def _counts_connections(spec: ServiceSpec) -> bool:

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from swarmd.errors import WireError
 from swarmd.model.usage import POINTS, STEP_S, Load, Series
 from swarmd.ports import Reading
+from swarmd.ports.traffic import Tally
 from swarmd.usage.recorder import MOST_IDLE, Recorder, Sample, TaskReading
 from swarmd.wire.packed import pack, unpack
 
@@ -84,3 +85,23 @@ def test_series_of_nodes_are_added_from_their_ends():
 def test_a_node_cannot_spoil_the_sum(points):
     with pytest.raises(WireError):
         unpack(pack(Series(cores=points)), Series)
+
+
+def test_each_minute_has_its_answers_and_kills_from_the_first_one_on():
+    def counted(at, kills, **totals):
+        answers = {"web": Tally(**totals), "idle": Tally()}
+        return Sample(at=at, answers=answers, oom_kills={"db": kills} if kills else {})
+
+    recorder = recorded(
+        sample(0),
+        counted(5, 0, requests=100),
+        counted(10, 1, requests=104, times=(4,)),
+        counted(15, 3, requests=110, times=(10,)),
+        counted(125, 3, requests=115, errors=3, times=(10, 0, 2)),
+    )
+    web = recorder.series("web")
+    assert (web.answers, web.errors, web.answer_times) == ([10, 0, 5], [3], [[10, 0, 0], [], [2]])
+    assert recorder.series("db").oom_kills == [3, 0, 0]
+    assert (recorder.series("idle").answers, recorder.series("db").answers) == ([0], ())
+    recorder.record(sample(2 * POINTS * STEP_S))
+    assert recorder.series("web").errors == [0] * POINTS
