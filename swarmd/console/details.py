@@ -6,14 +6,16 @@ from urllib.parse import quote
 
 from swarmd.console.client import Client, HttpError, Json
 from swarmd.console.summary import ListedTask, task_row
-from swarmd.model.names import shorten_built_images
+from swarmd.model.names import short_image, shorten_built_images
 from swarmd.model.reason import Cause
-from swarmd.model.task import TaskState
+from swarmd.model.task import STOPPED, VACATED, TaskState
 from swarmd.model.user import User, UserRole
 from swarmd.wire.times import parse_rfc3339
 
 _EVENTS_PER_PAGE = 30
 _DEPLOYMENTS = 5
+#: Such a task has the state failed, though nothing went wrong.
+_PLANNED_ENDS = (STOPPED, VACATED)
 #: The phases of up-to-date tasks that are no longer changing.
 _PHASES = {
     TaskState.RUNNING: "new",
@@ -44,6 +46,7 @@ async def tasks(client: Client, service: str) -> list[Json]:
             "updated": task.updated_at,
             "ended": task.status.state.is_terminal,
             "error": task.status.err,
+            "isPlannedEnd": task.status.err in _PLANNED_ENDS,
             "isUnready": task.is_unready,
             "upToDate": task.id in current,
             "phase": phases.get(task.id, ""),
@@ -63,6 +66,41 @@ def _phases(listed: Sequence[ListedTask], current: Collection[str]) -> dict[str,
         task.id: _PHASES.get(task.status.state, "changing") if task.id in current else "old"
         for task in last.values()
         if task.is_wanted or (task.status.state.is_terminal and task.status.state in _PHASES)
+    }
+
+
+async def load_timeline(client: Client, service: str) -> Json:
+    """Load a service's deployments, and the tasks that `tasks` no longer lists, in the same form."""
+    try:
+        found = await client.get(f"/swarmd/services/{service}/timeline")
+    except HttpError as error:
+        if error.status != 404:
+            raise
+        await client.get(f"/services/{service}")  # if it exists, the daemon is older than 0.4
+        return {"now": None, "since": None, "deployments": [], "tasks": []}
+    return {
+        "now": found["Now"],
+        "since": found["TasksSince"],
+        "deployments": [
+            {**deployment, "Image": short_image(deployment["Image"])}
+            for deployment in found["Deployments"]
+        ],
+        "tasks": [_describe_past_task(task, found["TasksSince"]) for task in found["Tasks"]],
+    }
+
+
+def _describe_past_task(task: Json, known_since: str) -> Json:
+    place = task["Name"].rpartition(".")[2]
+    return {
+        "id": task["ID"],
+        "node": task["NodeID"],
+        "slot": int(place) if place.isdecimal() else 0,
+        "state": task["State"],
+        "created": task["CreatedAt"] or known_since,
+        "since": task["EndedAt"],
+        "ended": True,
+        "error": task["Error"],
+        "isPlannedEnd": task["Error"] in _PLANNED_ENDS,
     }
 
 
@@ -125,13 +163,13 @@ async def revisions(client: Client, user: User, stack: str) -> list[Json]:
 
 
 async def deployments(client: Client, user: User) -> list[Json]:
-    """The newest revisions of all stacks, newest first.  Only the stacks that have one are asked."""
+    """The newest revision of each of the stacks that were deployed last, newest first."""
     revised = [one for one in await client.get("/swarmd/stacks") if one.get("RevisedAt")]
     revised.sort(key=lambda one: parse_rfc3339(one["RevisedAt"]))
     found = [
         {**revision, "Stack": stack["Name"]}
         for stack in revised[-_DEPLOYMENTS:]
-        for revision in await revisions(client, user, quote(stack["Name"], safe=""))
+        for revision in (await revisions(client, user, quote(stack["Name"], safe="")))[-1:]
     ]
     found.sort(key=lambda one: (parse_rfc3339(one["CreatedAt"]), one["Number"]), reverse=True)
-    return found[:_DEPLOYMENTS]
+    return found

@@ -12,7 +12,7 @@ from aiohttp import WSMsgType, web
 from aiohttp.typedefs import Handler
 
 from swarmd.client.polling import is_outage
-from swarmd.console import actions, assets, details, logs, stacks, terminal, tokens
+from swarmd.console import actions, assets, details, logs, operations, stacks, terminal, tokens
 from swarmd.console.access import Authenticator
 from swarmd.console.client import ID, Client, HttpError
 from swarmd.console.feed import Feed
@@ -65,11 +65,11 @@ class Console:
         #: the users whose upload is being planned
         self._planning: set[str] = set()
 
-    def application(self) -> web.Application:
-        """All routes behind the guards."""
+    def _list_calls(self) -> list[tuple[str, str, UserRole, _Call]]:
         read, operate, deploy = UserRole.READ, UserRole.OPERATE, UserRole.DEPLOY
         root, volumes = UserRole.ADMINISTER, self._volumes
-        calls: list[tuple[str, str, UserRole, _Call]] = [
+        slot, cancellation = f"{{id:{operations.SLOT}}}", operations.Cancellation
+        return [
             ("GET", "/session", read, self._session),
             ("POST", "/logout", read, self._log_out),
             ("GET", "/history", read, self._history),
@@ -84,6 +84,18 @@ class Console:
             ("GET", "/volumes", read, _of_swarm(volumes.listed.get)),
             ("GET", "/volumes/sizes", read, _of_swarm(volumes.measured.get)),
             ("GET", "/operations", read, _of_swarm(volumes.operations.get)),
+            ("GET", "/slots", read, self._list(operations.list_slots)),
+            ("GET", f"/slots/{slot}/backups", deploy, self._detail(operations.list_backups)),
+            ("POST", "/slots/plan", deploy, self._change(operations.plan, operations.SlotChange)),
+            ("POST", "/slots/apply", deploy, self._change(operations.apply, operations.SlotChange)),
+            (
+                "POST",
+                "/cancel/plan",
+                deploy,
+                self._change(operations.plan_cancellation, cancellation),
+            ),
+            ("POST", "/cancel/apply", deploy, self._change(operations.cancel, cancellation)),
+            ("GET", f"/services/{_ID}/timeline", read, self._detail(details.load_timeline)),
             ("GET", f"/services/{_ID}/tasks", read, self._detail(details.tasks)),
             ("GET", f"/services/{_ID}/routes", read, self._detail(details.routes)),
             ("GET", f"/services/{_ID}/specs", operate, self._detail(details.specs)),
@@ -99,6 +111,10 @@ class Console:
             ),
             ("POST", "/revert/apply", deploy, self._change(stacks.roll_back, stacks.StackRollback)),
         ]
+
+    def application(self) -> web.Application:
+        """All routes behind the guards."""
+        read, deploy = UserRole.READ, UserRole.DEPLOY
         streams: list[tuple[str, UserRole, _Stream]] = [
             ("/state", read, self._state),
             (f"/services/{_ID}/logs", read, self._logs),
@@ -109,7 +125,7 @@ class Console:
         for path, asset in assets.load().items():
             app.router.add_get(path, asset.serve)
         app.router.add_post("/login", self._log_in)
-        for method, path, role, call in calls:
+        for method, path, role, call in self._list_calls():
             app.router.add_route(method, f"/api{path}", self._authorized(role, call))
         for path, role, stream in streams:
             app.router.add_route("GET", f"/stream{path}", self._upgraded(role, stream))

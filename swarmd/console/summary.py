@@ -11,8 +11,9 @@ import msgspec
 
 from swarmd.console.client import Json
 from swarmd.model import settings
-from swarmd.model.names import NAMESPACE_LABEL, shorten_built_images
+from swarmd.model.names import NAMESPACE_LABEL, short_image, shorten_built_images
 from swarmd.model.networking.port_addresses import bracketed
+from swarmd.model.storage.volumes import home_slot
 from swarmd.model.task import NOT_READY, TaskState
 
 #: table → id → row
@@ -196,6 +197,8 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
         "canaryShare": counts.get("CanaryShare"),
         "steering": _steering(service.get("UpdateStatus") or {}, "CanaryShare" in counts),
         "canRollBack": "PreviousSpec" in service,
+        "rollbackTarget": _describe_rollback(spec, service.get("PreviousSpec")),
+        "dataOwner": _find_data_owner(spec),
         "ports": [
             f"{address and f'{bracketed(address)}:'}"
             f"{port.get('PublishedPort', '*')}→{port.get('TargetPort', '')}/{port['Protocol']}"
@@ -212,6 +215,27 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
         # Tells the service's page when to reload its details.
         "stamp": [service["Version"]["Index"], sum(task.version.index for task in tasks)],
     }
+
+
+def _describe_rollback(spec: Json, previous: Json | None) -> str:
+    """What a rollback returns to, in words that can follow "Roll back to"."""
+    if previous is None:
+        return ""
+    template, old_template = spec["TaskTemplate"], previous["TaskTemplate"]
+    image, old_image = template["ContainerSpec"]["Image"], old_template["ContainerSpec"]["Image"]
+    if image != old_image:
+        name = short_image(old_image)
+        return f"the previous {name}" if name == short_image(image) else name
+    replicas = previous["Mode"].get("Replicated", {}).get("Replicas")
+    if template == old_template and spec["Mode"] != previous["Mode"] and replicas is not None:
+        return f"{replicas} {'replica' if replicas == 1 else 'replicas'}"
+    return "the previous settings"
+
+
+def _find_data_owner(spec: Json) -> str:
+    """The service under whose name a sticky service's data is kept; empty for other services."""
+    labels = spec.get("Labels") or {}
+    return home_slot(labels, spec["Name"], 1)[0] if settings.is_sticky(labels) else ""
 
 
 def _job_state(counts: Json, tasks: Sequence[ListedTask]) -> str:

@@ -67,7 +67,7 @@ class Volumes:
         self.listed = _Shared(client, "/swarmd/volumes", _VOLUMES_S, *lists)
         self.measured = _Shared(client, "/swarmd/volumes?sizes=1", _VOLUMES_S, *lists)
         self.operations = _Shared(
-            client, "/swarmd/operations", _OPERATIONS_S, "Operations", "Problems"
+            client, "/swarmd/operations", _OPERATIONS_S, "Operations", "Problems", "Homes", "Losses"
         )
 
     async def run(self) -> None:

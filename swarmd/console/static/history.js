@@ -1,9 +1,8 @@
 // What happened, who did it, and why.
 import { useLoaded } from "./api.js";
 import { Change, Fields } from "./plan.js";
-import { Badge, count, Heading, html, Loading, Table, time, useFirst, useState } from "./ui.js";
+import { Badge, count, Heading, html, Loading, shortenBuilt, Table, time, useFirst, useState } from "./ui.js";
 
-const BUILT_IMAGE = /^swarmd\.invalid\/[^/]+\/([^:]+:)\w+-(\w{12})\w{52}$/;
 const OBJECTS = "service,node,network,secret,config,swarm";
 const OWN_PRINCIPALS = new Map([["control", "leader"], ["membership", "leader"], ["volume operations", "leader"], ["dispatcher", ""]]);
 
@@ -80,7 +79,7 @@ export function Revisions({ stack, stamp, may }) {
       By: (one) => (one.Principals.length ? one.Principals.map(who) : "leader"),
       Changed: (one) => html`<div>${one.Message && html`<p>${one.Message}</p>`}
         <p class=${one.Message && "muted"}>${changedText(one)}</p></div>`,
-      Images: (one) => one.Images?.length > 0 && html`<div>${one.Images.map((image) => html`<p><code>${image.split("@")[0].replace(BUILT_IMAGE, "$1$2")}</code></p>`)}</div>`,
+      Images: (one) => one.Images?.length > 0 && html`<div>${one.Images.map((image) => html`<p><code>${shortenBuilt(image.split("@")[0])}</code></p>`)}</div>`,
       ...(may("deploy") && { Action: rollback }),
     }} />${more}
     ${to && html`<${Change} title="Roll ${stack} back to revision ${to}" verb="Roll back"

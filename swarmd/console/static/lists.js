@@ -108,7 +108,7 @@ export function Stack({ swarm, may, id }) {
     rows.length > 0 && html`<section><h2>${title}</h2><${Table} rows=${rows} columns=${columns} /></section>`;
   return html`<${Heading} title=${name} badge=${totals(services, listed?.IsRemoved)} facts=${["stack", count(services.length, "service")]} />
     ${listed?.IsRemoved && !services.length && html`<${Empty}>This stack was removed. A rollback to an earlier revision restores it, except for its secrets.<//>`}
-    <${Problems} swarm=${swarm} concerns=${(one) => one.stack === name} />
+    <${Problems} swarm=${swarm} may=${may} concerns=${(one) => one.stack === name} />
     <section><h2>Revisions</h2><${Revisions} stack=${id} stamp=${services.map((one) => one.stamp)} may=${may} /></section>
     ${section("Services", services, serviceColumns)}
     ${section("Networks", own(swarm.networks), networkColumns(swarm))}

@@ -3,6 +3,7 @@ import { useLoaded } from "./api.js";
 import { History } from "./history.js";
 import { Action } from "./plan.js";
 import { Problems } from "./problems.js";
+import { MoveOffer, Slots, useSlots } from "./slots.js";
 import { Alert, Badge, bytes, count, Heading, html, Missing, ServiceLink, Table, TaskState } from "./ui.js";
 
 export function nodeState(node) {
@@ -70,19 +71,23 @@ function Room({ node, services }) {
 export function Node({ swarm, may, id }) {
   const node = swarm.nodes.find((one) => one.id === id);
   const [usage, notice] = useUsage(swarm, node ? [node] : []);
+  const data = useSlots(swarm, swarm.services.some((service) => service.dataOwner), (slot) => slot.node?.id === id);
   if (!node) return html`<${Missing} kind="node" />`;
   const labels = Object.entries(node.labels).map((pair) => pair.join("="));
   const verbs = Object.entries({ active: "Activate", pause: "Pause", drain: "Drain" });
+  const offerMoves = (close) => html`<${MoveOffer} ...${{ swarm, may }} slots=${data.slots} onApplied=${close} />`;
   return html`<${Heading} title=${node.name} badge=${html`<${NodeState} node=${node} />`}
       facts=${[node.role, node.address, node.engine && `engine ${node.engine}`, ...labels]}>
       ${may("operate") && swarm.isWhole && verbs.map(([availability, verb]) => availability !== node.availability && html`
-        <${Action} key=${verb} verb=${verb} target=${node} request=${{ action: "availability", availability }} />`)}
+        <${Action} key=${verb} verb=${verb} target=${node} request=${{ action: "availability", availability }}
+          advice=${availability === "drain" ? offerMoves : null} />`)}
     <//>
-    <${Problems} swarm=${swarm} concerns=${(one) => one.target === id} />
+    <${Problems} swarm=${swarm} may=${may} concerns=${(one) => one.target === id} />
     ${(node.state === "down" || node.unreachable) && html`<p class="muted">
       This node does not answer the leader. Check that its host and its swarmd run, then run <code>swarmd doctor</code> there.
     </p>`}
     ${swarm.isWhole && html`<section class="card">${notice}<${Meters} node=${node} usage=${usage[id]} /><${MeterKey} /></section>`}
+    <${Slots} ...${{ swarm, may, ...data }} />
     <div class="halves">
       <section><h2>Tasks</h2><${Table} rows=${node.tasks} empty="No task ${swarm.isWhole ? "" : "of yours "}runs here." columns=${{
         Task: (task) => html`<${ServiceLink} service=${task.service} text=${task.name} />`,

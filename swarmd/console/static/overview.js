@@ -101,7 +101,7 @@ export function Overview({ swarm, may }) {
   return html`<${Heading} title="Overview" facts=${facts}>
       <${Search} label="Filter nodes and services" value=${search} onChange=${setSearch} />
     <//>
-    <${Problems} swarm=${swarm} />
+    <${Problems} swarm=${swarm} may=${may} />
     ${!swarm.services.length && html`<${Empty}>
       There are no services yet. ${may("deploy") && "Drop a Compose file on this page to deploy it."}
     <//>`}

@@ -1,6 +1,6 @@
 // Every change goes through one dialog: a form, then the plan, then the button that applies it.
 import { call } from "./api.js";
-import { Alert, Badge, count, Dialog, Empty, html, useEffect, useFirst, useState } from "./ui.js";
+import { Alert, Badge, count, Dialog, Empty, html, shortenBuilt, useEffect, useFirst, useState } from "./ui.js";
 
 const STAY = "To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes";
 const COPY = "To move a task with its data, first run: swarmd volume move SLOT NODE";
@@ -9,8 +9,8 @@ export function Fields({ fields }) {
   const [shown, more] = useFirst(fields, 30);
   return html`<dl class="fields">${shown.map(({ Field, Before, After }) => html`
     <dt>${Field}</dt>
-    <dd>${Before != null && html`<del>${Before}</del>`}${Before != null && After != null && " → "}
-      ${After != null && html`<ins>${After}</ins>`}</dd>`)}
+    <dd>${Before != null && html`<del>${shortenBuilt(Before)}</del>`}${Before != null && After != null && " → "}
+      ${After != null && html`<ins>${shortenBuilt(After)}</ins>`}</dd>`)}
   </dl>${more}`;
 }
 
@@ -42,8 +42,9 @@ function Difference({ one }) {
 }
 
 /** `build` makes the request from the form's values. Without a form the plan is loaded at once.
- * `effect` says what a change does that its plan may not show. */
-export function Change({ title, verb, endpoint, build, effect, onClose, children }) {
+ * `effect` says what a change does that its plan may not show: a text, or a function that draws it from the plan.
+ * `advice` draws a better way, and gets the function that closes the dialog. */
+export function Change({ title, verb, endpoint, build, effect, advice, isDangerous, onClose, onApplied, children }) {
   const [{ plan, request, error, isBusy }, setState] = useState({});
   async function attempt(work) {
     setState({ plan, request, isBusy: true });
@@ -55,19 +56,23 @@ export function Change({ title, verb, endpoint, build, effect, onClose, children
   });
   function submit(event) {
     event.preventDefault();
+    event.stopPropagation(); // a dialog may open from the plan of another, and must not apply that
     if (isBusy) return;
     if (!plan) makePlan(Object.fromEntries(new FormData(event.target)));
-    else attempt(() => call(`${endpoint}/apply`, { ...request, version: plan.version }).then(onClose));
+    else attempt(() => call(`${endpoint}/apply`, { ...request, version: plan.version }).then(onClose).then(onApplied));
   }
   useEffect(() => void (children || makePlan({})), []);
   const isIdle = plan && !plan.differences.length && !effect;
+  const down = plan?.differences.filter((difference) => difference.GoesDown).map((difference) => difference.Name) ?? [];
   // A double click must not apply the plan that its first click loaded.
   const ignoreDouble = (event) => event.detail > 1 && event.preventDefault();
   return html`<${Dialog} title=${title} onClose=${onClose}><form onSubmit=${submit}>
     <section hidden=${Boolean(plan)}>${children}</section>
     <section aria-live="polite">${plan && html`
       <p class="muted">This is the plan. Nothing has changed yet. ${plan.notes && "See the warnings at its end."}</p>
-      ${effect && html`<p>${effect}</p>`}
+      ${down.length > 0 && html`<p class="alert"><b>${new Intl.ListFormat("en").format(down)} will be down.</b></p>`}
+      ${advice?.(onClose)}
+      ${typeof effect === "function" ? effect(plan) : effect && html`<p>${effect}</p>`}
       ${plan.differences.map((one) => html`<${Difference} one=${one} />`)}
       ${[...new Set(plan.differences.map((one) => one.Quota))].filter(Boolean).map((text) => html`<p>Quota: afterwards, ${text}.</p>`)}
       ${plan.notes && html`<p class="alert warn">${plan.notes}</p>`}
@@ -77,7 +82,7 @@ export function Change({ title, verb, endpoint, build, effect, onClose, children
       <${Alert} text=${error} />
       <button type="button" onClick=${onClose}>Cancel</button>
       ${plan && children && html`<button type="button" onClick=${() => setState({})}>Back</button>`}
-      <button class="primary" aria-disabled=${Boolean(isBusy)} onClick=${ignoreDouble}
+      <button class=${plan && (isDangerous || down.length) ? "primary danger" : "primary"} aria-disabled=${Boolean(isBusy)} onClick=${ignoreDouble}
         disabled=${isIdle}>
         ${isBusy ? "Working…" : plan ? verb : "Show plan"}
       </button>
@@ -85,11 +90,15 @@ export function Change({ title, verb, endpoint, build, effect, onClose, children
   </form><//>`;
 }
 
-/** A button that changes a service or node. `request` is an object, or a function of the form's values. */
-export function Action({ verb, title, target, request, effect, children }) {
+/** A button that opens a `Change`. */
+export function ChangeButton({ label, kind, ...change }) {
   const [isOpen, setOpen] = useState(false);
-  const build = (values) => ({ id: target.id, ...(children ? request(values) : request) });
-  return html`<button onClick=${() => setOpen(true)}>${verb}</button>
-    ${isOpen && html`<${Change} title=${title || `${verb} ${target.name}`} verb=${verb} endpoint="/api/actions"
-      build=${build} effect=${effect} onClose=${() => setOpen(false)} children=${children} />`}`;
+  return html`<button type="button" class=${kind} onClick=${() => setOpen(true)}>${label ?? change.verb}</button>
+    ${isOpen && html`<${Change} ...${change} onClose=${() => setOpen(false)} />`}`;
+}
+
+/** A button that changes a service or node. `request` is an object, or a function of the form's values. */
+export function Action({ title, target, request, ...rest }) {
+  const build = (values) => ({ id: target.id, ...(rest.children ? request(values) : request) });
+  return html`<${ChangeButton} ...${rest} title=${title || `${rest.verb} ${target.name}`} endpoint="/api/actions" build=${build} />`;
 }

@@ -1,4 +1,5 @@
 // The leader's list of problems: each incident with its cause, its effects and the next command.
+import { offerBackup } from "./slots.js";
 import { href, html, time, useFirst } from "./ui.js";
 
 function Title({ problem: { page, target, text } }) {
@@ -6,9 +7,11 @@ function Title({ problem: { page, target, text } }) {
   return page && location.hash !== link ? html`<a href=${link}>${text}</a>` : text;
 }
 
-const Next = ({ problem }) => html`<p class="next"><span class="muted">Next:</span> <code>${problem.command}</code></p>`;
+const Next = ({ problem, button }) => html`<div class="next">
+  <span class="muted">Next:</span> ${button}${button && html`<span class="muted">${" or "}</span>`}<code>${problem.command}</code>
+</div>`;
 
-function Incident({ problem, effects, hasCommands }) {
+function Incident({ problem, effects, hasCommands, button }) {
   const [shown, more] = useFirst(effects, 3);
   return html`<article class=${problem.severity === "critical" ? "bad" : "warn"}>
     <div class="row">
@@ -16,7 +19,7 @@ function Incident({ problem, effects, hasCommands }) {
       <small class="muted">${problem.severity}${problem.since && `, since ${time(problem.since)}`}</small>
     </div>
     ${problem.cause && html`<p>${problem.cause}</p>`}
-    <${Next} problem=${problem} />
+    <${Next} problem=${problem} button=${button} />
     <ul aria-label="Effects">${shown.map((one) => html`<li key=${one.key}>
       <${Title} problem=${one} />${one.cause && html`<span class="muted"> · ${one.cause}</span>`}
       ${hasCommands && html`<${Next} problem=${one} />`}
@@ -25,7 +28,7 @@ function Incident({ problem, effects, hasCommands }) {
 }
 
 /** All incidents, or those with a problem that `concerns` a page. If that is only an effect, the other effects are left out. */
-export function Problems({ swarm, concerns }) {
+export function Problems({ swarm, may, concerns }) {
   const effects = Map.groupBy(swarm.problems, (one) => one.follows);
   const incidents = swarm.incidents.flatMap((problem) => {
     const isWhole = !concerns || concerns(problem);
@@ -34,6 +37,6 @@ export function Problems({ swarm, concerns }) {
   });
   const [shown, more] = useFirst(incidents, 3);
   return html`<section class="problems" aria-label="Problems" aria-live="polite">
-    ${shown.map((one) => html`<${Incident} key=${one.problem.key} ...${one} />`)}${more}
+    ${shown.map((one) => html`<${Incident} key=${one.problem.key} ...${one} button=${offerBackup(swarm, may, one.problem)} />`)}${more}
   </section>`;
 }

@@ -15,10 +15,17 @@ const COLUMNS = {
 };
 
 /** A node with a problem may have counted nothing, so a sum of 0 then says nothing. */
-function counters(isPartial) {
+function counters(swarm, isPartial) {
   const cell = (key) => (route) => (isPartial && !route.Requests ? "–" : route[key].toLocaleString("en"));
-  return { Requests: cell("Requests"), Errors: cell("Errors") };
+  const failing = new Set(swarm.problems.map((problem) => problem.key.match(/^answers\/\w+\/(.+)/)?.[1]));
+  const Errors = (route) => (failing.has(address(route))
+    ? html`<${Badge} tone="bad" text="${cell("Errors")(route)}, failing now" />` : cell("Errors")(route));
+  return { Requests: cell("Requests"), Errors };
 }
+
+const Period = () => html`<small class="muted">
+  Requests and errors are totals since swarmd started on each node. <code>swarmd route logs HOST</code> shows the last failures.
+</small>`;
 
 function Faults({ routes, ofNodes, error }) {
   const own = routes.filter((route) => route.Problem).map((route) => `${address(route)}: ${route.Problem}`);
@@ -27,10 +34,10 @@ function Faults({ routes, ofNodes, error }) {
     ${problems.map((text) => html`<${Alert} text=${text} />`)}${more}`;
 }
 
-export function Routes({ data: { Routes: routes = [], Problems: ofNodes = [] } = {}, error }) {
+export function Routes({ swarm, data: { Routes: routes = [], Problems: ofNodes = [] } = {}, error }) {
   return html`<section aria-label="Routes">
     <${Faults} ...${{ routes, ofNodes, error }} />
-    ${routes.length > 0 && html`<${Table} rows=${routes} columns=${{ ...COLUMNS, ...counters(ofNodes.length > 0) }} />`}
+    ${routes.length > 0 && html`<${Table} rows=${routes} columns=${{ ...COLUMNS, ...counters(swarm, ofNodes.length > 0) }} /><${Period} />`}
   </section>`;
 }
 
@@ -43,8 +50,9 @@ export function AllRoutes({ swarm }) {
   const { Route, Ready, ...rest } = COLUMNS;
   const Service = ({ Service: name }) => (services.has(name) ? html`<${ServiceLink} service=${services.get(name)} />` : name);
   return html`<${List} noun="route" rows=${routes.map((one) => ({ ...one, name: `${address(one)} ${one.Service}` }))}
-      columns=${{ Route, Ready, Service, ...rest, ...counters(ofNodes.length > 0) }}>
+      columns=${{ Route, Ready, Service, ...rest, ...counters(swarm, ofNodes.length > 0) }}>
       <section><${Faults} ...${{ routes, ofNodes, error }} /></section>
     <//>
+    ${routes.length > 0 && html`<${Period} />`}
     <p class="muted">To add one, run <code>swarmd service update --route HOST:PORT SERVICE</code>.</p>`;
 }

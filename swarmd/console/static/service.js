@@ -9,6 +9,7 @@ import { Action } from "./plan.js";
 import { Problems } from "./problems.js";
 import { Routes } from "./routes.js";
 import { Runs } from "./runs.js";
+import { Slots, useSlots } from "./slots.js";
 import { taskName } from "./swarm.js";
 import { Terminal } from "./terminal.js";
 import { Timeline } from "./timeline.js";
@@ -97,7 +98,8 @@ const Actions = ({ service, may }) => html`
   <//>`}
   <${Action} verb=${service.jobState ? "Run now" : "Restart"} title=${service.jobState && `Run ${service.name} now`}
     target=${service} request=${{ action: "restart" }} />
-  ${service.canRollBack && html`<${Action} verb="Roll back" target=${service} request=${{ action: "rollback" }} />`}`;
+  ${service.canRollBack && html`<${Action} verb="Roll back" label="Roll back to ${service.rollbackTarget}"
+    title="Roll ${service.name} back to ${service.rollbackTarget}" target=${service} request=${{ action: "rollback" }} />`}`;
 
 function Spec({ service }) {
   const { data, error } = useLoaded(`/services/${service.id}/specs`, { stamp: service.stamp[0] });
@@ -110,11 +112,25 @@ function Spec({ service }) {
     <div class="halves">${card("Current spec", data.current)}${card("Previous spec", data.previous)}</div>`;
 }
 
+function linkTask(swarm, service, task) {
+  const node = swarm.byId.get(task.node);
+  const name = task.slot ? taskName(service, task) : `${service.name}.${node?.name ?? task.node}`;
+  const isLost = !task.ended && node?.state === "down";
+  const isCanary = service.canaryShare !== null && Boolean(task.upToDate);
+  return { ...task, node, name, isCanary, ...(isLost && { state: "lost", ended: true, since: task.updated }) };
+}
+
 function Tasks(props) {
-  const { swarm, service } = props;
+  const { swarm, may, service } = props;
   const routes = useLoaded(`/services/${service.id}/routes`, { stamp: service.stamp, everyMs: 3 * usagePeriodMs(swarm) });
-  return html`<${Routes} ...${routes} />
-    <${Usage} ...${props} routes=${routes.data} /><${Timeline} ...${props} />`;
+  const { data: past, error } = useLoaded(`/services/${service.id}/timeline`, { stamp: service.stamp });
+  const pastTasks = past?.tasks.map((task) => ({ ...linkTask(swarm, service, task), isPast: true })) ?? [];
+  const data = useSlots(swarm, Boolean(service.dataOwner), (slot) => slot.service.name === service.dataOwner);
+  return html`<${Routes} swarm=${swarm} ...${routes} />
+    <${Usage} ...${props} routes=${routes.data} past=${past} />
+    <${Slots} ...${{ swarm, may, ...data }} />
+    <${Alert} text=${error && `Deployments and earlier tasks cannot be loaded. ${error} Retrying…`} />
+    <${Timeline} ...${props} pastTasks=${pastTasks} knownSince=${past?.since} />`;
 }
 
 const Changes = ({ service }) => html`<${History} query=${{ object: service.id, kind: "service" }} />`;
@@ -132,17 +148,11 @@ function Tabs({ swarm, service, may, tab }) {
   const { data, error } = useLoaded(`/services/${service.id}/tasks`, { stamp: service.stamp });
   const tabs = TABS.filter((one) => may(one.role, service) && (service.jobState || !one.isOfJobs));
   const current = tabs.find((one) => one.path === tab) ?? tabs[0];
-  const tasks = data?.map((task) => {
-    const node = swarm.byId.get(task.node);
-    const name = task.slot ? taskName(service, task) : `${service.name}.${node?.name ?? task.node}`;
-    const isLost = !task.ended && node?.state === "down";
-    const isCanary = service.canaryShare !== null && task.upToDate;
-    return { ...task, node, name, isCanary, ...(isLost && { state: "lost", ended: true, since: task.updated }) };
-  }).sort(byName);
+  const tasks = data?.map((task) => linkTask(swarm, service, task)).sort(byName);
   return html`<nav class="tabs" aria-label="Service">${tabs.map((one) => html`
       <a href=${href("services", service.id, one.path)} aria-current=${one === current && "page"}>${one.title}</a>`)}
     </nav>
-    ${tasks ? html`<${current.View} ...${{ swarm, service, tasks }} />` : html`<${Loading} error=${error} />`}`;
+    ${tasks ? html`<${current.View} ...${{ swarm, may, service, tasks }} />` : html`<${Loading} error=${error} />`}`;
 }
 
 export function Service(props) {
@@ -155,7 +165,7 @@ export function Service(props) {
   return html`<${Heading} title=${service.name} badge=${html`<${Replicas} service=${service} />`} facts=${facts}>
       ${may("operate") && html`<${Actions} service=${service} may=${may} />`}
     <//>
-    <${Problems} swarm=${swarm} concerns=${concerns} />
+    <${Problems} swarm=${swarm} may=${may} concerns=${concerns} />
     ${isExplained && html`<${Why} service=${service} />`}
     ${(service.limits || service.schedule) && html`<${Automation} service=${service} />`}
     <${Tabs} ...${props} service=${service} />`;

@@ -1,15 +1,16 @@
 // The tasks of each slot along one time axis, and the progress of an update.
 import { useLoaded, useVisibleEffect } from "./api.js";
+import { History } from "./history.js";
 import { Badge, Dialog, Empty, html, Loading, NodeLink, Table, TaskState, time, useFirst, useState, useTaskFilter } from "./ui.js";
 
 const MAX_SLOTS = 50;
 const PERIOD_MINUTES = { "All tasks": Infinity, "Last day": 1440, "Last hour": 60, "Last 5 minutes": 5 };
 
 export function Explanation({ task, onClose }) {
-  const { data, error } = useLoaded(`/tasks/${task.id}/explain`);
+  const { data, error } = useLoaded(!task.isPast && `/tasks/${task.id}/explain`);
   return html`<${Dialog} title=${task.name} onClose=${onClose}><form method="dialog">
-    <p class="facts"><span><code>${task.id}</code></span><span>${task.image}</span><span>${task.state}</span></p>
-    ${data ? html`<ul>${data.Placement.map((line) => html`<li>${line}</li>`)}</ul>
+    <p class="facts"><span><code>${task.id}</code></span>${task.image && html`<span>${task.image}</span>`}<span>${stateOf(task)}</span></p>
+    ${task.isPast ? html`<${History} query=${{ object: task.id }} />` : data ? html`<ul>${data.Placement.map((line) => html`<li>${line}</li>`)}</ul>
       <${Table} rows=${data.Events} empty="No events are recorded." columns=${{
         Time: (event) => html`<time class="muted">${time(event.Time)}</time>`,
         Task: (event) => html`<code class="id">${event.Task.slice(0, 12)}</code>`,
@@ -35,38 +36,40 @@ function Progress({ update, tasks }) {
   </section>`;
 }
 
-const Legend = () => html`<p class="key muted" aria-label="Legend">
-  ${Object.entries({ new: "running", changing: "starting, stopping or not ready", old: "ended", mark: "failed here" })
+const Legend = ({ hasUnknown }) => html`<p class="key muted" aria-label="Legend">
+  ${Object.entries({ new: "running", changing: "starting, stopping or not ready", old: "ended", mark: "failed here",
+    ...(hasUnknown && { unknown: "not recorded" }) })
     .map(([kind, text]) => html`<span><i class=${kind} />${text}</span>`)}
 </p>`;
 
-const stateOf = (task) => (task.isUnready && !task.ended ? "not ready" : task.state);
+const stateOf = (task) => (task.isPlannedEnd ? "stopped" : task.isUnready && !task.ended ? "not ready" : task.state);
 
 /** A task that failed may have served well until then, so only its end is marked. */
 function barKind(task) {
-  if (["failed", "rejected", "orphaned", "lost"].includes(task.state)) return "old mark";
+  if (["failed", "rejected", "orphaned", "lost"].includes(stateOf(task))) return "old mark";
   return task.ended ? "old" : stateOf(task) === "running" ? "new" : "changing";
 }
 
-function Slot({ tasks, percent, onChoose }) {
+function Slot({ tasks, percent, unknownPercent, onChoose }) {
   const last = tasks.findLast((task) => !task.ended) ?? tasks.at(-1);
-  const failure = tasks.findLast((task) => task.error || task.state === "lost");
+  const failure = tasks.findLast((task) => (task.error && !task.isPlannedEnd) || task.state === "lost") ?? tasks.findLast((task) => task.error);
   return html`<div class="slot">
     <b>${last.name} ${last.isCanary && html`<${Badge} text="canary" tone="plain" />`}</b>
     <span><${NodeLink} node=${last.node} /></span>
     <span><${TaskState} state=${stateOf(last)} /></span>
-    <div class="track">${tasks.map((task) => {
+    <div class="track">${unknownPercent > 0 && html`<i class="unknown" style="width:${unknownPercent}%" />`}${tasks.map((task) => {
       const [left, right] = [Math.max(0, percent(task.created)), task.ended ? percent(task.since) : 100];
       if (right < 0) return null;
       const label = `${task.name} on ${task.node?.name ?? "no node"}: ${stateOf(task)} since ${time(task.since)}`;
       return html`<button key=${task.id} class=${barKind(task)} title=${label} aria-label=${label}
         style="left:${left}%;width:${Math.max(0, right - left)}%" onClick=${() => onChoose(task)} />`;
     })}</div>
-    ${failure && html`<small class="muted">${time(failure.since)} ${failure.error || `${failure.node.name} went down`}</small>`}
+    ${failure && html`<small class="muted">${time(failure.since)} ${failure.error || `${failure.node?.name ?? "its node"} went down`}</small>`}
   </div>`;
 }
 
-export function Timeline({ service, tasks }) {
+/** The swarm keeps few tasks of a slot. `pastTasks` are the others, as far back as `knownSince`. */
+export function Timeline({ service, tasks, pastTasks, knownSince }) {
   const [chosen, setChosen] = useState();
   const [minutes, setMinutes] = useState(Infinity);
   const [, tick] = useState();
@@ -76,7 +79,10 @@ export function Timeline({ service, tasks }) {
   }, []);
   // A canary runs beside its slot's old task, so it has a row of its own.
   const rowOf = (task) => `${task.name} ${task.isCanary}`;
-  const slots = [...Map.groupBy(tasks, rowOf).values()].sort(([a], [b]) => b.isCanary - a.isCanary);
+  const rows = Map.groupBy(tasks, rowOf);
+  const listed = new Set(tasks.map((task) => task.id));
+  for (const task of pastTasks) if (!listed.has(task.id)) rows.get(rowOf(task))?.unshift(task);
+  const slots = [...rows.values()].sort(([a], [b]) => b.isCanary - a.isCanary);
   for (const slot of slots) slot.sort((a, b) => Date.parse(a.created) - Date.parse(b.created));
   // If some slots are hidden, they should be the healthy ones.
   const isRunning = (slot) => stateOf(slot.at(-1)) === "running";
@@ -89,6 +95,7 @@ export function Timeline({ service, tasks }) {
   const end = tasks.reduce((most, task) => Math.max(most, Date.parse(task.since) + 1000), Date.now());
   const start = Math.max(first, end - minutes * 60000);
   const percent = (at) => (100 * (Date.parse(at) - start)) / (end - start);
+  const unknownPercent = knownSince ? Math.min(100, percent(knownSince)) : 100;
   return html`<section>
     ${service.update && html`<${Progress} update=${service.update} tasks=${tasks} />`}
     ${filter}
@@ -101,8 +108,8 @@ export function Timeline({ service, tasks }) {
         </div>
         <div class="track axis"><span>${time(start)}</span><span>${time((start + end) / 2)}</span><span>now</span></div>
       </div>
-      ${shown.map((slot) => html`<${Slot} key=${rowOf(slot[0])} tasks=${slot} percent=${percent} onChoose=${setChosen} />`)}
-      <${Legend} />
+      ${shown.map((slot) => html`<${Slot} key=${rowOf(slot[0])} tasks=${slot} ...${{ percent, unknownPercent }} onChoose=${setChosen} />`)}
+      <${Legend} hasUnknown=${unknownPercent > 0} />
     </div>
     ${shown.length ? more : html`<${Empty}>No task matches.<//>`}
     <p class="muted">Each bar is a task. Select one to see why it started there, and why it ended.</p>

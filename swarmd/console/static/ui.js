@@ -12,6 +12,10 @@ export const number = (value) => (value >= 100 ? Math.round(value).toLocaleStrin
 export const count = (n, noun) => `${n.toLocaleString("en")} ${noun}${n === 1 ? "" : "s"}`;
 export const href = (...parts) => `#/${parts.map(encodeURIComponent).join("/")}`;
 
+const BUILT_IMAGE = /^swarmd\.invalid\/[^/]+\/([^:]+:)\w+-(\w{12})\w{52}$/;
+/** An image that swarmd has built becomes its service and twelve digits. Other texts stay. */
+export const shortenBuilt = (text) => text.replace(BUILT_IMAGE, "$1$2");
+
 export function bytes(value) {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10));
   return `${number(value / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
@@ -32,6 +36,7 @@ export const day = (value) => value.slice(0, 10);
 export function duration(ms) {
   const seconds = Math.round(ms / 1000);
   if (seconds < 120) return `${number(ms / 1000)} s`;
+  if (seconds >= 2 * 86400) return `${Math.round(seconds / 86400)} days`;
   return seconds < 7200 ? `${Math.round(seconds / 60)} min` : `${number(seconds / 3600)} h`;
 }
 
@@ -117,7 +122,7 @@ export function Table({ rows, columns, empty }) {
   return html`<div class="card flush"><table>
     <thead><tr>${entries.map(([title]) => html`<th scope="col">${title}</th>`)}</tr></thead>
     <tbody>${shown.map((row) => html`<tr key=${row.id}>
-      ${entries.map(([title, cell]) => html`<td data-title=${title}>${cell(row) || null}</td>`)}
+      ${entries.map(([title, cell]) => html`<td key=${title} data-title=${title}>${cell(row) || null}</td>`)}
     </tr>`)}</tbody>
   </table></div>${more}`;
 }

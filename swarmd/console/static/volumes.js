@@ -1,5 +1,6 @@
 // The volumes of all nodes, their moves, backups and restores, and what is wrong with the backups.
 import { call, useLoaded } from "./api.js";
+import { hasEnded, listSlots, Slots } from "./slots.js";
 import {
   Alert, Badge, byName, bytes, count, Heading, html, includes, Loading, NodeLink, Search, ServiceLink, Table, time,
   useFirst, useState,
@@ -10,7 +11,6 @@ const TONES = { "in use": "good", idle: "plain", done: "good", failed: "bad" };
 const key = (volume) => `${volume.NodeID}/${volume.Name}`;
 const hostname = (one) => one.Hostname || one.NodeID;
 const when = (value) => value && html`<time>${time(value)}</time>`;
-const hasEnded = ({ Phase }) => Phase === "done" || Phase === "failed";
 
 function Alerts({ label, texts, tone = "" }) {
   const [shown, more] = useFirst(texts, 5);
@@ -62,7 +62,7 @@ function List({ swarm, volumes, measured, empty }) {
   }} />`;
 }
 
-export function Volumes({ swarm }) {
+export function Volumes({ swarm, may }) {
   const { data, error } = useLoaded("/volumes", { everyMs: 10000 });
   const work = useLoaded("/operations", { everyMs: 2000 });
   const [search, setSearch] = useState("");
@@ -81,6 +81,9 @@ export function Volumes({ swarm }) {
     .map((one) => ({ id: one.ID, ...one })).filter((one) => includes(`${one.Title} ${one.Source} ${one.Node}`, search));
   const open = operations.filter((one) => !hasEnded(one)).sort((a, b) => (a.Phase === "queued") - (b.Phase === "queued"));
   const ended = operations.filter(hasEnded).sort((a, b) => Date.parse(b.Since) - Date.parse(a.Since));
+  const matching = volumes.filter((volume) => includes(`${volume.Name} ${hostname(volume)} ${volume.UsedBy.join(" ")}`, search));
+  const users = new Set(matching.flatMap((volume) => volume.UsedBy));
+  const slots = listSlots(swarm, work.data).filter((slot) => users.has(slot.name) || includes(`${slot.name} ${slot.node?.name ?? ""}`, search));
   const facts = data ? [count(volumes.length, "volume"), `listed ${time(data.Time)}`, measured && `measured ${time(measured.Time)}`] : [];
   return html`<${Heading} title="Volumes" facts=${facts}>${data && html`
       <${Search} label="Filter by name or node" value=${search} onChange=${setSearch} />
@@ -95,11 +98,14 @@ export function Volumes({ swarm }) {
     <${Alert} text=${failure} />
     <${Alerts} label="Missing nodes" tone="warn"
       texts=${data?.Missing.map((one) => `The volumes of ${hostname(one)} are not listed: ${one.Error}`) ?? []} />
+    <${Slots} ...${{ swarm, may, slots }} />
     <${Operations} title="Under way" timeTitle="Since" rows=${open} />
-    ${data ? html`<section aria-label="Volumes">${open.length > 0 && html`<h2>On the nodes</h2>`}
-      <${List} swarm=${swarm} measured=${measured}
-        volumes=${volumes.filter((one) => includes(`${one.Name} ${hostname(one)} ${one.UsedBy.join(" ")}`, search))}
+    ${data ? html`<section aria-label="Volumes">${open.length + slots.length > 0 && html`<h2>On the nodes</h2>`}
+      <${List} swarm=${swarm} measured=${measured} volumes=${matching}
         empty=${volumes.length ? "No volume matches." : "No node lists a named volume."} />
     </section>` : html`<${Loading} error=${error} />`}
+    ${volumes.length > 0 && may("deploy") && html`<p class="muted">
+      Only the volumes of sticky services can be backed up, restored and moved: <code>swarmd service update --sticky SERVICE</code>
+    </p>`}
     <${Operations} title="Latest operations" timeTitle="Ended" rows=${ended} />`;
 }

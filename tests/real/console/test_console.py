@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from swarmd.model.networking.devices import RESOLVER_PORT
-from tests.browser import SET_HIDDEN, checked_page, chromium, confirm, console, follow, press, sees
+from tests.browser import SET_HIDDEN, checked_page, confirm, console, follow, press, sees
 from tests.real.swarm import LONGEST_S, SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real
@@ -43,12 +43,6 @@ def swarm(hosts: RealSwarm) -> RealSwarm:
     hosts.reset()
     hosts.form(managers=3)
     return hosts
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    with chromium() as launched:
-        yield launched
 
 
 @pytest.fixture
@@ -328,7 +322,7 @@ def update_and_roll_back(page: Page) -> None:
     press(page, "Show plan")
     confirm(page, "one → two", "Update")
     sees(page, "update completed")
-    press(page, "Roll back")
+    press(page, "Roll back to the previous settings")
     confirm(page, "two → one", "Roll back")
     sees(page, "rollback completed")
     sees(page, "3 of 3 up to date")

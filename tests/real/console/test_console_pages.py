@@ -2,16 +2,13 @@
 
 import asyncio
 import colorsys
-import contextlib
 import re
-import threading
 import time
-from collections.abc import AsyncIterator, Iterator
-from pathlib import Path
+from collections.abc import AsyncIterator
 
 import pytest
 from msgspec.structs import replace
-from playwright.sync_api import Browser, Locator, Page, expect
+from playwright.sync_api import Locator, Page, expect
 
 from swarmd.health.problem import Problem, Topic
 from swarmd.model.assignment import LogBatch, LogMessage
@@ -25,8 +22,7 @@ from swarmd.ports import Volume
 from swarmd.store.entry import PatchTask, PutNode, PutTask
 from swarmd.volumes.phases import advance
 from swarmd.wire.swarm import Standing
-from tests.browser import SET_HIDDEN, checked_page, chromium, confirm, console, follow, press, sees
-from tests.real.swarm import LONGEST_S
+from tests.browser import SET_HIDDEN, confirm, follow, press, sees
 from tests.unit.api.backed_up import backed_up, good, operation
 from tests.unit.api.fake_cluster import service, worker
 from tests.unit.console.parts import add_token, canary, has_problems
@@ -45,38 +41,6 @@ COUNT_CALLS = """() => {
     window.calls = 0;
     window.fetch = (...all) => (calls++, original(...all));
 }"""
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Browser]:
-    with chromium() as launched:
-        yield launched
-
-
-@pytest.fixture
-def swarm(tmp_path: Path) -> Iterator[Simulated]:
-    made, stack = Simulated(tmp_path), contextlib.AsyncExitStack()
-    thread = threading.Thread(target=made.loop.run_forever)
-    thread.start()
-    try:
-        made.run(stack.enter_async_context(made.serving()))
-        yield made
-    finally:
-        made.loop.call_soon_threadsafe(made.has_leader.set)
-        made.run(stack.aclose())
-        made.loop.call_soon_threadsafe(made.loop.stop)
-        thread.join()
-        made.loop.close()
-
-
-@pytest.fixture
-def page(browser: Browser, swarm: Simulated) -> Iterator[Page]:
-    """The overview, with a clock that the test can advance."""
-    with console(swarm.host) as served, checked_page(browser, LONGEST_S) as opened:
-        opened.clock.install()
-        opened.goto(served.url)
-        sees(opened, "1 node")
-        yield opened
 
 
 def row(page: Page, text: str) -> Locator:

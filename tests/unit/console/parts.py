@@ -16,9 +16,11 @@ from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.message import Request, Response
 from swarmd.defaults import AS_HEADER
 from swarmd.engine.version import NEWEST_API
+from swarmd.errors import SwarmError
 from swarmd.health.find import Found
 from swarmd.health.problem import Problem
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.storage.operation import Backup
 from swarmd.ports import Volume
 from swarmd.store.view import View
 from tests.unit.api.fake_cluster import Api, FakeCluster, service
@@ -44,6 +46,8 @@ class Daemon:
         self.engine_paths: set[str] = set()
         #: by node; the other nodes do not answer
         self.volumes: dict[str, list[Volume]] = {"n1": []}
+        #: by slot
+        self.saved: dict[str, list[Backup]] = {}
         #: routes that it is too old for
         self.unknown: set[str] = set()
 
@@ -54,6 +58,10 @@ class Daemon:
             for node, volumes in self.volumes.items()
         }
         return self.volumes if with_sizes else unmeasured, {}
+
+    async def backups(self, _view: View, slot: str) -> tuple[str, list[Backup]]:
+        """As `Catalog` does."""
+        return slot.partition(".")[0], self.saved.get(slot, [])
 
     @contextlib.asynccontextmanager
     async def serving(self) -> AsyncIterator["Daemon"]:
@@ -92,14 +100,16 @@ class Daemon:
         return stream
 
     async def _answer(self, name: str, request: Request) -> Response:
-        if request.path in self.engine_paths:
-            return respond.json({})
+        if request.path in self.engine_paths or name in _CANNED.keys() - self.unknown:
+            return respond.json(_CANNED.get(name, {}))
         if not name or name in self.unknown:
             return respond.error(404, "page not found")
-        if name == "swarm_volumes":
-            return await VolumeHandlers(self.cluster.view, lambda: self, None).of_nodes(request)
-        if name in _CANNED:
-            return respond.json(_CANNED[name])
+        if name in ("swarm_volumes", "backup_list"):
+            handlers = VolumeHandlers(self.cluster.view, lambda: self, self).handlers()
+            try:
+                return await handlers[name](request)
+            except SwarmError as error:
+                return respond.refusal(error)
         if name.startswith("network_"):
             return await self.api.nouns.forwarder.run(f"cluster_{name}", request)
         return await self.api.front.answer(name, request)

@@ -40,7 +40,7 @@ async def test_no_route_reaches_the_daemon_without_a_session(
     client, statuses = local.access._client, []
     console = Console(client, local.access, Feed(client), Volumes(client))
     for route in console.application().router.routes():
-        path = route.resource.canonical.replace("{id}", "x")
+        path = route.resource.canonical.replace("slots/{id}", "slots/x.1").replace("{id}", "x")
         if path.startswith("/stream/"):
             async with local.page.stream(path.removeprefix("/stream")) as stream:
                 statuses.append((await stream.receive_json())["status"])

@@ -13,7 +13,7 @@ from tests.unit.console.test_access import logged_in
 from tests.unit.console.test_limits import create, limited
 
 
-async def test_the_last_deployments_ask_only_the_stacks_that_have_one(
+async def test_the_last_deployments_have_one_row_and_one_request_for_each_stack(
     daemon: Daemon, page: Page
 ) -> None:
     for stack in "gfedcba":
@@ -22,7 +22,7 @@ async def test_the_last_deployments_ask_only_the_stacks_that_have_one(
     daemon.cluster.now += 60 * 10**9
     await create(daemon, "a", "db")
     found = await page.ok("/api/deployments")
-    assert [f"{one['Stack']}{one['Number']}" for one in found] == ["a2", "a1", "b1", "c1", "d1"]
+    assert [f"{one['Stack']}{one['Number']}" for one in found] == ["a2", "b1", "c1", "d1", "e1"]
     assert sum(one.path.endswith("/revisions") for one in daemon.requests) == 5
 
 
@@ -48,6 +48,8 @@ async def test_a_limited_user_gets_only_its_deployments_backups_routes_and_runs(
     assert await page.ok("/api/backups") == []
     assert await page.status("/api/services/shop_web/runs") == 200
     assert await page.status("/api/services/bank_web/runs") == 404
+    assert len((await page.ok("/api/services/shop_web/timeline"))["deployments"]) == 1
+    assert await page.status("/api/services/bank_web/timeline") == 404
 
 
 @pytest.mark.slow

@@ -1,0 +1,115 @@
+"""Backs up, restores and moves the data of a sticky slot, and cancels such operations.
+
+The daemon's dry run is the plan.  Its version is a digest of what it would stop and replace, so an
+operation is refused if that has changed since the user saw it.
+"""
+
+import hashlib
+import logging
+from typing import Annotated, Literal
+
+import msgspec
+
+from swarmd.console.client import ID, Client, HttpError, Json
+from swarmd.model.user import User
+
+log = logging.getLogger(__name__)
+
+_PATH = "/swarmd/operations"
+_PLANNED_FIELDS = ("Source", "Node", "Volumes", "Sharers", "StopsTask")
+#: A slot's name that is safe in a path.
+SLOT = rf"{ID}\.[1-9][0-9]{{0,8}}"
+
+
+class SlotChange(msgspec.Struct, frozen=True, kw_only=True):
+    """What a page asks for."""
+
+    action: Literal["backup", "restore", "move"]
+    slot: Annotated[str, msgspec.Meta(pattern=rf"\A{SLOT}\Z")]
+    #: the leader chooses if it is empty
+    node: str = ""
+    #: the id of the backup to restore
+    backup: str = ""
+    version: str = ""
+
+
+class Cancellation(msgspec.Struct, frozen=True, kw_only=True):
+    """The end of an operation that is queued or under way."""
+
+    id: Annotated[str, msgspec.Meta(pattern=rf"\A{ID}\Z")]
+
+
+async def list_slots(client: Client) -> Json:
+    """List the homes, losses and latest operations of the slots that the client may see."""
+    found = await client.get(_PATH)
+    return {key: found.get(key, []) for key in ("Homes", "Losses", "Operations")}
+
+
+async def list_backups(client: Client, slot: str) -> list[Json]:
+    """List a slot's backups, oldest first."""
+    backups: list[Json] = await client.get("/swarmd/backups", {"of": slot})
+    return backups
+
+
+async def plan(client: Client, _user: User, change: SlotChange) -> Json:
+    """Describe how the operation would begin."""
+    return (await _prepare(client, change))[1]
+
+
+async def apply(client: Client, user: User, change: SlotChange) -> None:
+    """Queue an operation that was planned, for the node that the plan has named."""
+    if not change.version:
+        raise HttpError(400, "Plan the change first, and send the plan's version.")
+    request, planned = await _prepare(client, change)
+    if planned["version"] != change.version:
+        raise HttpError(409, f"The plan for {change.slot} has changed. Cancel and start again.")
+    await client.post(_PATH, request)
+    log.info("%s requested the %s of %s", user.name, change.action, change.slot)
+
+
+async def plan_cancellation(client: Client, _user: User, cancellation: Cancellation) -> Json:
+    """Raises HttpError if the operation has ended."""
+    for operation in (await list_slots(client))["Operations"]:
+        if operation["ID"] == cancellation.id and operation["Phase"] not in ("done", "failed"):
+            return {"differences": [], "notes": ""}
+    raise HttpError(409, "This operation has already ended. Close this dialog to see how.")
+
+
+async def cancel(client: Client, user: User, cancellation: Cancellation) -> None:
+    """End an operation.  The API would also agree if it had replaced the data by now."""
+    await plan_cancellation(client, user, cancellation)
+    await client.delete(f"{_PATH}/{cancellation.id}")
+    log.info("%s cancelled the operation %s", user.name, cancellation.id)
+
+
+async def _prepare(client: Client, change: SlotChange) -> tuple[Json, Json]:
+    """Return the request for the daemon, and the plan for the page."""
+    request: Json = {"Action": change.action, "Slot": change.slot, "Node": change.node}
+    backup, is_home_down = None, False
+    if change.action == "restore":
+        backup = await _find_backup(client, change)
+        homes = (await list_slots(client))["Homes"]
+        is_home_down = (change.slot, "down") in ((home["Slot"], home["State"]) for home in homes)
+        request |= {"Backup": backup["ID"], "Mode": backup["Mode"], "IfLost": is_home_down}
+    answer = await client.post(_PATH, request, {"dry-run": "1"})
+    operation = answer["Operation"]
+    if not operation["Node"]:
+        raise HttpError(409, f"The {operation['Title']} would be {operation['Text']}.")
+    if change.action != "backup":
+        request["Node"] = answer.get("NodeID") or operation["Node"]  # no id before 0.4
+    facts = [request, *(operation.get(field) for field in _PLANNED_FIELDS)]
+    return request, {
+        "differences": [],
+        "notes": "\n".join(answer["Warnings"]),
+        "operation": operation,
+        "backup": backup,
+        "isHomeDown": is_home_down,
+        "version": hashlib.sha256(msgspec.json.encode(facts)).hexdigest(),
+    }
+
+
+async def _find_backup(client: Client, change: SlotChange) -> Json:
+    for backup in await list_backups(client, change.slot):
+        if backup["ID"] == change.backup:
+            return backup
+    raise HttpError(404, f"{change.slot} has no such backup. Choose one from its list.")

@@ -1,0 +1,142 @@
+// The data of sticky slots, and the dialogs that back it up, restore it and move it.
+import { useLoaded } from "./api.js";
+import { ChangeButton } from "./plan.js";
+import { Alert, Badge, byName, bytes, duration, Empty, html, Loading, NodeLink, ServiceLink, Table, time } from "./ui.js";
+
+const REFRESH_MS = 3000;
+
+export const hasEnded = ({ Phase }) => Phase === "done" || Phase === "failed";
+const findService = (swarm, slotName) => swarm.services.find((service) => service.name === slotName.split(".")[0]);
+const describeBackup = ({ Time }) => `${time(Time)} (${duration(Math.max(0, Date.now() - Date.parse(Time)))} ago)`;
+
+/** `data` is the answer of `/slots` or `/operations`. A slot that has lost its home has no `node`. */
+export function listSlots(swarm, { Homes = [], Losses = [], Operations = [] } = {}) {
+  const services = new Map(swarm.services.map((service) => [service.name, service]));
+  const operations = Map.groupBy(Operations, (operation) => operation.Slot);
+  const homes = new Map([...Losses.map((loss) => [loss.Slot]), ...Homes.map((home) => [home.Slot, home.NodeID])]);
+  return [...homes].map(([name, nodeId]) => ({
+    id: name, name, node: swarm.byId.get(nodeId), service: services.get(name.split(".")[0]), operations: operations.get(name) ?? [],
+  })).filter((slot) => slot.service).sort(byName);
+}
+
+function Stop({ swarm, operation: { Slot, Sharers = [], StopsTask }, period }) {
+  const tasks = swarm.tasks.filter((task) => ["starting", "running"].includes(task.state)
+    && (task.name === Slot || Sharers.includes(task.service.name)));
+  if (!StopsTask) return html`<p>Nothing stops.</p>`;
+  if (!tasks.length) return html`<p>${Slot} does not run now, and cannot start ${period}.</p>`;
+  const clauses = [...Map.groupBy(tasks, (task) => task.service)].map(([service, own]) =>
+    (own.length < service.running ? `${own.map((task) => task.name).join(", ")} will stop` : `${service.name} will be down`));
+  return html`<p class="alert warn">${clauses.join(" and ")} ${period}.</p>`;
+}
+
+const describeData = ({ Slot, Volumes }) =>
+  `the data of ${Slot}${Volumes.length ? ` (${Volumes.length > 1 ? "volumes" : "volume"} ${Volumes.join(", ")})` : ""}`;
+
+const BackupPlan = ({ swarm, operation }) => html`
+  <p>${operation.Node} saves ${describeData(operation)} in the swarm's repository.</p>
+  <${Stop} ...${{ swarm, operation }} period="until the copy is complete" />`;
+
+const MovePlan = ({ swarm, operation }) => html`
+  <p>This copies ${describeData(operation)} from ${operation.Source} to <b>${operation.Node}</b>, which becomes its home.</p>
+  <${Stop} ...${{ swarm, operation }} period="while the last changes are copied" />
+  <p>${operation.Source} keeps the old copy.</p>`;
+
+function RestorePlan({ swarm, operation, backup, isHomeDown }) {
+  const { Slot, Source, Node } = operation;
+  return html`<p class="alert">This replaces ${describeData(operation)} with the backup of ${describeBackup(backup)}. ${
+      Slot} will lack all that was written since.</p>
+    <${Stop} ...${{ swarm, operation }} period="while its volumes are switched" />
+    ${Source === Node ? html`<p>The present data stays on ${Node}, in volumes named <code>NAME-before-TIME</code>.</p>`
+      : html`<p><b>${Node}</b> becomes its home. ${Source && `The present data stays on ${Source}.`}</p>`}
+    ${isHomeDown && html`<p>${Source} is down. If it returns first, the restore is given up.</p>`}`;
+}
+
+const NodeChoice = ({ swarm, slot, usual }) => html`<label>Node<select name="node">
+  <option value="">${usual}</option>
+  ${swarm.nodes.filter((node) => node !== slot.node && node.state === "ready" && node.availability === "active")
+    .map((node) => html`<option key=${node.id} value=${node.id}>${node.name}</option>`)}
+</select></label>`;
+
+function BackupChoice({ slot }) {
+  const { data, error } = useLoaded(`/slots/${slot.name}/backups`);
+  if (!data) return html`<${Loading} error=${error} />`;
+  if (!data.length) return html`<${Empty}>${slot.name} has no backup in the swarm's repository.<//>`;
+  return html`<label>Backup<select name="backup">${data.toReversed().map((backup) => html`
+    <option key=${backup.ID} value=${backup.ID}>${describeBackup(backup)}, ${bytes(backup.SizeBytes)}, ${backup.Mode}</option>`)}
+  </select></label>`;
+}
+
+const SlotButton = ({ swarm, slot, action, Plan, ...rest }) => html`<${ChangeButton} ...${rest}
+  title="${rest.verb} ${slot.name}" endpoint="/api/slots" build=${(values) => ({ action, slot: slot.name, ...values })}
+  effect=${(plan) => html`<${Plan} swarm=${swarm} ...${plan} />`} />`;
+
+const BackupButton = (props) => html`<${SlotButton} ...${props} verb="Back up" action="backup" Plan=${BackupPlan} />`;
+
+const MoveButton = (props) => html`<${SlotButton} ...${props} verb="Move" action="move" Plan=${MovePlan}>
+  <${NodeChoice} ...${props} usual="Let swarmd choose" />
+<//>`;
+
+const isAtHome = ({ node }) => Boolean(node) && node.state !== "down";
+
+const RestoreButton = (props) => html`<${SlotButton} ...${props} verb="Restore" action="restore" Plan=${RestorePlan} isDangerous>
+  <${BackupChoice} slot=${props.slot} />
+  <${NodeChoice} ...${props} usual=${isAtHome(props.slot) ? `${props.slot.node.name}, its home` : "Let swarmd choose"} />
+<//>`;
+
+const CancelButton = ({ operation }) => html`<${ChangeButton} kind="link" label="Stop the ${operation.Action}" verb="Stop it"
+  title="Stop the ${operation.Title}" endpoint="/api/cancel" build=${() => ({ id: operation.ID })}
+  effect="${operation.Slot} goes on with the data that it had." />`;
+
+/** The button for a problem that is a slot's failed or overdue backup; otherwise nothing. */
+export function offerBackup(swarm, may, problem) {
+  const [, name] = problem.key.match(/^backup\/(.+\.\d+)\/backup$/) ?? [];
+  const service = name && findService(swarm, name);
+  return service && may("deploy", service) && html`<${BackupButton} swarm=${swarm} slot=${{ name }} label="Back up now" />`;
+}
+
+/** For the plan of a drain: a move for each slot that would wait for the node. */
+export function MoveOffer({ swarm, may, slots, onApplied }) {
+  const movable = slots.filter((slot) => isAtHome(slot) && may("deploy", slot.service));
+  return slots.length > 0 && html`<section class="card">
+    <p>This node has the data of ${slots.map((slot) => slot.name).join(", ")}, which cannot run elsewhere without it. ${
+      !slots.every(isAtHome) ? "The node is down, so only a restore can bring it to another."
+      : movable.length < slots.length ? "Ask an administrator to move the data first."
+      : "Move the data first, and drain the node when that is done."}</p>
+    <div class="row">${movable.map((slot) => html`
+      <${MoveButton} key=${slot.name} ...${{ swarm, slot, onApplied }} kind="primary" label="Move ${slot.name}" />`)}</div>
+  </section>`;
+}
+
+/** An operation that has not ended, or else the newest. */
+function describeLatest({ operations }) {
+  const [latest] = operations.filter((operation) => operation.Action !== "prune")
+    .sort((a, b) => hasEnded(a) - hasEnded(b) || Date.parse(b.Since) - Date.parse(a.Since));
+  if (!latest) return null;
+  const tone = { done: "good", failed: "bad" }[latest.Phase] ?? "warn";
+  return html`<div><${Badge} text="${latest.Action} ${hasEnded(latest) || latest.Phase === "queued" ? latest.Phase : "under way"}" tone=${tone} />
+    ${" "}${latest.Text === latest.Phase ? time(latest.Since) : latest.Text.replace(/^failed: /, "")}
+    ${latest.Warnings?.map((text) => ` Warning: ${text}.`)}</div>`;
+}
+
+export function Slots({ swarm, may, slots, error }) {
+  const buttons = (slot) => may("deploy", slot.service) && html`<div class="links">
+    ${isAtHome(slot) && html`<${BackupButton} ...${{ swarm, slot }} kind="link" />`}
+    <${RestoreButton} ...${{ swarm, slot }} kind="link" />
+    ${isAtHome(slot) && swarm.nodes.length > 1 && html`<${MoveButton} ...${{ swarm, slot }} kind="link" />`}
+    ${slot.operations.filter((operation) => !hasEnded(operation)).map((operation) => html`<${CancelButton} key=${operation.ID} operation=${operation} />`)}
+  </div>`;
+  return html`<${Alert} text=${error && `Moves and backups cannot be loaded. ${error}`} />
+    ${slots.length > 0 && html`<section aria-label="Data"><${Table} rows=${slots} columns=${{
+      "Data of": (slot) => html`<${ServiceLink} service=${slot.service} text=${slot.name} />`,
+      Home: (slot) => html`<div>${slot.node && html`<${NodeLink} node=${slot.node} />`} ${
+        !isAtHome(slot) && html`<${Badge} text=${slot.node ? "down" : "lost"} tone="bad" />`}</div>`,
+      Latest: describeLatest,
+      Actions: buttons,
+    }} /></section>`}`;
+}
+
+/** `{slots, error}` for `Slots`. No request is made unless `isNeeded`. */
+export function useSlots(swarm, isNeeded, isShown) {
+  const { data, error } = useLoaded(isNeeded && "/slots", { everyMs: REFRESH_MS });
+  return isNeeded ? { slots: listSlots(swarm, data).filter(isShown), error } : { slots: [] };
+}

@@ -1,0 +1,114 @@
+"""What the console shows of an outage, and its buttons for a service's data, in Chromium."""
+
+import re
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from swarmd.model.cluster import HOUR
+from swarmd.model.storage.operation import Action, Phase
+from swarmd.model.task import VACATED
+from swarmd.store.entry import PutNode
+from tests.browser import confirm, follow, press, sees
+from tests.unit.api.backed_up import backed_up, good, operation
+from tests.unit.api.fake_cluster import service, worker
+from tests.unit.console.parts import release
+from tests.unit.console.simulated import DAY, GIB, Simulated
+from tests.unit.console.test_timeline import MINUTE, create_web, end_first_slot
+
+pytestmark = pytest.mark.real
+
+#: An hour, with an outage that began in its middle and lasted four minutes.
+OUTAGE = {
+    "Cores": [0.5] * 61,
+    "MemoryBytes": [GIB] * 61,
+    "Connections": [],
+    "Requests": [4] * 61,
+    "Answers": [240] * 60 + [0],
+    "Errors": [0] * 31 + [240] * 4 + [0] * 26,
+    "LatencyP50Ms": [25] * 61,
+    "LatencyP95Ms": [50] * 31 + [None] * 4 + [1600, 400] + [100] * 23 + [None],
+    "OOMKills": [0] * 40 + [9, 5] + [0] * 19,
+}
+
+
+def list_open_operations(swarm: Simulated) -> list[str]:
+    return sorted(swarm.cluster.view().open_operations())
+
+
+def test_charts_show_an_outage_beside_the_release_that_caused_it(
+    swarm: Simulated, page: Page, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for key, values in OUTAGE.items():
+        monkeypatch.setitem(DAY, key, values)
+    spec = service(Labels={"swarmd.route": "shop.test:80"}, UpdateConfig={"Order": "start-first"})
+    swarm.run(swarm.api.create(spec))
+    swarm.run(swarm.cluster.settle())
+    swarm.cluster.now += 2 * HOUR
+    swarm.run(release(swarm, "web", f"swarmd.invalid/shop/web:amd64-{'a' * 64}"))
+    swarm.cluster.now += 30 * MINUTE
+    follow(page, "web")
+    charts = page.get_by_role("figure")
+    expect(charts).to_contain_text(["Requests", "Errors0%", "≤ 100 ms", "CPU", "14 OOM kills"])
+    expect(charts).to_have_count(5)
+    errors = charts.nth(1)
+    expect(errors).to_contain_text(re.compile("960 of 14,400 requests failed.*peak 100%"))
+    expect(errors.locator(".bad polyline")).to_have_attribute("points", re.compile("^50,98 "))
+    assert 40 < float(errors.locator(".deployment").get_attribute("x1")) <= 50
+    sees(page, f"updated to web:{'a' * 12})")
+    page.get_by_label("Range of the charts").select_option("Last 15 minutes")
+    expect(errors).to_contain_text("0 of 3,360 requests failed")
+    expect(charts.locator(".bad polyline, .deployment, .kill")).to_have_count(0)
+    press(page, "Roll back to busybox:latest")
+    confirm(page, f"web:{'a' * 12} → busybox:latest", "Roll back")
+
+
+def test_the_timeline_has_deleted_tasks_and_marks_no_planned_stop(
+    swarm: Simulated, page: Page
+) -> None:
+    swarm.run(create_web(swarm))
+    swarm.run(end_first_slot(swarm, "exit 3", *[VACATED] * 5))
+    follow(page, "web")
+    bars = page.locator(".track button")
+    expect(bars).to_have_class(["old mark", *["old"] * 5, "new", "new"])
+    expect(page.locator(".unknown")).to_have_count(0)
+    bars.first.press("Enter")
+    expect(page.get_by_role("dialog")).to_contain_text("failed on host-n1: exit 3")
+
+
+def test_a_drain_says_what_will_be_down_and_offers_to_move_its_data(
+    swarm: Simulated, page: Page
+) -> None:
+    swarm.run(backed_up(swarm.api))
+    swarm.run(swarm.cluster.commit(PutNode(record=worker("n2"))))
+    follow(page, "host-n1")
+    press(page, "Drain")
+    dialog = page.get_by_role("dialog")
+    expect(dialog).to_contain_text("db will be down.")
+    expect(dialog.locator(".danger")).to_have_text("Drain")
+    press(page, "Move db.1")
+    press(page, "Show plan")
+    expect(dialog.last).to_contain_text(re.compile("from host-n1 to host-n2.*db.1 will stop while"))
+    dialog.last.get_by_role("button", name="Move", exact=True).click()
+    expect(dialog).to_have_count(0)
+    sees(page, "move queued")
+    assert list_open_operations(swarm) == ["db.1/move"]
+    assert swarm.cluster.view().node("n1").spec.availability == "active"
+    press(page, "Stop the move")
+    confirm(page, "db.1 goes on with the data that it had.", "Stop it")
+    assert list_open_operations(swarm) == []
+
+
+def test_a_failed_backup_is_repeated_and_a_good_one_restored(swarm: Simulated, page: Page) -> None:
+    swarm.run(backed_up(swarm.api))
+    now = swarm.cluster.now
+    swarm.saved["db.2"] = [good(now - 30 * HOUR)]
+    swarm.run(swarm.cluster.commit(operation(Action.BACKUP, Phase.FAILED, now, problem="no room")))
+    press(page, "Back up now")
+    confirm(page, "db.1 will stop until the copy is complete.", "Back up")
+    follow(page, "Volumes")
+    press(page, "Restore")
+    expect(page.get_by_role("dialog")).to_contain_text("30 h ago")
+    press(page, "Show plan")
+    confirm(page, "This replaces the data of db.2 (volume data-2) with the backup of", "Restore")
+    assert list_open_operations(swarm) == ["db.1/backup", "db.2/restore"]
