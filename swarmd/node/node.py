@@ -53,7 +53,7 @@ from swarmd.peers.listener import PeerListener
 from swarmd.peers.manager_picker import ManagerPicker
 from swarmd.peers.pool import ConnectionPool
 from swarmd.peers.trust import Trust
-from swarmd.ports import Address, Connection, Credentials, Peer, Seconds
+from swarmd.ports import Address, Connection, Peer, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.routes.samples import ProxyCalls, read_samples
 from swarmd.store.view import View
@@ -83,7 +83,7 @@ class Node:
         #: the leader's newest message; None before the first session
         self.session: SessionMessage | None = None
         self._ports, self._settings, self._hooks = ports, settings, hooks
-        own, credentials = self._own, self._credentials
+        own, credentials = self._own, lambda: self.identity.credentials
         self._writer = IdentityWriter(identity, own, ports, self._describe_anew)
 
         # Each part is made after those that it calls.  What it reports goes to a method of the node.
@@ -158,13 +158,17 @@ class Node:
                 on_local=self._on_local,
                 on_engine=self._on_engine,
                 on_standalone=self._on_standalone,
-                before_removal=self.keeper.before_removal,
+                before_removal=self._before_removal,
                 list_faults=partial(list_faults, ports, self.planes),
             ),
             settings.agent,
             node_id=identity.node_id,
             cluster_id=identity.cluster_id,
         )
+
+    async def _before_removal(self, container_id: str) -> None:
+        await self.take_overs.own.before_removal(container_id)
+        await self.keeper.before_removal(container_id)
 
     def _new_role_watcher(self) -> RoleWatcher:
         hooks = RoleWatcherHooks(
@@ -189,9 +193,6 @@ class Node:
 
     def _own(self) -> Identity:
         return self.identity
-
-    def _credentials(self) -> Credentials:
-        return self.identity.credentials
 
     def _manager(self) -> Manager | None:
         return self.manager

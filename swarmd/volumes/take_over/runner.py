@@ -15,8 +15,9 @@ from swarmd.errors import ConflictError, EngineError, PreconditionError, SwarmEr
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.tasks import convert_bugs
 from swarmd.model.base import Record
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Installation, Order, Phase, Status
-from swarmd.ports import Seconds
+from swarmd.ports import Container, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.ports.compose import ComposeContainer
 from swarmd.volumes.take_over.copies import Copies
@@ -29,6 +30,7 @@ _FILE = "take-overs"
 #: The longest that an order waits for the next phase.
 _ANSWER_TIMEOUT_S: Seconds = 1.0
 _RETRY_INTERVAL_S: Seconds = 1.0
+_INSPECT_TIMEOUT_S: Seconds = 5.0
 _MAX_REVERT_ATTEMPTS = 30
 _TIDY_INTERVAL_S: Seconds = 60.0
 #: While a copy takes longer than this, another one follows before the stop, up to a limit.
@@ -91,6 +93,11 @@ class TakeOvers:
             return found
         return replace(found, phase=before if before.is_busy else job.phase)
 
+    async def before_removal(self, container_id: str) -> None:
+        """Remember that a task has run: with a short history of tasks, nothing else will tell."""
+        for job in list(self._jobs.values()):
+            await job.note_start(container_id)
+
     async def follow(self, project: str, order: Order) -> Status:
         """Work towards the order's goal, and answer at the next phase or soon.  Raises SwarmError."""
         job = self._jobs.get(project)
@@ -109,6 +116,10 @@ class TakeOvers:
             self._jobs[project] = job
             self._bell.ring()
         return await job.follow(order.goal)
+
+
+def _has_run_on_data(container: Container) -> bool:
+    return container.has_volumes and container.started_at > 0
 
 
 class _Job:
@@ -130,6 +141,8 @@ class _Job:
         self._is_resumed = is_resumed
         self._error = "swarmd was restarted there" if is_resumed and journal.phase.is_busy else ""
         self._revert_error = ""
+        #: whether a container that is gone may have written; a restart of swarmd leaves that open
+        self._may_have_started = is_resumed and journal.phase.is_committed
         self.task: asyncio.Task[None] | None = None
 
     @property
@@ -143,6 +156,18 @@ class _Job:
 
     def has_run_again(self, containers: tuple[ComposeContainer, ...]) -> bool:
         return any(self._journal.last_starts.get(c.id) != c.started_at for c in containers)
+
+    async def note_start(self, container_id: str) -> None:
+        if self._may_have_started or not self.phase.is_committed:
+            return
+        try:
+            async with asyncio.timeout(_INSPECT_TIMEOUT_S):
+                found = await self._ports.engine.inspect_container(container_id)
+        except (EngineError, TimeoutError):
+            self._may_have_started = True
+        else:
+            if found and found.labels.get(NAMESPACE_LABEL) == self._project:
+                self._may_have_started |= _has_run_on_data(found)
 
     async def follow(self, goal: Phase) -> Status:
         self._goal = max(self._goal, goal, key=_GOALS.index)
@@ -158,7 +183,7 @@ class _Job:
             done_bytes=self._copies.done_bytes,
             total_bytes=self._copies.total_bytes,
             kept=tuple(self._copies.kept.values()),
-            has_started=any(task.has_volumes and task.started_at > 0 for task in tasks),
+            has_started=self._may_have_started or any(map(_has_run_on_data, tasks)),
             error=self._error,
             revert_error=self._revert_error,
         )
