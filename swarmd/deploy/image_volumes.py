@@ -51,6 +51,9 @@ def look_up_volumes(
     found = {}
     for short, service in loaded.model["services"].items() if has_safeguards(client) else ():
         name, image = name_in(stack, short), service.get("image", "")
+        if former := swarm.former.get(name):
+            found[short] = tuple(find_kept(stack, former))
+            continue
         spec = swarm.services.get(name)
         if spec is None or spec["Labels"].get(IMAGE_LABEL) != image:
             spec = {"TaskTemplate": {"ContainerSpec": {"Image": image}}}

@@ -27,6 +27,7 @@ from swarmd.deploy.pulls import Logins, ProjectImages, look_up_digest, read_poli
 from swarmd.deploy.revision import Deployment, DeploymentClient, has_safeguards
 from swarmd.deploy.rollout import Rollout, plan_rollout
 from swarmd.deploy.steps import Options, send
+from swarmd.deploy.take_over.images import fetch_former_specs
 from swarmd.deploy.take_over.plan import TakeOver
 from swarmd.deploy.take_over.search import check_installations, find_origin
 from swarmd.deploy.tasks import TaskPlan, plan_tasks
@@ -254,6 +255,10 @@ def plan_project(
         client, project.name, loaded, swarm, wanted, scales=request.scales, node=request.node
     )
     loaded = unbuilt(project, tasks.loaded, swarm)
+    if not take_over:
+        is_published = functools.partial(_is_published, client, request)
+        former = fetch_former_specs(client, project.name, loaded, swarm, is_published)
+        swarm = replace(swarm, former=former)
     loaded = inherit(loaded, project.name, swarm, take_over.origin if take_over else None)
     data = plan_data(project, loaded, swarm, wanted)
     with name_missing_grants(client, builds=False):
@@ -309,13 +314,14 @@ def _plan_take_over(
         raise PreconditionError("a take-over reads a host's folders: it needs the role administer")
     if not has_safeguards(client):
         raise PreconditionError("a take-over needs swarmd 0.4: upgrade all managers")
-
-    def is_published(image: str) -> object:
-        return request.pull != PullPolicy.NEVER and look_up_digest(client, request.logins, image)
-
+    is_published = functools.partial(_is_published, client, request)
     return TakeOver(
         find_origin(client, stack, swarm, request.node, warn), loaded, swarm, is_published
     )
+
+
+def _is_published(client: Client, request: Request, image: str) -> bool:
+    return request.pull != PullPolicy.NEVER and bool(look_up_digest(client, request.logins, image))
 
 
 def plan_pull(client: Client, project: Project, request: Request) -> ProjectImages:

@@ -79,6 +79,8 @@ class ProjectImages:
             policy = self._policies[name]
             if policy is PullPolicy.ALWAYS:
                 self.lookups[name] = image
+            elif name in self._plan.swarm.former:
+                lines.append(f"{self._shorten(name)} {self._choose_by_id(name, image)}")
             elif policy is PullPolicy.MISSING:
                 choose = self._choose_first if self._is_new(name) else self._follow_pull
                 answers = self._ask(name, image, PullPolicy.NEVER) if is_mutable(image) else []
@@ -99,6 +101,18 @@ class ProjectImages:
                 self.lookups[name] = f"{image}@{digest}"
                 break
         return f"runs the {image} that {holders[0]['Hostname']} has"
+
+    def _choose_by_id(self, name: str, image: str) -> str:
+        """The tag counts on the node of the service's data, or else on Compose's former host."""
+        former = self._plan.swarm.former[name]
+        has_home = any(name in group.services and group.node_id for group in self._plan.groups)
+        origin = former["Labels"][TAKEN_FROM_LABEL]
+        for node in self._ask(name, image, PullPolicy.NEVER):
+            if "ImageID" in node and (has_home or node["Hostname"] == origin):
+                self.lookups[name] = node["ImageID"]
+                return f"runs the {image} that {node['Hostname']} has"
+        self.lookups[name] = _get_image(former)
+        return f"runs the {image} that it ran last, because no registry has that"
 
     def _follow_pull(self, name: str, image: str, holders: Sequence[Json]) -> str:
         """Only the registry's current image counts: any other may be older than the deployed one."""
@@ -155,9 +169,10 @@ class ProjectImages:
             if name not in self.lookups and not (name in unknown and self._is_new(name)):
                 continue
             image = self.lookups.get(name, tag)
-            image = tag if image.startswith("sha256:") else image  # nodes are not asked by id
+            is_id = image.startswith("sha256:")
+            image = tag if is_id else image  # nodes are not asked by id
             nodes = [n for n in self._ask(name, image, PullPolicy.NEVER) if "IsSilent" not in n]
-            may_pull = self._policies[name] is not PullPolicy.NEVER
+            may_pull = self._policies[name] is not PullPolicy.NEVER and not is_id
             if nodes and may_pull and not any("ImageID" in node for node in nodes):
                 messages.progress(one_line(f"Pulling {tag} for {self._shorten(name)}"))
                 nodes = self._ask(name, image, PullPolicy.MISSING, nodes[0]["Hostname"])

@@ -8,7 +8,7 @@ A home's label does not say which volumes went with it, so it never decides betw
 
 import posixpath
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from swarmd.compose.convert import StackSpecs
@@ -55,6 +55,8 @@ class Swarm:
     explain_hidden: Callable[[str], str] = lambda _name: ""
     #: whether all nodes can keep a project's files in volumes
     takes_folders: Callable[[], bool] = lambda: False
+    #: the last specs of removed services whose images are found only by their ids
+    former: Mapping[str, Spec] = field(default_factory=dict)
 
     def explain_doubt(self, volume: str, node_ids: Collection[str]) -> str:
         """Why one of these nodes may have a volume that the list lacks; empty if none can."""

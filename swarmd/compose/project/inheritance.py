@@ -2,7 +2,7 @@
 
 its host name, under which it may have filed its data    while it has one replica
 a preference for the node that has its image             until its image or replicas change
-copies of that image between nodes                       until its image changes
+copies of that image between nodes                       until its image changes, also after `down`
 """
 
 import copy
@@ -36,6 +36,9 @@ def inherit(loaded: Loaded, stack: str, swarm: Swarm, origin: Origin | None) -> 
                 replicas = deployed["Mode"].get("Replicated", {}).get("Replicas")
                 stays = PREFER in labels and replicas == _count_replicas(service)
                 _keep_image(service, running, labels[TAKEN_FROM_LABEL], stays=stays)
+        elif former := swarm.former.get(name_in(stack, name)):
+            image_id = former["TaskTemplate"]["ContainerSpec"]["Image"]
+            _keep_image(service, image_id, former["Labels"][TAKEN_FROM_LABEL], stays=False)
         elif origin and (containers := origin.list_replicas(name)):
             _keep_image(service, image, origin.host, stays=_count_replicas(service) is not None)
             has_data = any(use.has_data for use in origin.list_uses([name]))

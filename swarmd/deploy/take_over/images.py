@@ -1,0 +1,67 @@
+"""Finds the images of a taken-over project again after `down`.
+
+One that no registry has is copied between nodes by its id, without its tag.  Once its service is
+removed, only the stack's revisions know which id the tag stood for.
+"""
+
+import functools
+import itertools
+from collections.abc import Callable
+
+from swarmd import compose
+from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.project.data import Swarm
+from swarmd.compose.project.inheritance import TAKEN_FROM_LABEL
+from swarmd.compose.relations import name_in
+from swarmd.deploy.revision import has_safeguards
+from swarmd.model.storage.volumes import Spec
+
+
+def fetch_former_specs(
+    client: Client,
+    stack: str,
+    loaded: compose.Loaded,
+    swarm: Swarm,
+    is_published: Callable[[str], object],
+) -> dict[str, Spec]:
+    """The last specs of the removed services whose image in the files is such a tag."""
+    services = loaded.model["services"]
+    tags = {name_in(stack, name): service.get("image", "") for name, service in services.items()}
+    missing = tags.keys() - swarm.services.keys()
+    if not (missing and has_safeguards(client)):
+        return {}
+    return {
+        name: spec
+        for name, spec in _fetch_last_specs(client, stack, missing).items()
+        if TAKEN_FROM_LABEL in spec["Labels"] and spec["Labels"].get(IMAGE_LABEL) == tags[name]
+        if spec["TaskTemplate"]["ContainerSpec"]["Image"].startswith("sha256:")
+        if not is_published(tags[name])
+    }
+
+
+def _fetch_last_specs(client: Client, stack: str, names: set[str]) -> dict[str, Spec]:
+    target = path("swarmd", "stacks", stack, "revisions")
+    try:
+        revisions = client.list(target)
+    except ApiError as error:
+        if not error.is_not_found:
+            raise
+        return {}
+
+    @functools.cache
+    def fetch_objects(number: int) -> list[Json]:
+        return list(client.get(f"{target}/{number}", {"specs": "1"})["Objects"])
+
+    before_removal = {
+        changed["Name"]: before["Number"]
+        for before, revision in itertools.pairwise(revisions)
+        for changed in revision["Changed"]
+        if changed["Kind"] == "service" and changed["Name"] in names and not changed["ID"]
+    }
+    return {
+        name: member["Spec"]
+        for name, number in before_removal.items()
+        for member in fetch_objects(number)
+        if member["Name"] == name and "Spec" in member
+    }
