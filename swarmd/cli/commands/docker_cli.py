@@ -65,7 +65,8 @@ def _resolve_services(session: Session, verb: str, args: list[str]) -> list[str]
     for position, arg in enumerate(args):
         name, colon, rest = arg.partition(":")
         is_container = (verb == "cp" and colon) or (verb == "top" and position == 0)
-        task = find_task(session, name) if is_container and name[:1].isalnum() else None
+        is_name = is_container and name[:1].isalnum()
+        task = find_task(session, name, accepts_stopped=True) if is_name else None
         resolved.append(fetch_container_name(session, task) + colon + rest if task else arg)
     return resolved
 

@@ -364,3 +364,36 @@ def test_a_long_refusal_names_every_grant(site: Site, monkeypatch: pytest.Monkey
     monkeypatch.setattr("tests.advice.Request", limited)
     write_project(db={})
     assert run(site, UP, 1).count("--grant-add port=") == 14
+
+
+@pytest.mark.parametrize("state", [None, {"Running": False}, {"Running": True}])
+def test_exec_knows_the_names_of_composes_containers(
+    site: Site, monkeypatch: pytest.MonkeyPatch, state: dict[str, bool] | None
+) -> None:
+    entered, find = [], HttpClient.find
+
+    def find_container(client: HttpClient, path: str) -> object:
+        return (state and {"State": state}) if "/containers/" in path else find(client, path)
+
+    monkeypatch.setattr(HttpClient, "find", find_container)
+    monkeypatch.setattr(
+        "swarmd.cli.commands.daily.execute._execute", lambda _, name, __: entered.append(name)
+    )
+    write_project(db=DB | {"container_name": "postgres"})
+    names = ["postgres", "blog-db-1", "other"]
+    for name in names:
+        run(site, f"swarmd exec -T {name} true")
+    (task,) = list_tasks(site, "db")
+    resolved = [f"blog_db.1.{task.id}"] * 2 + ["other"]
+    assert entered == (names if state and state["Running"] else resolved)
+
+
+def test_an_export_overwrites_no_file_that_appears_meanwhile(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = site.folder / "db.tar"
+    monkeypatch.setattr(
+        "swarmd.cli.commands.volume.copy.export_volume", lambda *_, **__: file.write_text("other")
+    )
+    assert "was created meanwhile" in run(site, "swarmd volume export db db.tar", 1)
+    assert [found.read_text() for found in site.folder.glob("db.tar*")] == ["other"]

@@ -1,6 +1,7 @@
 """Finds the project that a command is about, and its services and tasks in the swarm."""
 
 import os
+import re
 from collections.abc import Sequence
 from functools import cached_property
 
@@ -70,6 +71,19 @@ class Target:
         """The deployed service of this short name."""
         return self.services.get(name_in(self.project.name, name))
 
+    def find_replica(self, container_name: str) -> tuple[str, int] | None:
+        """The short name and index of the replica that Compose would give this name."""
+        match = re.fullmatch(
+            rf"{re.escape(self.project.name)}-(.+)-([1-9][0-9]{{0,8}})", container_name
+        )
+        if match and self.find(match[1]):
+            return match[1], int(match[2])
+        loaded = self.load()
+        for name, service in loaded.written["services"].items() if loaded else ():
+            if service.get("container_name") == container_name:
+                return name, 0
+        return None
+
     def select(self, names: Sequence[str]) -> list[Json]:
         """Those of the named services that are deployed; without names, all but the one-off ones.
 
@@ -109,16 +123,41 @@ class Target:
         raise PreconditionError(f'service "{name}" is not running{which}: see `swarmd ps --all`')
 
 
-def find_task(session: Session, name: str, index: int = 0) -> Json | None:
-    """The task of the project's service; None if the name is left to the daemon."""
+def find_task(
+    session: Session, name: str, index: int = 0, *, accepts_stopped: bool = False
+) -> Json | None:
+    """The task of the project's service; None if the name is left to the daemon.
+
+    With `accepts_stopped`, that includes a container that a take-over has stopped.
+    """
     if session.project_flags:
-        return Target(session).find_running_task(name, index)
+        named = Target(session)
+        replica = None if named.find(name) else named.find_replica(name)
+        return named.find_running_task(*(replica or (name, index)))
     if (target := _find_target_with(session, name)) is None:
-        return None
+        return (
+            None
+            if index
+            else _find_by_container_name(session, name, accepts_stopped=accepts_stopped)
+        )
     # `db` is also the beginning of one id in 256, which nobody means.
     container = session.client.find(path("containers", name, "json"))
     is_container = container and container["Name"] == f"/{name}" and not index
     return None if is_container else target.find_running_task(name, index)
+
+
+def _find_by_container_name(session: Session, name: str, *, accepts_stopped: bool) -> Json | None:
+    try:
+        target = Target(session)
+        if not target.services:
+            return None
+        container = session.client.find(path("containers", name, "json"))
+        if container and (accepts_stopped or container["State"]["Running"]):
+            return None
+        replica = target.find_replica(name)
+    except (SwarmError, OSError):  # as in `_find_target_with`
+        return None
+    return target.find_running_task(*replica) if replica else None
 
 
 def fetch_container_name(session: Session, task: Json) -> str:

@@ -113,9 +113,12 @@ def _create_archive(name: str) -> Iterator[Callable[[bytes], object]]:
                 yield file.write
                 file.flush()
                 os.fsync(file)
-            Path(partial).rename(path)
+            path.touch(0o600, exist_ok=False)  # a hard link would not work on every file system
+            Path(partial).replace(path)
         finally:
             Path(partial).unlink(missing_ok=True)
+    except FileExistsError as error:
+        raise InvalidArgumentError(f"{name} was created meanwhile: name a new file") from error
     except OSError as error:
         raise InvalidArgumentError(
             f"cannot write {name} ({error.strerror}): name a file in a writable folder with room"
