@@ -24,6 +24,7 @@ from swarmd.model.base import Record
 from swarmd.model.storage.folders import (
     HEAD_BYTES,
     REPLACED,
+    UNKNOWN_VERSION,
     is_database_directory,
     is_database_file,
 )
@@ -173,7 +174,7 @@ def apply_version(version_id: str, volume: Tree, store: Tree) -> str:
     Raises PreconditionError or OSError.
     """
     is_new, record = volume.is_new(), _load_record(volume, store)
-    if record.state.version == version_id and not record.journal:
+    if version_id == UNKNOWN_VERSION or (record.state.version == version_id and not record.journal):
         return ""
     version = _load(store, VERSION_PREFIX + version_id, FolderVersion)
     if not version_id:
@@ -204,7 +205,11 @@ def _merge_into(
     """Returns the paths that could not be changed."""
     state, is_next = record.state, record.state.version == version.parent
     kept, forced = (version.kept, version.forced) if is_next else ((), ())
-    base = _overlay(state.entries, {path: version.entries.get(path) for path in kept})
+    declined = state.find_declined(version.entries).difference(forced)
+    if is_next:
+        declined.update(version.declined)
+        state = replace(state, declined={path: version.entries.get(path) for path in declined})
+    base = _overlay(state.entries, {path: version.entries.get(path) for path in (*kept, *declined)})
     wanted = _overlay(version.entries, record.displaced if version_id == record.previous else {})
     affected = list_affected(base, wanted, forced)
     found = inspect_paths(volume, affected, is_read_only=version.is_read_only)

@@ -31,6 +31,7 @@ from swarmd.model.storage.folders import (
     FILE_SUFFIX,
     PLACEHOLDERS,
     STORE_SUFFIX,
+    UNKNOWN_VERSION,
     is_database_directory,
     is_database_file,
     make_store_target,
@@ -209,7 +210,7 @@ def mount_versions(
         for mount in list(service.get("volumes", ())):
             source = mount.get("source", "")
             volume = volume_name(stack, source, loaded.model["volumes"].get(source, {}))
-            if versions.get(volume) or volume in uncopied:
+            if versions.get(volume, "") not in ("", UNKNOWN_VERSION) or volume in uncopied:
                 mount.setdefault("volume", {})["nocopy"] = True
             if versions.get(volume):
                 store: model.Mount = {

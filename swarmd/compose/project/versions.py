@@ -60,6 +60,8 @@ class Update:
     spared: Collection[str] = ()
     #: not sent, because the volume has a database or a special file there
     untouchable: Collection[str] = ()
+    #: not sent, because a user has said so, now or before a rollback
+    declined: Collection[str] = ()
 
 
 def select_within(paths: Collection[str], tops: Collection[str]) -> set[str]:
@@ -91,6 +93,8 @@ def plan_update(
     unseen = select_within(base, [*scan.databases, *scan.problems, *scan.covered])
     kept = select_within({*base, *wanted}, keep)
     forced = select_within({*base, *wanted}, overwrite) - kept - unseen - {ROOT}
+    kept |= state.find_declined(wanted) - forced
+    chosen = set(kept)
     # A user may clear out the local copy of data that now lives in the swarm.
     may_delete = bool(scan.entries) if is_read_only else scan.has_files
     spared = {
@@ -120,6 +124,7 @@ def plan_update(
         kept=tuple(sorted(kept)),
         forced=tuple(sorted(forced)),
         is_read_only=is_read_only,
+        declined=tuple(sorted(chosen & kept & differing)),
     )
     is_needed = state.version or not all(map(is_directory, wanted.values()))
     return Update(
@@ -129,6 +134,7 @@ def plan_update(
         stale=[path for path in stale if not is_directory(scan.entries[path])],
         spared=[path for path in spared if not is_directory(base[path])],
         untouchable=untouchable,
+        declined=version.declined,
     )
 
 

@@ -10,6 +10,8 @@ from collections.abc import Collection
 #: How the volumes of data directories begin, after the stack's name.
 DATA_DIRECTORY = "dir."
 STORE_SUFFIX = "..sent"
+#: The version of a spec whose client could not look at the volume.  It changes no file.
+UNKNOWN_VERSION = "unknown"
 #: Of the volume of a single file.
 FILE_SUFFIX = "..file"
 #: The directory of a store with the application's files that a user had overwritten.

@@ -41,6 +41,8 @@ class FolderVersion(Record, frozen=True, kw_only=True):
     is_read_only: bool = False
     #: the spec before named no version, so one without a version is its rollback
     follows_unversioned: bool = False
+    #: those of `kept` at which a user has dropped the project's change
+    declined: tuple[str, ...] = ()
 
     def encode(self) -> tuple[str, bytes]:
         """Its id, and its file."""
@@ -59,6 +61,13 @@ class FolderState(Record, frozen=True, kw_only=True):
     adopted_at: Timestamp = 0
     #: the versions in the store
     stored: tuple[str, ...] = ()
+    #: the project's changes that a user has dropped.  Unlike `entries`, they outlast a rollback
+    declined: Changes = {}
+
+    def find_declined(self, wanted: Entries) -> set[str]:
+        """The paths at which `wanted` has such a change."""
+        declined = self.declined.items()
+        return {path for path, entry in declined if has_same_content(entry, wanted.get(path))}
 
 
 class FolderQuery(Record, frozen=True, kw_only=True):

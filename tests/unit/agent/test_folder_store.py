@@ -196,6 +196,20 @@ def test_the_folder_that_a_volume_was_copied_from_brings_nothing_back(site: Site
     assert not site.plan({}).stale
 
 
+def test_a_dropped_change_stays_dropped_after_a_rollback(site: Site) -> None:
+    first = site.up({"edited": "1", "deleted": "1"})
+    write(site.volume, {"added": "app"})
+    kept = read(site.volume)
+    site.up({"added": "2", "edited": "2", "deleted": None}, keep=list(kept))
+    third = site.up({"other": "3"})
+    for version, more in ((first, {}), (third, {"other": "3"}), (first, {})):
+        assert site.start(version) == kept | more
+    assert set(site.plan({}).declined) == set(kept)
+    assert site.start(site.send({"other": None}, overwrite=["added"])) == kept | {"added": "2"}
+    for text in ("1", "2"):
+        assert site.start(site.send({"edited": text}))["edited"] == text
+
+
 def test_a_write_between_the_listing_and_the_last_copy_is_no_edit(site: Site) -> None:
     write(site.project, {"log": "1"})
     write(site.volume, {"log": "1"})
