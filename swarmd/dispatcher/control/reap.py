@@ -13,7 +13,7 @@ from collections.abc import Container, Iterable, Iterator
 from swarmd.dispatcher.control.reasons import because
 from swarmd.dispatcher.control.slots import Roster, Slot, alone, is_completion, key_of, roster
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step, restart_policy
-from swarmd.dispatcher.control.versions import find_data_owner, last_good
+from swarmd.dispatcher.control.versions import last_good, list_failed_releases
 from swarmd.model.ids import ServiceID, Version
 from swarmd.model.payload import payload_ids
 from swarmd.model.reason import Cause, Reason
@@ -70,13 +70,10 @@ def _needed(view: View, service: Service) -> tuple[Version | None, ...]:
     """The versions that the service runs, or may return to."""
     good = last_good(view, service)
     versions = (service.spec_version, service.previous_spec_version, service.task_version)
-    if good is None:
-        return versions
-    return (
-        *versions,
-        good.version,
-        find_data_owner(view, service, good, skips_current=True).version,
-    )
+    # One of each for `find_data_owner`: scaling makes further versions of a release.
+    releases = reversed(list_failed_releases(view, service))
+    failed = {stored.answers_failed_at: stored.version for stored in releases}
+    return (*versions, good.version if good else None, *failed.values())
 
 
 def _may_go(task: Task) -> bool:
