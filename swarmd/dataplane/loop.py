@@ -96,7 +96,8 @@ class DataPlanes:
         self.container_counts = ContainerCounts(ports.kernel, ports.clock, self._vips.counting_pids)
         self.proxy = ProxyLoop(ports.proxy, ports.kernel, links)
         #: what `usage` samples
-        self.counters = self.connection_counts, self.container_counts, self.proxy.requests
+        of_proxy = self.proxy.requests, self.proxy.traffic.read_totals
+        self.counters = self.connection_counts, self.container_counts, *of_proxy
         counts = self.connection_counts, self.container_counts.connections, self.proxy.waiting
         self._waker = Waker(links, *counts)
         self._routes = RouteLoop(ports.kernel)

@@ -101,7 +101,7 @@ class Node:
         self._liveness = Liveness(self._on_liveness, self._answers)
         self._relocations = Relocations(lambda: self.identity.managers, self.peers, self._learn)
         self.planes = self._new_planes()
-        self.sampler = Sampler(ports, *self.planes.counters)
+        self.sampler = Sampler(ports, *self.planes.counters, lambda: self.agent.oom_kills.totals)
         self.collector = Collector(own, self.peers, self.sampler)
         self.volumes = VolumeReports(ports.engine, own, self.peers, ports.volume_files)
         self.take_overs = TakeOverCalls(ports, own, self.peers)

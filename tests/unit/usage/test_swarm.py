@@ -1,0 +1,29 @@
+"""What the proxies and engines of a simulated swarm count reaches a service's usage."""
+
+from pathlib import Path
+
+import pytest
+
+from swarmd.sim.workloads.client import answer
+from tests.unit.routes.test_swarm import proxies
+from tests.unit.stacks.simulated import simulated
+from tests.unit.stacks.test_deployments import deploy
+
+
+@pytest.mark.slow
+def test_each_answer_and_kill_is_counted_once(tmp_path: Path) -> None:
+    web = {"image": "busybox:1", "deploy": {"replicas": 3, "labels": {"swarmd.route": "a.test:80"}}}
+    with simulated(1, tmp_path) as shop:
+        assert deploy(shop, {"web": web}).code == 0
+        shop.wait(15)
+        loop, engine = shop.swarm.loop, shop.swarm.third.engine
+        for proxy in proxies(shop):
+            loop.call_soon(proxy.request, "a.test", lambda _: 200)
+            loop.call_soon(proxy.request, "a.test", lambda _: 500)
+        loop.call_soon(engine.tell, *engine.containers.values(), "oom")
+        shop.wait(15)
+        collector, view = shop.swarm.second.daemon.node.collector, shop.view
+        work = collector.series(view, view.service_named("shop_web").id)
+        series, _ = loop.run_until_complete(answer(shop.swarm.second, work))
+    assert (sum(series.answers), sum(series.errors), sum(series.oom_kills)) == (6, 3, 1)
+    assert sum(map(sum, series.answer_times)) == 3
