@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.client.http import Client
+from swarmd.errors import PreconditionError
 from swarmd.ports import Container, EngineNetwork
 from swarmd.ports.compose import ComposeContainer, ComposeMount
 from swarmd.ports.engine import EngineImage
@@ -301,15 +302,41 @@ def test_an_older_node_is_not_asked(blog: Blog, monkeypatch: pytest.MonkeyPatch)
     blog.check_is_back()
 
 
-def test_a_task_that_starts_just_before_the_way_back_keeps_its_data(
-    blog: Blog, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+def _report_volumes(blog: Blog, monkeypatch: pytest.MonkeyPatch) -> None:
     inspect = SimEngine.inspect_container
 
     async def inspect_with_volumes(engine: SimEngine, container_id: str) -> Container | None:
         found = await inspect(engine, container_id)
-        return found and replace(found, has_volumes=bool(engine.sources[found.id]))
+        return found and replace(found, has_volumes=bool(blog.engine.sources.get(found.id)))
 
+    monkeypatch.setattr(SimEngine, "inspect_container", inspect_with_volumes)
+
+
+@pytest.mark.usefixtures("_report_volumes")
+def test_a_task_that_has_left_no_trace_keeps_its_data(blog: Blog) -> None:
+    def crash_and_fail() -> None:
+        def list_running() -> list[str]:
+            return [c.id for c in blog.engine.containers.values() if c.status == "running"]
+
+        blog.user.wait_until(list_running)
+        (container_id,) = list_running()
+        blog.engine.exited(container_id, 1)
+        blog.user.wait_until(lambda: container_id not in blog.engine.containers)
+        raise PreconditionError("the deployment has failed")
+
+    blog.engine.missed_events = 0
+    blog.user.ok(blog.manager, "swarmd swarm update --task-history-limit 0")
+    blog.write_file(deploy={"restart_policy": {"condition": "any", "delay": "10m"}})
+    blog.after("deployed", crash_and_fail)
+    assert "Compose stays stopped" in blog.user.refused(blog.manager, TAKE_OVER)
+    assert blog.engine.volumes.keys() >= set(VOLUMES)
+
+
+@pytest.mark.usefixtures("_report_volumes")
+def test_a_task_that_starts_just_before_the_way_back_keeps_its_data(
+    blog: Blog, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def start_task() -> None:
         client = Client("unix:///simulated")
         node = client.get("/nodes/h2")
@@ -321,7 +348,6 @@ def test_a_task_that_starts_just_before_the_way_back_keeps_its_data(
         blog.after("deployed", start_task)
         return False
 
-    monkeypatch.setattr(SimEngine, "inspect_container", inspect_with_volumes)
     monkeypatch.setattr("swarmd.deploy.take_over.switch.may_have_written", look_too_early)
     blog.write_file(deploy={"placement": {"constraints": ["node.labels.disk==ssd"]}})
     assert "Compose stays stopped" in blog.user.refused(blog.manager, f"{TAKE_OVER} --timeout 5s")
@@ -336,3 +362,20 @@ def test_a_bug_after_the_stop_brings_compose_back_and_is_named(
     monkeypatch.setattr("swarmd.lib.tasks.log.disabled", True)
     assert "internal error (TypeError)" in blog.user.refused(blog.manager, TAKE_OVER)
     blog.check_is_back()
+
+
+def test_an_image_without_a_registry_is_found_after_a_drain_and_down(
+    blog: Blog, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("swarmd.deploy.pipeline.look_up_digest", lambda *_: "")
+    engine = blog.manager.engine
+    engine.images.add(IMAGE_ID)  # as a copy, it has no tag
+    blog.take_over()
+    blog.user.ok(blog.manager, "swarmd node drain --move-data h2")
+    engine.pulling = "refuses"
+    for _ in range(2):
+        blog.user.ok(blog.manager, "swarmd down")
+        assert "that it ran last" in blog.user.ok(blog.manager, "swarmd up -d")
+        (task,) = (c for c in engine.containers.values() if c.status == "running")
+        assert (task.image, set(engine.sources[task.id])) == (IMAGE_ID, set(VOLUMES))
+    blog.user.ok(blog.manager, "swarmd up --dry-run")
