@@ -11,6 +11,6 @@ Act: `loop` (the `Agent`), `executor` (orders → engine), `pulls` (images), `no
 the node makes by itself), `files` (secrets and configs → memory), `observe` (engine → worker),
 `session` and `dispatcher` (the leader), `logs`, `state` (disk), `homes` (whose data is here),
 `leases` (how long a slot may run without the leader), `prober` (runs probes),
-`folders` and `folder_store` (a project's files → their volumes),
+`folders` (a project's files → their volumes),
 `port_wait` (the ports that a task without a check waits for), `waiting`.
 """

@@ -39,7 +39,7 @@ from swarmd.agent.actions import (
     Start,
 )
 from swarmd.agent.files import TaskFiles
-from swarmd.agent.folders import LocalFolders
+from swarmd.agent.folders.local import LocalFolders
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.orders import Order
 from swarmd.agent.pulls import Pulls

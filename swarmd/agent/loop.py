@@ -18,7 +18,7 @@ from swarmd.agent.description import NodeFacts, describe
 from swarmd.agent.executor import Executor, NodeNetworks
 from swarmd.agent.faults import StandingFaults
 from swarmd.agent.files import TaskFiles
-from swarmd.agent.folders import LocalFolders
+from swarmd.agent.folders.local import LocalFolders
 from swarmd.agent.homes import HomeMemory
 from swarmd.agent.leases import LeaseKeeper
 from swarmd.agent.local import Local

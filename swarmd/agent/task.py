@@ -32,7 +32,7 @@ from swarmd.agent.actions import (
     Signal,
     Start,
 )
-from swarmd.agent.folders import list_folder_versions
+from swarmd.agent.folders.local import list_folder_versions
 from swarmd.agent.local import Image, Local, Memory, Stopping, container_spec
 from swarmd.agent.port_wait import awaits_port, describe_closed_port
 from swarmd.agent.probes import describe_slow_start, slow_start_ends_at

@@ -6,7 +6,7 @@ The engine cannot rename a volume.  So a switch renames the directories below th
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from swarmd.agent.folder_store import add_to_store
+from swarmd.agent.folders.store import add_to_store
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
 from swarmd.model.spec import SECOND

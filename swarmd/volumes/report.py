@@ -7,7 +7,7 @@ from http import HTTPStatus
 
 import msgspec
 
-from swarmd.agent.folders import LocalFolders
+from swarmd.agent.folders.local import LocalFolders
 from swarmd.errors import ConflictError, EngineError, ErrorCode, SwarmError, UnavailableError
 from swarmd.model.features import (
     FOLDERS_LEVEL,

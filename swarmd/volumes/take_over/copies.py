@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from swarmd.agent.folder_store import forget_record
+from swarmd.agent.folders.store import forget_record
 from swarmd.errors import PreconditionError
 from swarmd.model.storage.folders import STORE_SUFFIX
 from swarmd.model.storage.operation import INCOMING_INFIX

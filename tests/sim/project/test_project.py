@@ -11,7 +11,7 @@ from tests.sim.project.workload import run_seed
 pytestmark = pytest.mark.striped
 
 
-@pytest.mark.parametrize("seed", os.environ.get("SWARMD_TEST_SEEDS", "3 16").split())
+@pytest.mark.parametrize("seed", os.environ.get("SWARMD_TEST_SEEDS", "3 11 16").split())
 def test_a_project_keeps_its_writes_and_gets_its_edits(seed: str, tmp_path: Path) -> None:
     run_seed(int(seed), tmp_path)
 
@@ -33,6 +33,6 @@ def test_a_take_over_without_its_last_copy_is_found(
 def test_a_node_that_merges_no_files_is_found(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("swarmd.agent.folder_store._write", lambda _, changes, __: set(changes))
+    monkeypatch.setattr("swarmd.agent.folders.store._write", lambda _, changes, __: set(changes))
     with pytest.raises(AssertionError, match="an edit has not arrived"):
         run_seed(16, tmp_path)

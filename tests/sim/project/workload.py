@@ -200,6 +200,8 @@ class Workload:
             if MEDIA in VOLUMES[slot]:
                 files = {name: read_file(host, name) for name in self._files}
                 assert files == self._files, f"an edit has not arrived at {slot}: {files}"
+        surplus = running.keys() - {*slots, "once.1"}
+        assert self._is_disturbed or not surplus, f"up has succeeded, but {surplus} still run"
         self._user.wait_until(lambda: set(self._app.list_slots()) <= set(slots))
 
     # ---- steps

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from swarmd.agent import folder_store
-from swarmd.agent.folder_store import add_to_store, apply_version, inspect_paths, read_state
+from swarmd.agent.folders import store as folder_store
+from swarmd.agent.folders.store import add_to_store, apply_version, inspect_paths, read_state
 from swarmd.compose.project.mounts import Folder
 from swarmd.compose.project.versions import Update, plan_update
 from swarmd.deploy.folder_scans import pack_version, scan_folder

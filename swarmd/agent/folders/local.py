@@ -1,4 +1,4 @@
-"""Finds the volumes of a project's folder on this node, and has `folder_store` work on them."""
+"""Finds the volumes of a project's folder on this node, and has `store` work on them."""
 
 import asyncio
 import functools
@@ -6,7 +6,7 @@ import logging
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
-from swarmd.agent.folder_store import apply_version, inspect_paths, read_state
+from swarmd.agent.folders.store import apply_version, inspect_paths, read_state
 from swarmd.agent.local import Local
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.bell import Bell
