@@ -266,7 +266,7 @@ def test_the_doctor_takes_no_nodes_answer_for_anothers(
 ) -> None:
     """Nodes behind one router have one address, and the router leads it to one of them."""
 
-    async def well(_ways: object) -> Examined:
+    async def well(*_: object) -> Examined:
         return Examined(host=HostFacts())
 
     async def story() -> None:
