@@ -37,24 +37,8 @@ _COMMAND = re.compile(
     r"|(?:^ *|: +)(?P<bare>(?:swarmd|docker) [^`\n]+)$",
     re.MULTILINE,
 )
-#: The modules in which a command waits.
-_WAITING = (
-    "cli.wait",
-    "cli.commands.daily.attach",
-    "cli.commands.daily.stopping",
-    "cli.commands.rebuild",
-    "cli.commands.stack.manage",
-    "cli.commands.stack.wait",
-    "cli.commands.swarm.ca",
-    "cli.commands.swarm.manage",
-    "cli.commands.volume.operations",
-    "client.operations",
-    "client.polling",
-    "deploy.down",
-    "deploy.take_over.search",
-    "deploy.take_over.switch",
-    "deploy.volume_copies",
-)
+#: The modules from which a command takes the time.
+_CLOCK_USERS = ("client.operations", "client.polling")
 _MAX_WAIT_S = 300.0
 
 
@@ -221,7 +205,7 @@ def terminal(swarm: Swarm) -> Iterator[Terminal]:
     clock.sleep, clock.monotonic, clock.perf_counter = user._sleep, swarm.loop.time, swarm.loop.time
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(http.Client, "call", user._call)
-        for module in _WAITING:
+        for module in _CLOCK_USERS:
             patch.setattr(f"swarmd.{module}.time", clock)
         yield user
     assert (swarm.world.violations, swarm.loop.unhandled) == ([], [])

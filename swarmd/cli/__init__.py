@@ -5,6 +5,7 @@
     suggestions   what a mistyped word may mean
     completer     what may follow on an unfinished line
     registry      the credentials of `docker login`
+    board         lines of progress, redrawn in place
     wait          waits until a service runs
     remove        what all `rm` commands have in common
 

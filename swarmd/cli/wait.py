@@ -1,24 +1,18 @@
 """Wait until a service runs, and show how far it is.
 
-On a terminal the lines are redrawn in place.  Elsewhere a line is printed only when it changes.
+The leader judges whether it has converged (`stacks.convergence`).  `format.progress` draws the tasks,
+and counts those of a job's run.  It judges a service only for Docker and for swarmd before 0.4.
 """
 
-import os
-import sys
-import time
 from collections.abc import Sequence
 
-import click
-
+from swarmd.cli.board import Board
 from swarmd.cli.format.progress import Line, Progress, given_up, progress, run_of, run_progress
 from swarmd.cli.format.tables import Json
-from swarmd.client.http import Client, filters, path
+from swarmd.client.http import ApiError, Client, filters, path
+from swarmd.client.polling import poll
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
-
-_POLL_S = 0.1
-#: Of a terminal that does not say how wide it is.
-_UNKNOWN_COLUMNS = 80
 
 
 def wait_on_service(
@@ -34,50 +28,80 @@ def wait_on_service(
     With `run`, wait for that run of a job, even if a later one begins.
 
     Raises:
-        PreconditionError: the update or the rollback was paused, or the update was rolled back and
+        PreconditionError: its tasks fail, the update or the rollback was paused, or the update was rolled back and
             nobody had asked for that (`is_rollback`).  Docker's client calls the latter a success.
     """
     display = Display(is_quiet=is_quiet)
+    advice = f"Operation continuing in background.\nUse `swarmd service ps {service_id}` to check progress."
     try:
-        while not (now := _step(client, service_id, display, run)).is_done:
-            time.sleep(_POLL_S)
+        for service, now in poll(lambda: _fetch_progress(client, service_id, run), advice=advice):
+            _show(display, service_id, now, is_job="JobStatus" in service)
+            if now.is_done:
+                break
     except KeyboardInterrupt:
-        display.message("Operation continuing in background.")
-        display.message(f"Use `swarmd service ps {service_id}` to check progress.")
+        display.message(advice)
         return
     if now.is_rolled_back and not is_rollback:
-        name = client.get(path("services", service_id))["Spec"]["Name"]
         raise PreconditionError(
             "the update failed and was rolled back: the service runs as before. To see why: "
-            f"swarmd service ps {name}"
+            f"swarmd service ps {service['Spec']['Name']}"
         )
 
 
-def _step(client: Client, service_id: str, display: "Display", run: int | None) -> Progress:
+def _fetch_progress(client: Client, service_id: str, run: int | None) -> tuple[Json, Progress]:
+    # The verdict comes first, so that the last drawing is no older than it.
+    verdict = _fetch_verdict(client, service_id) if run is None else None
     service = client.get(path("services", service_id))
     if service.get("JobStatus", {}).get("AwaitsRun"):
-        return Progress((), is_done=True)
+        return service, Progress((), is_done=True)
     own = {"service": [service["ID"]]}
-    if run is None or run == run_of(service.get("JobStatus")):
-        tasks = client.list("/tasks", filters({**own, "_up-to-date": ["true"]}))
-        now = progress(service, tasks, client.list("/nodes"))
-        if lost := given_up(service, tasks):
-            _check_replaced(service, lost, client.list("/tasks", filters(own)))
-    else:
-        now = run_progress(service, client.list("/tasks", filters(own)), run)
+    if run is not None and run != run_of(service.get("JobStatus")):
+        return service, run_progress(service, client.list("/tasks", filters(own)), run)
+    tasks = client.list("/tasks", filters({**own, "_up-to-date": ["true"]}))
+    drawn = progress(service, tasks, client.list("/nodes"))
+    if verdict and "JobStatus" not in service:
+        return service, _apply_verdict(drawn, verdict, service["Spec"]["Name"])
+    if lost := given_up(service, tasks):
+        _check_replaced(service, lost, client.list("/tasks", filters(own)))
+    return service, drawn
+
+
+def _fetch_verdict(client: Client, service_id: str) -> Json | None:
+    """None if the swarm is too old to give one."""
+    try:
+        return client.find(path("swarmd", "services", service_id, "progress"))
+    except ApiError as error:
+        if not error.is_too_old:
+            raise
+        return None
+
+
+def _apply_verdict(drawn: Progress, verdict: Json, name: str) -> Progress:
+    """Where the drawing has Docker's words for the same outcome, they are kept."""
+    text = one_line(verdict["Text"])
+    match verdict["State"]:
+        case "done":
+            return Progress(drawn.lines, is_done=True, is_rolled_back=verdict["IsRolledBack"])
+        case "waiting":
+            return Progress(drawn.lines, is_done=True, notice=drawn.notice or f"{name}: {text}")
+        case "failed":
+            error = f"{name} failed: {text}. To see more: swarmd service ps {name}"
+            return Progress(drawn.lines, is_done=False, error=drawn.error or error)
+        case _:
+            return Progress(drawn.lines, is_done=False)
+
+
+def _show(display: "Display", service_id: str, now: Progress, *, is_job: bool) -> None:
+    """Raises PreconditionError if the wait has failed."""
     if now.error:
         raise PreconditionError(now.error)
     display.show(now.lines)
     if now.notice:
         display.message(one_line(now.notice))
-    elif now.is_done:
-        is_job = "JobStatus" in service
-        display.show(
-            (*now.lines, Line("verify", f"Service {service_id} converged")) if not is_job else ()
-        )
-        if is_job:
-            display.message("job complete")
-    return now
+    elif now.is_done and not is_job:
+        display.message(f"verify: Service {service_id} converged")
+    elif now.is_done and now.lines:  # a job that awaits its run has none
+        display.message("job complete")
 
 
 def _check_replaced(service: Json, lost: Sequence[Json], tasks: Sequence[Json]) -> None:
@@ -91,33 +115,18 @@ def _check_replaced(service: Json, lost: Sequence[Json], tasks: Sequence[Json]) 
 
 
 class Display:
-    """Named lines on standard output."""
+    """A board in the style of Docker's client: each line has a name, and stays once it is shown."""
 
     def __init__(self, *, is_quiet: bool) -> None:
-        self._is_quiet = is_quiet
-        self._is_terminal = sys.stdout.isatty()
-        #: name → text, in the order of appearance
-        self._shown: dict[str, str] = {}
+        self._board = Board(is_quiet=is_quiet)
+        self._lines: dict[str, str] = {}
 
     def show(self, lines: Sequence[Line]) -> None:
         """Bring the display up to date."""
-        changed = [line for line in lines if self._shown.get(line.name) != line.text]
-        drawn = len(self._shown)
-        self._shown |= {line.name: line.text for line in changed}
-        if self._is_quiet or not changed:
-            return
-        if not self._is_terminal:
-            click.echo("".join(f"{str(line).rstrip()}\n" for line in changed), nl=False)
-            return
-        # A line that wrapped would be two, and the next drawing would start one too low.
-        columns = os.get_terminal_size(sys.stdout.fileno()).columns or _UNKNOWN_COLUMNS
-        width = max(columns - 1, 20)
-        up = f"\x1b[{drawn}A" if drawn else ""
-        lines_now = (f"{name}: {text}"[:width] for name, text in self._shown.items())
-        text = "".join(f"\r\x1b[2K{line}\n" for line in lines_now)
-        click.echo(up + text, nl=False, color=True)
+        self._lines = self._lines | {line.name: str(line).rstrip() for line in lines}
+        self._board.show(self._lines)
 
     def message(self, text: str) -> None:
-        """Print a line below the others, unless the display is quiet."""
-        if not self._is_quiet:
-            click.echo(text)
+        """Print a line below the others, unless the display is quiet.  Later lines go below it."""
+        self._board.finish(self._lines, text)
+        self._lines = {}

@@ -1,4 +1,4 @@
-"""Changes a node's spec, which the leader and other clients also write."""
+"""Lists the nodes that are down.  Changes a node's spec, which the leader and other clients also write."""
 
 from collections.abc import Callable
 
@@ -6,6 +6,15 @@ from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.errors import ErrorCode
 
 _MAX_ATTEMPTS = 5
+
+
+def list_down_nodes(client: Client) -> dict[str, str]:
+    """Return the names of the nodes that are down, by their ids."""
+    return {
+        node["ID"]: node.get("Description", {}).get("Hostname") or node["ID"]
+        for node in client.list("/nodes")
+        if node["Status"]["State"] == "down"
+    }
 
 
 def update_node(client: Client, reference: str, make_spec: Callable[[Json], Json]) -> Json:

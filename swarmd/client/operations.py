@@ -6,12 +6,11 @@ from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, date, datetime, timedelta
 
 from swarmd.client.http import Client, Json
+from swarmd.client.polling import poll
 from swarmd.errors import (
     InvalidArgumentError,
     NotFoundError,
     PreconditionError,
-    SwarmError,
-    UnavailableError,
 )
 from swarmd.lib.golang import moment_ns
 
@@ -20,8 +19,7 @@ _POLL_S = 0.2
 _BACKUP_ID = "[0-9a-f]{8,64}"
 _ENDED = ("done", "failed")
 _DAYS_AGO = {"today": 0, "yesterday": 1}
-#: A leader is elected, or the daemon restarts, within this many looks.
-_MOST_MISSES = 5
+_GOES_ON = "The operation goes on without this command: see `swarmd volume ps`"
 
 
 def local_time(text: str) -> str:
@@ -88,18 +86,10 @@ def followed(
     client: Client, begun: Sequence[Json], show: Callable[[Sequence[Json]], None]
 ) -> Iterator[Json]:
     """Yield each of these operations when it has ended.  `show` gets the open ones at each look."""
-    waiting, misses = {one["ID"]: one for one in begun}, 0
+    waiting = {one["ID"]: one for one in begun}
+    answers = poll(lambda: client.get(OPERATIONS), interval_s=_POLL_S, advice=_GOES_ON)
     while waiting:
-        time.sleep(_POLL_S)
-        try:
-            listed = {one["ID"]: one for one in client.get(OPERATIONS)["Operations"]}
-        except SwarmError as error:
-            if (misses := misses + 1) > _MOST_MISSES:
-                advice = "The operation goes on without this command: see `swarmd volume ps`"
-                raise UnavailableError(f"{error}\n{advice}") from error
-            time.sleep(1)
-            continue
-        misses = 0
+        listed = {one["ID"]: one for one in next(answers)["Operations"]}
         for run, last in list(waiting.items()):
             lost = {
                 **last,

@@ -5,6 +5,8 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 
+from swarmd.lib.golang import size_text
+
 _INTERVAL_S = 10.0
 
 
@@ -25,3 +27,18 @@ def report_progress(say: Callable[[str], None], state: str | Callable[[], str]) 
     finally:
         done.set()
         thread.join()
+
+
+@contextlib.contextmanager
+def report_upload(say: Callable[[str], None], chunks: Iterator[bytes]) -> Iterator[Iterator[bytes]]:
+    """Yield the same chunks, and report how much of them is sent, even while the upload stalls."""
+    sent_bytes = 0
+
+    def count() -> Iterator[bytes]:
+        nonlocal sent_bytes
+        for chunk in chunks:
+            yield chunk
+            sent_bytes += len(chunk)
+
+    with report_progress(say, lambda: f"{size_text(sent_bytes)} sent"):
+        yield count()

@@ -1,18 +1,19 @@
 """Decides what `swarmd down` keeps, and removes a project's volumes once its services are gone."""
 
 import re
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from swarmd import compose
 from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.client.polling import Deadline, poll, retry
 from swarmd.compose.containers import volume_name
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.up import relabel
-from swarmd.errors import ErrorCode, NotPermittedError
+from swarmd.errors import ErrorCode, NotPermittedError, UnavailableError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import home_service
@@ -21,7 +22,7 @@ from swarmd.model.storage.volumes import old_copy_label
 from swarmd.model.storage.writers import describe_holders
 
 #: A node removes the containers of a removed service a little later.
-_TRIES, _PAUSE_S = 60, 0.5
+_RELEASE_TIMEOUT_S, _POLL_INTERVAL_S = 30.0, 0.5
 
 
 def external_objects(loaded: compose.Loaded | None) -> set[tuple[str, str]]:
@@ -101,22 +102,28 @@ def remove_volumes(
         messages.progress(f"Removing {what}")
         try:
             _remove(client, one)
-        except ApiError as error:
+        except (ApiError, UnavailableError) as error:
             problems.append(f"failed to remove {what}: {error}")
             kept.add(one["NodeID"])
     return kept, problems
 
 
 def _remove(client: Client, volume: Json) -> None:
-    for left in reversed(range(_TRIES)):
+    def try_removal() -> ApiError | None:
         try:
             client.delete(path("swarmd", "volumes", volume["Name"]), {"node": volume["NodeID"]})
         except ApiError as error:
-            if not (left and error.code is ErrorCode.VOLUME_IN_USE):
+            if error.code is not ErrorCode.VOLUME_IN_USE:
                 raise
-            time.sleep(_PAUSE_S)
-        else:
+            return error
+        return None
+
+    deadline = Deadline(_RELEASE_TIMEOUT_S)
+    for refusal in poll(try_removal, interval_s=_POLL_INTERVAL_S):
+        if refusal is None:
             return
+        if deadline.has_passed:
+            raise refusal
 
 
 def forget_homes(
@@ -135,4 +142,4 @@ def forget_homes(
     for node_id in sorted(swarm.nodes.keys() - set(kept)):
         own = swarm.nodes[node_id]["Spec"]["Labels"]
         if labels := [key for key in own if home_service(key) in services or key in marks]:
-            relabel(client, node_id, remove=labels)
+            retry(partial(relabel, client, node_id, remove=labels))

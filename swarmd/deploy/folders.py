@@ -7,7 +7,6 @@ starts, so a deployment that is refused or interrupted changes no file.
 import functools
 import os
 import shlex
-import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -17,6 +16,7 @@ import msgspec
 from swarmd import compose
 from swarmd.client.http import Client, Json, path
 from swarmd.client.planned import PlannedClient
+from swarmd.client.progress import report_upload
 from swarmd.compose.project.data import Group
 from swarmd.compose.project.folders import mount_versions
 from swarmd.compose.project.mounts import Folder
@@ -38,7 +38,6 @@ from swarmd.model.storage.writers import is_within
 from swarmd.ports.trees import ROOT, EntryKind
 
 _MAX_NAMED_PATHS = 10
-_PROGRESS_INTERVAL_S = 5.0
 
 
 @dataclass(kw_only=True, slots=True)
@@ -287,9 +286,11 @@ class FolderPlanner:
                 show_once(one_line(f"  {operation['Text']}"))
 
         messages.progress(one_line(f"Sending {folder.shown}"))
-        source = source._replace(chunks=_report_progress(source.chunks, messages))
         try:
-            return self._find_node(import_volume(self._client, target, source, on_progress)["Node"])
+            with report_upload(messages.progress, source.chunks) as chunks:
+                source = source._replace(chunks=chunks)
+                operation = import_volume(self._client, target, source, on_progress)
+            return self._find_node(operation["Node"])
         except SwarmError as error:
             raise PreconditionError(
                 f"failed to send {folder.shown}, so nothing was deployed: {error}"
@@ -328,16 +329,6 @@ class FolderPlanner:
                         f"the services are deployed, but without your change of {item.join(left)}, "
                         "which the application has changed meanwhile: run `swarmd up` again"
                     )
-
-
-def _report_progress(chunks: Iterator[bytes], messages: Messages) -> Iterator[bytes]:
-    sent, shown_at = 0, time.perf_counter()
-    for chunk in chunks:
-        yield chunk
-        sent += len(chunk)
-        if time.perf_counter() - shown_at >= _PROGRESS_INTERVAL_S:
-            messages.progress(f"  {size_text(sent)} sent")
-            shown_at = time.perf_counter()
 
 
 def _find_group(groups: Sequence[Group], folder: Folder) -> Group | None:

@@ -2,17 +2,17 @@
 
 import contextlib
 import json
-import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
 from swarmd.client.http import ApiError, Client, Json
 from swarmd.client.operations import OPERATIONS, followed
+from swarmd.client.polling import Deadline, pause, poll
 from swarmd.deploy.tar_streams import TarStream
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import in_values
 
-_POLL_INTERVAL_S, _PROGRESS_INTERVAL_S = 0.1, 1.0
+_PROGRESS_INTERVAL_S = 1.0
 
 #: Called with the operation, as the API lists it, while it is open.
 OnProgress = Callable[[Json], None]
@@ -99,12 +99,12 @@ class _Copy:
     def run(self, transfer: Callable[[str], object]) -> Json:
         """Call `transfer` with the archive's URL when the operation has begun, and wait for its end."""
         try:
-            while (operation := self._poll())["Phase"] == "queued":
-                time.sleep(_POLL_INTERVAL_S)
+            states = poll(self._fetch, advice="Nothing was copied: run the command again")
+            operation = next(state for state in states if state["Phase"] != "queued")
             try:
                 transfer(f"{OPERATIONS}/{self._id}/archive")
             except (ApiError, UnavailableError, ConnectionResetError) as error:
-                time.sleep(_PROGRESS_INTERVAL_S)  # the node may be about to report the cause
+                pause(_PROGRESS_INTERVAL_S)  # the node may be about to report the cause
                 self._check_failure()
                 raise UnavailableError(
                     f"the {operation['Title']} was interrupted ({error}): run the command again"
@@ -119,18 +119,18 @@ class _Copy:
 
     def watch(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
         """The chunks, until the operation fails."""
-        polled_at = time.perf_counter()
+        next_check = Deadline(_PROGRESS_INTERVAL_S)
         for chunk in chunks:
             yield chunk
-            if time.perf_counter() - polled_at >= _PROGRESS_INTERVAL_S:
+            if next_check.has_passed:
                 self._check_failure()
-                polled_at = time.perf_counter()
+                next_check = Deadline(_PROGRESS_INTERVAL_S)
 
     def _check_failure(self) -> None:
         with contextlib.suppress(ApiError, UnavailableError):  # a copy outlasts an election
-            self._poll()
+            self._fetch()
 
-    def _poll(self) -> Json:
+    def _fetch(self) -> Json:
         operations: list[Json] = self._client.get(OPERATIONS)["Operations"]
         for operation in operations:
             if operation["ID"] == self._id:

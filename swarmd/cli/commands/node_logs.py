@@ -1,8 +1,8 @@
 """`swarmd node logs`: the log of a node's daemon.  Following it is asking again each second."""
 
 import json
+import math
 import re
-import time
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 
@@ -10,7 +10,8 @@ import click
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.flags import parse
-from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.client.http import Client, Json, path
+from swarmd.client.polling import poll
 from swarmd.errors import (
     ErrorCode,
     InvalidArgumentError,
@@ -22,7 +23,6 @@ from swarmd.lib.printable import one_line
 
 SELF = "self"
 _AGAIN_S = 1.0
-_UNAVAILABLE = 503
 _NANO = 10**9
 
 
@@ -51,20 +51,18 @@ def logs(session: Session, args: list[str], *, follow: bool, since: str, tail: s
 
 
 def _follow(client: Client, node: str, query: Mapping[str, str], last: int) -> None:
-    is_away = False
-    while True:
-        time.sleep(_AGAIN_S)
-        try:
-            entries = fetch(client, node, {"after": str(last)} if last else query)["Entries"]
-        except (ApiError, UnavailableError) as error:
-            if isinstance(error, ApiError) and error.status != _UNAVAILABLE:
-                raise
-            if not is_away:
-                click.echo(one_line(f"Waiting for the node. {error}"), err=True)
-            is_away = True
-            continue
+    def fetch_next() -> Json:
+        return fetch(client, node, {"after": str(last)} if last else query)
+
+    for page in poll(
+        fetch_next,
+        interval_s=_AGAIN_S,
+        max_outage_s=math.inf,
+        on_outage=lambda error: click.echo(one_line(f"Waiting for the node. {error}"), err=True),
+    ):
+        entries = page["Entries"]
         _print(lines(entries, last))
-        is_away, last = False, entries[-1]["Number"] if entries else last
+        last = entries[-1]["Number"] if entries else last
 
 
 def _print(text: Iterable[str]) -> None:

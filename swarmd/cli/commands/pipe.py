@@ -9,11 +9,11 @@ import select
 import socket
 import sys
 import threading
-import time
 from pathlib import Path
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.client.http import Client, path
+from swarmd.client.polling import poll
 from swarmd.engine.streams import STDOUT, Frames
 from swarmd.errors import ProgramError, UnavailableError
 from swarmd.lib.printable import one_line
@@ -47,17 +47,17 @@ def _run(engine: str, container: str, argv: list[str], *, has_input: bool) -> No
     body = {"Cmd": argv, "AttachStdin": has_input, "AttachStdout": True, "AttachStderr": True}
     created = client.call("POST", path("containers", container, "exec"), body=body)
     exec_id = json.loads(created.read())["Id"]
-    fed = threading.Event()
+    fed, target = threading.Event(), path("exec", exec_id, "json")
+    # An engine that restarts forgets the command.
+    states = poll(lambda: client.get(target), interval_s=_POLL_S, max_outage_s=0)
     with socket.socket(socket.AF_UNIX) as connection:
         connection.connect(engine)
         _start(connection, exec_id)
         if has_input:
             threading.Thread(target=_feed, args=(connection, fed), daemon=True).start()
-        while (state := client.get(path("exec", exec_id, "json")))["Running"] and not state["Pid"]:
-            time.sleep(_POLL_S)
+        state = next(state for state in states if state["Pid"] or not state["Running"])
         printed, said = _copy(connection, state["Pid"], is_dump=not has_input)
-    while (state := client.get(path("exec", exec_id, "json")))["Running"]:
-        time.sleep(_POLL_S)
+    state = next(state for state in states if not state["Running"])
     if state["ExitCode"] != 0:
         words = one_line(" ".join(said.decode(errors="replace").split()))
         raise ProgramError(f"{argv[0]} exited with {state['ExitCode']}{words and ': '}{words}")

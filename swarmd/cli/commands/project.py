@@ -19,6 +19,7 @@ from swarmd.cli.flags.project import project_flags
 from swarmd.cli.plan.run import CHANGES, show
 from swarmd.cli.registry import auth_header
 from swarmd.client.http import Client
+from swarmd.client.polling import retry
 from swarmd.compose.relations import name_in
 from swarmd.deploy.down import (
     check_may_remove,
@@ -122,7 +123,7 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
         if handover:
             handover.mark_deployed()
         wait_for(client, sent, is_quiet=False, timeout=timeout, is_start_enough=is_detached)
-    plan.folders.check_arrival()
+    retry(plan.folders.check_arrival)
     unknown = plan.volumes.unknown if plan.volumes else ()  # of the others, the plan has told
     _tell_result(client, sent, replace(specs, services={n: specs.services[n] for n in unknown}))
     if not is_for_run:
@@ -165,12 +166,12 @@ def _read_request(names: list[str], flags: Mapping[str, Any]) -> Request:
 
 
 def _tell_result(client: Client, sent: Deployment, specs: compose.StackSpecs) -> None:
-    for warning in unnamed_volumes(client, specs) if sent.revision else ():
+    for warning in retry(lambda: list(unnamed_volumes(client, specs))) if sent.revision else ():
         _warn(warning)
 
 
 def _print_addresses(client: Client, stack: str) -> None:
-    found = list(addresses(client, stack))
+    found = retry(lambda: list(addresses(client, stack)))
     for name, address in found:
         click.echo(one_line(f"{name:<{max(len(one) for one, _ in found)}}  {address}"))
 

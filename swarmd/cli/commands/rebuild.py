@@ -1,7 +1,6 @@
 """The parts of `swarmd restore --from`: the swarm's state from a repository, then its volumes."""
 
 import asyncio
-import time
 from pathlib import Path
 
 import click
@@ -11,6 +10,7 @@ from swarmd.cli.commands.swarm.manage import show_join_command
 from swarmd.cli.commands.volume.operations import restore_lost
 from swarmd.client.http import Client
 from swarmd.client.operations import OPERATIONS, chosen_backup
+from swarmd.client.polling import poll
 from swarmd.errors import InvalidArgumentError
 from swarmd.linux.restic import Restic
 from swarmd.model.setting_types import LOCATION
@@ -61,10 +61,11 @@ def bring_back_volumes(client: Client, nodes: int, at: str) -> None:
     show_join_command(client, client.get("/info")["Swarm"]["NodeID"], ("worker",))
     click.echo(f"If you stop here, go on later with: {format_restore_command(at)}\n")
     told = ""
-    while waiting := _waiting(client, nodes):
+    for waiting in poll(lambda: _waiting(client, nodes), interval_s=_POLL_S):
+        if not waiting:
+            break
         if waiting != told:
             click.echo(told := waiting)
-        time.sleep(_POLL_S)
     restore_lost(client, at, dry_run=False, detach=False)
 
 

@@ -4,12 +4,12 @@
 """
 
 import sys
-import time
 
 import click
 
 from swarmd.cli.format.tables import natural_key, table
-from swarmd.client.http import Client
+from swarmd.client.http import Client, Json
+from swarmd.client.polling import pause, poll
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 
@@ -26,29 +26,41 @@ def is_available(client: Client) -> bool:
 
 def show(client: Client, *, is_once: bool) -> None:
     """Print the table once, or until interrupted."""
-    while True:
-        usage = client.get("/swarmd/usage", {"services": "1"})
-        names = {one["ID"]: one["Spec"]["Name"] for one in client.list("/services")}
-        for one in client.list("/nodes"):
-            names[one["ID"]] = one_line(one.get("Description", {}).get("Hostname") or one["ID"])
-        rows = [
-            (
-                names.get(service_id, service_id),
-                names.get(node_id, node_id),
-                str(load["Tasks"]),
-                f"{load['Cores']:.2%}",
-                size_text(int(load["MemoryBytes"])),
-                f"{load['Connections']:.1f}",
-            )
-            for node_id, node in usage["Nodes"].items()
-            for service_id, load in node["Services"].items()
-        ]
-        rows.sort(key=lambda row: (natural_key(row[0]), natural_key(row[1])))
-        if not is_once and sys.stdout.isatty():
-            click.clear()
-        click.echo(table([_HEADER, *rows]).rstrip("\n"))
-        if missing := sorted(names.get(one, one) for one in usage["Missing"]):
-            click.echo(f"These nodes did not report their usage: {', '.join(missing)}", err=True)
-        if is_once:
-            return
-        time.sleep(max(_PERIOD_S, _PERIOD_PER_NODE_S * len(usage["Nodes"])))
+    usage, names = _read(client)
+    _print(usage, names, clears=not is_once)
+    if is_once:
+        return
+    interval_s = max(_PERIOD_S, _PERIOD_PER_NODE_S * len(usage["Nodes"]))
+    pause(interval_s)
+    for usage, names in poll(lambda: _read(client), interval_s=interval_s):
+        _print(usage, names, clears=True)
+
+
+def _read(client: Client) -> tuple[Json, dict[str, str]]:
+    """The usage, and the names of services and nodes by their ids."""
+    usage = client.get("/swarmd/usage", {"services": "1"})
+    names = {service["ID"]: service["Spec"]["Name"] for service in client.list("/services")}
+    for node in client.list("/nodes"):
+        names[node["ID"]] = one_line(node.get("Description", {}).get("Hostname") or node["ID"])
+    return usage, names
+
+
+def _print(usage: Json, names: dict[str, str], *, clears: bool) -> None:
+    rows = [
+        (
+            names.get(service_id, service_id),
+            names.get(node_id, node_id),
+            str(load["Tasks"]),
+            f"{load['Cores']:.2%}",
+            size_text(int(load["MemoryBytes"])),
+            f"{load['Connections']:.1f}",
+        )
+        for node_id, node in usage["Nodes"].items()
+        for service_id, load in node["Services"].items()
+    ]
+    rows.sort(key=lambda row: (natural_key(row[0]), natural_key(row[1])))
+    if clears and sys.stdout.isatty():
+        click.clear()
+    click.echo(table([_HEADER, *rows]).rstrip("\n"))
+    if missing := sorted(names.get(one, one) for one in usage["Missing"]):
+        click.echo(f"These nodes did not report their usage: {', '.join(missing)}", err=True)

@@ -1,13 +1,13 @@
 """Finds where Docker Compose has a project, and keeps a plain `up` from starting without its data."""
 
 import re
-import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 
 import msgspec
 
 from swarmd import compose
 from swarmd.client.http import Client, path
+from swarmd.client.polling import poll
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.take_over import Origin
 from swarmd.compose.relations import name_in
@@ -39,8 +39,12 @@ def find_origin(
     client: Client, stack: str, swarm: Swarm, node: str | None, warn: Callable[[str], None]
 ) -> Origin:
     """The installation to take over, once an earlier attempt has ended.  Raises PreconditionError."""
-    for attempt in range(int(3 * CLIENT_TIMEOUT_S / _POLL_INTERVAL_S)):
-        origins, missing = _search(client, stack, swarm)
+    answers = poll(
+        lambda: _search(client, stack, swarm),
+        interval_s=_POLL_INTERVAL_S,
+        timeout_s=3 * CLIENT_TIMEOUT_S,
+    )
+    for attempt, (origins, missing) in enumerate(answers):
         if not origins:
             lines = [
                 (
@@ -63,7 +67,6 @@ def find_origin(
             return origin
         if not attempt:
             warn(one_line(f"Waiting, because {_describe_busy(origin)}"))
-        time.sleep(_POLL_INTERVAL_S)
     raise PreconditionError(one_line(f"{_describe_busy(origin)}: try again when it has ended"))
 
 

@@ -1,12 +1,12 @@
 """Has a node copy and stop an installation of Docker Compose, and brings it back after a failure."""
 
 import contextlib
-import time
 from collections.abc import Iterator
 
 import msgspec
 
-from swarmd.client.http import ApiError, Client, Json, filters, path
+from swarmd.client.http import Client, Json, filters, path
+from swarmd.client.polling import Deadline, poll, retry
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.remove import remove_all
 from swarmd.deploy.take_over.plan import TakeOver
@@ -16,7 +16,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Phase, Status
 
-_RETRY_INTERVAL_S, _PROGRESS_INTERVAL_S = 0.5, 5.0
+_POLL_INTERVAL_S, _PROGRESS_INTERVAL_S = 0.5, 5.0
 #: The longest wait for a step that copies and stops nothing of Compose's.
 _STEP_TIMEOUT_S = 180.0
 _UNSTARTED = (
@@ -91,36 +91,29 @@ class Switch:
         self._reach(Phase.COMMITTED)
 
     def _reach(self, goal: Phase) -> None:
-        began = shown_at = time.perf_counter()
-        while (status := self._send(goal)).phase is not goal:
-            now = time.perf_counter()
+        deadline, next_report = Deadline(_STEP_TIMEOUT_S), Deadline(_PROGRESS_INTERVAL_S)
+        while (status := self._send(goal)).phase is not goal:  # the node delays its answer
             if status.error and goal is not Phase.REVERTED:
                 text = f"the take-over failed on {self._origin.host}: {status.error}"
                 raise PreconditionError(one_line(text))
-            if goal not in (Phase.COPIED, Phase.STOPPED) and now - began > _STEP_TIMEOUT_S:
+            if goal not in (Phase.COPIED, Phase.STOPPED) and deadline.has_passed:
                 raise UnavailableError(f"the take-over is still {status.phase}: see the node's log")
-            if status.phase is Phase.COPYING and now - shown_at >= _PROGRESS_INTERVAL_S:
+            if status.phase is Phase.COPYING and next_report.has_passed:
                 self._say(
                     f"Copied {size_text(status.done_bytes)} of {size_text(status.total_bytes)}"
                 )
-                shown_at = now
+                next_report = Deadline(_PROGRESS_INTERVAL_S)
 
     def _send(self, goal: Phase) -> Status:
         """An order may be repeated, so this waits out a short outage."""
         target = path("swarmd", "stacks", self._origin.stack, "take-over")
         body = msgspec.to_builtins(msgspec.structs.replace(self._order, goal=goal))
-        deadline = time.perf_counter() + CLIENT_TIMEOUT_S
-        while True:
-            try:
-                answer = self._client.post(target, body, {"node": self._origin.node_id})
-            except (ApiError, UnavailableError) as error:
-                is_refusal = isinstance(error, ApiError) and error.status < 500
-                if is_refusal or time.perf_counter() > deadline:
-                    raise
-                time.sleep(_RETRY_INTERVAL_S)
-            else:
-                self._status = msgspec.convert(answer, Status)
-                return self._status
+        query = {"node": self._origin.node_id}
+        answer = retry(
+            lambda: self._client.post(target, body, query), max_outage_s=CLIENT_TIMEOUT_S
+        )
+        self._status = msgspec.convert(answer, Status)
+        return self._status
 
     def _recover(self) -> str:
         """Bring Compose back if that loses nothing.  Returns how things stand."""
@@ -166,12 +159,12 @@ class Switch:
     def _stop_tasks(self) -> bool:
         """Whether all have ended in time.  Their containers stay."""
         self._order_services("stop")
-        deadline = time.perf_counter() + _STEP_TIMEOUT_S
-        while any(map(_may_still_run, self._client.list("/tasks", self._own))):
-            if time.perf_counter() > deadline:
-                return False
-            time.sleep(_RETRY_INTERVAL_S)
-        return True
+        answers = poll(
+            lambda: self._client.list("/tasks", self._own),
+            interval_s=_POLL_INTERVAL_S,
+            timeout_s=_STEP_TIMEOUT_S,
+        )
+        return any(not any(map(_may_still_run, tasks)) for tasks in answers)
 
     def _order_services(self, verb: str) -> None:
         for service in self._client.list("/services", self._own):

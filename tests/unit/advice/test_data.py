@@ -1,7 +1,6 @@
 """Advice about nodes and volumes never starts the database without its row."""
 
 import re
-from types import SimpleNamespace
 
 import pytest
 
@@ -38,8 +37,9 @@ def test_a_rotation_waits_for_a_lost_manager_with_data(
     def interrupt(_seconds: float) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("swarmd.cli.commands.swarm.ca.time", SimpleNamespace(sleep=interrupt))
-    text = site.user.ok(first, "swarmd swarm ca --rotate")
+    with monkeypatch.context() as patch:
+        patch.setattr("swarmd.client.polling.pause", interrupt)
+        text = site.user.ok(first, "swarmd swarm ca --rotate")
     assert re.search(r"restore --lost` restores 1 slot from its backup of \w+ ago", text)
     lines, _ = rotation_lines(API.get("/swarm"), API.list("/nodes"))
     site.user.follow(first, lines[-1].text, NODE="h2")

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import pytest
 
-from swarmd.cli.commands.stack.wait import Board
+from swarmd.cli.board import Board
 from swarmd.cli.format.progress import Line
 from swarmd.cli.wait import Display
 from tests.unit.cli.canned import Answer
@@ -48,13 +48,9 @@ def test_lines_are_drawn_over_each_other() -> None:
         shown.is_wide(40)
         display = Display(is_quiet=False)
         display.show([Line("overall progress", "0 out of 1 tasks"), Line("1/1", "preparing")])
-        assert shown.text() == (
-            "\r\x1b[2Koverall progress: 0 out of 1 tasks\n\r\x1b[2K1/1: preparing\n"
-        )
+        assert shown.text() == ("\r\x1b[Joverall progress: 0 out of 1 tasks\n1/1: preparing\n")
         display.show([Line("overall progress", "1 out of 1 tasks"), Line("1/1", "running")])
-        assert shown.text() == (
-            "\x1b[2A\r\x1b[2Koverall progress: 1 out of 1 tasks\n\r\x1b[2K1/1: running\n"
-        )
+        assert shown.text() == ("\x1b[2A\r\x1b[Joverall progress: 1 out of 1 tasks\n1/1: running\n")
 
 
 def test_a_deployment_is_drawn_in_place_and_ends_with_whole_lines() -> None:
@@ -67,13 +63,13 @@ def test_a_deployment_is_drawn_in_place_and_ends_with_whole_lines() -> None:
         assert shown.text() == "\x1b[2A\r\x1b[Jdb   1/1 running\nweb  3/3 running\n"
 
 
-@pytest.mark.parametrize(("columns", "width"), [(40, 39), (5, 20), (0, 79)])
+@pytest.mark.parametrize(("columns", "width"), [(40, 39), (5, 4), (0, 79)])
 def test_no_line_wraps_whatever_the_terminal_says_of_its_width(columns: int, width: int) -> None:
     """A wrapped line is two, and the next drawing would start one too low."""
     with terminal() as shown:
         shown.is_wide(columns)
         Display(is_quiet=False).show([Line("1/1", "x" * 200)])
-        drawn = shown.text().removeprefix("\r\x1b[2K").removesuffix("\n")
+        drawn = shown.text().removeprefix("\r\x1b[J").removesuffix("\n")
     assert len(drawn) == width
 
 

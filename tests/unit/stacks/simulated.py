@@ -13,8 +13,6 @@ from urllib.parse import unquote
 import pytest
 
 from swarmd.api import message, respond, routes
-from swarmd.cli import wait
-from swarmd.cli.commands.stack import wait as stack_wait
 from swarmd.cli.main import run
 from swarmd.client.http import ApiError, Client, Response
 from swarmd.client.planned import JsonResponse
@@ -205,8 +203,7 @@ def simulated(seed: int, folder: Path) -> Iterator[Shop]:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(Client, "call", shop.call)
             clock = SimpleNamespace(sleep=shop.sleep, perf_counter=lambda: shop.swarm.loop.now)
-            for waiting in (stack_wait, wait):
-                patch.setattr(waiting, "time", clock)
+            patch.setattr("swarmd.client.polling.time", clock)
             patch.setattr(
                 "swarmd.cli.commands.stack.deploy.rehearse",
                 lambda *args: rehearse(*args) if shop.rehearses else None,

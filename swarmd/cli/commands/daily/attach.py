@@ -5,7 +5,6 @@ The leader holds its task until the client has attached, so no byte of the outpu
 
 import contextlib
 import signal
-import time
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -14,9 +13,9 @@ import click
 from swarmd.cli.commands.daily import terminal
 from swarmd.cli.commands.daily.target import Target, get_container_id, has_ended, warn
 from swarmd.client.http import Json, path
+from swarmd.client.polling import Deadline, poll, retry
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 
-_POLL_INTERVAL_S = 0.1
 #: From the end of the output until the leader knows of the exit.
 _MAX_EXIT_DELAY_S = 10
 _PLACEMENT_TIMEOUT_S = 60
@@ -73,9 +72,9 @@ class OneOff:
                 lent = terminal.lend_terminal(self._client, f"{base}/resize", has_input=has_input)
                 stack.enter_context(lent)
             terminal.relay(duplex, output, has_tty=has_tty, has_input=has_input)
-        ended_at = time.perf_counter()
+        deadline = Deadline(_MAX_EXIT_DELAY_S)
         code = int(self._wait(has_ended)["Status"]["ContainerStatus"]["ExitCode"])
-        if time.perf_counter() > ended_at + _MAX_EXIT_DELAY_S:
+        if deadline.has_passed:
             self._removes = False
             raise UnavailableError(
                 f"the command has exited with {code}, but its output broke off before: "
@@ -93,19 +92,18 @@ class OneOff:
 
     def _wait(self, is_reached: Callable[[Json], object]) -> Json:
         """Raises SwarmError if the task ends in any other way than by its command's exit."""
-        deadline = time.perf_counter() + _PLACEMENT_TIMEOUT_S
-        while True:
-            tasks = self._list_tasks()
+        deadline = Deadline(_PLACEMENT_TIMEOUT_S)
+        for tasks in poll(self._list_tasks):
             for task in tasks:
                 self._check(task)
                 if is_reached(task) or self._has_ended:
                     return task
-            if time.perf_counter() > deadline and not any(task.get("NodeID") for task in tasks):
-                raise PreconditionError(
-                    f"no node has the command after {_PLACEMENT_TIMEOUT_S} s "
-                    f"({self._shown_error or 'it has no task'}): see `swarmd node ls`"
-                )
-            time.sleep(_POLL_INTERVAL_S)
+            if deadline.has_passed and not any(task.get("NodeID") for task in tasks):
+                break
+        raise PreconditionError(
+            f"no node has the command after {_PLACEMENT_TIMEOUT_S} s "
+            f"({self._shown_error or 'it has no task'}): see `swarmd node ls`"
+        )
 
     def _list_tasks(self) -> list[Json]:
         if self._client.find(path("services", self._service["ID"])) is None:
@@ -124,7 +122,8 @@ class OneOff:
                 cause = error or "it was stopped, by a user or for a move or backup of its data"
                 raise PreconditionError(f"the command did not run to its end: {cause}")
         elif task["DesiredState"] == "shutdown" and task.get("NodeID"):
-            if self._client.get(path("nodes", task["NodeID"]))["Status"]["State"] == "down":
+            node = retry(lambda: self._client.get(path("nodes", task["NodeID"])))
+            if node["Status"]["State"] == "down":
                 raise UnavailableError("the command's node is down, and its result is unknown")
         elif error and error != self._shown_error:
             self._shown_error = error

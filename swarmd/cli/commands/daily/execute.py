@@ -3,7 +3,6 @@
 import contextlib
 import os
 import shutil
-import time
 from collections.abc import Mapping
 from typing import Any
 
@@ -16,10 +15,11 @@ from swarmd.cli.commands.daily.target import fetch_container_name, find_task, wa
 from swarmd.cli.flags import parse
 from swarmd.client.files import text
 from swarmd.client.http import Client, Json, path
+from swarmd.client.polling import poll
 from swarmd.errors import InvalidArgumentError, UnavailableError
 
 #: The engine may store the exit code a moment after the output has ended.
-_EXIT_POLLS, _POLL_INTERVAL_S = 100, 0.05
+_EXIT_TIMEOUT_S, _POLL_INTERVAL_S = 5.0, 0.05
 
 
 @command("exec", "SERVICE|CONTAINER COMMAND [ARG...]", count=(2, None), is_interspersed=False)
@@ -98,11 +98,15 @@ def _execute(client: Client, container: str, body: Json) -> int:
                 terminal.lend_terminal(client, f"{base}/resize", has_input=has_input)
             )
         terminal.relay(duplex, output, has_tty=has_tty, has_input=has_input)
-    for _ in range(_EXIT_POLLS):
-        state = client.get(f"{base}/json")
+    for state in poll(
+        lambda: client.get(f"{base}/json"),
+        interval_s=_POLL_INTERVAL_S,
+        timeout_s=_EXIT_TIMEOUT_S,
+        advice="The command may have run: check its result before you repeat it",
+        max_outage_s=0,  # the node that does not answer may have cut the output short
+    ):
         if not state["Running"] and state["ExitCode"] is not None:
             return int(state["ExitCode"])
-        time.sleep(_POLL_INTERVAL_S)
     raise UnavailableError(
         f"the connection has ended, but the command still runs in {container}: check its result "
         "before you repeat it"

@@ -1,7 +1,6 @@
 """`swarmd stop`, `start` and `restart`.  The leader carries them out, and these commands wait."""
 
 import math
-import time
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
@@ -11,6 +10,8 @@ from swarmd import compose
 from swarmd.cli.command import Function, Session, command, switch
 from swarmd.cli.commands.daily.target import Target, get_container_id, has_ended, warn
 from swarmd.client.http import ApiError, Client, Json, filters, path
+from swarmd.client.nodes import list_down_nodes
+from swarmd.client.polling import Deadline, poll
 from swarmd.compose import model
 from swarmd.compose.relations import in_start_order
 from swarmd.compose.selection import chosen
@@ -210,35 +211,38 @@ def _send(target: Target, service: Json, verb: str, flags: Mapping[str, Any]) ->
 
 def _wait_until_stopped(target: Target, service: Json) -> None:
     name = target.shorten(service)
-    deadline = time.perf_counter() + 2 * _get_grace_s(service) + _STOP_MARGIN_S
-    while left := [task for task in target.list_tasks([service]) if not has_ended(task)]:
-        down = _list_down_nodes(target.client)
+    advice = f"The stop of {name} goes on, and other services may still run: run this again"
+    for tasks, down in poll(
+        lambda: (target.list_tasks([service]), list_down_nodes(target.client)),
+        interval_s=_POLL_INTERVAL_S,
+        timeout_s=2 * _get_grace_s(service) + _STOP_MARGIN_S,
+        advice=advice,
+    ):
+        left = [task for task in tasks if not has_ended(task)]
         if all(task.get("NodeID") in down for task in left):
-            warn(f"{name} may still run on a node that is down, and stops when that returns")
-            break
-        if time.perf_counter() > deadline:
-            raise PreconditionError(f"{name} has not stopped yet: see `swarmd ps {name}`")
-        time.sleep(_POLL_INTERVAL_S)
-    warn(f"{name}  stopped")
-
-
-def _list_down_nodes(client: Client) -> set[str]:
-    return {node["ID"] for node in client.list("/nodes") if node["Status"]["State"] == "down"}
+            if left:
+                warn(f"{name} may still run on a node that is down, and stops when that returns")
+            warn(f"{name}  stopped")
+            return
+    raise PreconditionError(f"{name} has not stopped yet: see `swarmd ps {name}`")
 
 
 def _wait_until_started(target: Target, services: Sequence[Json], timeout_s: int) -> None:
     """Print each change of the leader's verdict.  Raises PreconditionError if that is a failure."""
     waiting, shown = {service["ID"]: target.shorten(service) for service in services}, set()
-    deadline = time.perf_counter() + (timeout_s or math.inf)
+    deadline = Deadline(timeout_s or math.inf)
+    answers = poll(
+        lambda: target.client.get(path("swarmd", "stacks", target.project.name, "progress")),
+        interval_s=_POLL_INTERVAL_S,
+        advice=f"The start goes on: see `swarmd stack ps {target.project.name}`",
+    )
     while waiting:
-        if time.perf_counter() > deadline:
+        if deadline.has_passed:
             raise PreconditionError(
                 f"the start of {', '.join(waiting.values())} goes on, but --wait-timeout "
                 f"{timeout_s} has passed: see `swarmd stack ps {target.project.name}`"
             )
-        time.sleep(_POLL_INTERVAL_S)
-        found = target.client.get(path("swarmd", "stacks", target.project.name, "progress"))
-        verdicts = {verdict["ID"]: verdict for verdict in found["Services"]}
+        verdicts = {verdict["ID"]: verdict for verdict in next(answers)["Services"]}
         for service_id, name in list(waiting.items()):
             if (verdict := verdicts.get(service_id)) is None:
                 raise PreconditionError(f"{name} was removed meanwhile: run `swarmd up`")
@@ -257,15 +261,19 @@ def _wait_until_started(target: Target, services: Sequence[Json], timeout_s: int
                 del waiting[service_id]
 
 
-def _wait_for_replicas(client: Client, service_id: str, deadline: float) -> bool:
+def _wait_for_replicas(client: Client, service_id: str, deadline: Deadline) -> bool:
     """Whether all replicas come up.  The verdict on a failed update outlasts a good restart."""
     query = {"status": "true", **filters({"id": [service_id]})}
-    deadline = min(deadline, time.perf_counter() + _STOP_MARGIN_S)
-    while time.perf_counter() < deadline and (found := client.list("/services", query)):
+    for found in poll(
+        lambda: client.list("/services", query),
+        interval_s=_POLL_INTERVAL_S,
+        timeout_s=_STOP_MARGIN_S,
+    ):
+        if deadline.has_passed or not found:
+            break
         if found[0].get("UpdateStatus", {}).get("State", "completed") == "completed":
             break
         counts = found[0]["ServiceStatus"]
         if counts["RunningTasks"] >= counts["DesiredTasks"]:
             return True
-        time.sleep(_POLL_INTERVAL_S)
     return False

@@ -2,7 +2,6 @@
 
 import shlex
 import subprocess
-import time
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from swarmd.cli.command import SeveralError
 from swarmd.cli.commands.hosts import checkout, installed
 from swarmd.cli.commands.hosts.facts import SURVEY, Facts, Package, facts_of, head_of, package_of
 from swarmd.client import ssh
+from swarmd.client.polling import poll
 from swarmd.errors import ProgramError, SwarmError, UnavailableError
 from swarmd.lib.printable import one_line
 
@@ -166,17 +166,17 @@ def start(name: str) -> None:
 
 def wait(trouble: Callable[[], str], patience_s: float) -> None:
     """Wait until `trouble()` is empty.  Raises UnavailableError with its last text."""
-    deadline = time.monotonic() + patience_s  # noqa: TID251 - a command has no Clock
-    while True:
+
+    def ask() -> str:
         try:
-            text = trouble()
+            return trouble()
         except (SwarmError, TimeoutError) as error:  # a daemon or a host is starting
-            text = str(error)
+            return str(error)
+
+    for text in poll(ask, interval_s=_POLL_S, timeout_s=patience_s):
         if not text:
             return
-        if time.monotonic() > deadline:  # noqa: TID251
-            raise UnavailableError(f"after {patience_s:g} seconds, {text}")
-        time.sleep(_POLL_S)
+    raise UnavailableError(f"after {patience_s:g} seconds, {text}")
 
 
 def say(text: str) -> None:

@@ -1,6 +1,7 @@
 """`swarmd service`: commands that manage services."""
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 import click
 
@@ -19,6 +20,7 @@ from swarmd.cli.format.tables import Json, image_name, natural_key, short_id
 from swarmd.cli.plan.dry_run import plannable
 from swarmd.cli.remove import remove_each
 from swarmd.client.http import Client, filters, path
+from swarmd.client.polling import retry
 from swarmd.client.services import is_scheduled, warnings_of
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
@@ -284,7 +286,7 @@ def scale(session: Session, args: list[str], *, detach: bool) -> None:
             problems.append(f"{reference}: {error}")
             continue
         click.echo(f"{reference} scaled to {replicas}")
-        if _update_note(session.client.get(path("services", reference))):
+        if _update_note(retry(partial(session.client.get, path("services", reference)))):
             click.echo(f"its update stays paused: swarmd service explain {reference}", err=True)
         elif not is_scheduled(spec):
             scaled.append(reference)

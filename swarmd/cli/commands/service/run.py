@@ -12,6 +12,7 @@ from swarmd.cli.format.tables import Json, age, capitalized, short_id, table, ut
 from swarmd.cli.format.tasks import Names
 from swarmd.cli.wait import wait_on_service
 from swarmd.client.http import ApiError, Client, filters, path
+from swarmd.client.polling import retry
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 
@@ -35,7 +36,7 @@ def run(session: Session, args: list[str], *, detach: bool, quiet: bool) -> None
     _start(client, service, args[1:])
     click.echo(reference)
     if not detach:
-        started = run_of(client.get(path("services", reference)).get("JobStatus"))
+        started = run_of(retry(lambda: client.get(path("services", reference))).get("JobStatus"))
         wait_on_service(client, reference, is_quiet=quiet, run=started)
 
 

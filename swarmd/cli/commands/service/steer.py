@@ -5,6 +5,7 @@ import click
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.wait import wait_on_service
 from swarmd.client.http import path
+from swarmd.client.polling import retry
 
 _DETACH = "Exit immediately instead of waiting for the service to converge"
 _QUIET = "Suppress progress output"
@@ -48,6 +49,6 @@ def _steer(session: Session, verb: str, reference: str, *, detach: bool, quiet: 
     client.post(path("swarmd", "services", reference, verb))
     click.echo(reference)
     if not detach:
-        status = client.get(path("services", reference)).get("UpdateStatus") or {}
+        status = retry(lambda: client.get(path("services", reference))).get("UpdateStatus") or {}
         is_rollback = status.get("State", "").startswith("rollback")
         wait_on_service(client, reference, is_quiet=quiet, is_rollback=is_rollback)

@@ -1,6 +1,5 @@
 """`swarmd stack`: lists and removes stacks."""
 
-import time
 from collections.abc import Container, Sequence
 
 import click
@@ -18,6 +17,8 @@ from swarmd.cli.format.listing import filter_value, listed, parsed_filters
 from swarmd.cli.format.progress import RUNNING, STATES
 from swarmd.cli.format.tables import natural_key, utc_now
 from swarmd.client.http import Client, filters, path
+from swarmd.client.nodes import list_down_nodes
+from swarmd.client.polling import poll, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
@@ -151,19 +152,17 @@ _KINDS = ("service", "secret", "config", "network")
 
 def _wait_for_tasks(client: Client, stack: str) -> None:
     """Wait until the stack's tasks have ended, except on nodes that are down and cannot report it."""
-    while busy := {
-        task.get("NodeID", "")
-        for task in client.list("/tasks", filters(_of_stack(stack)))
-        if STATES.get(task["Status"]["State"], 99) <= RUNNING
-    }:
-        down = {
-            node["ID"]: node.get("Description", {}).get("Hostname") or node["ID"]
-            for node in client.list("/nodes")
-            if node["Status"]["State"] == "down"
+    query = filters(_of_stack(stack))
+    advice = f"Stack {stack} is removed, but its tasks may still run."
+    for tasks in poll(lambda: client.list("/tasks", query), interval_s=_POLL_S, advice=advice):
+        busy = {
+            task.get("NodeID", "")
+            for task in tasks
+            if STATES.get(task["Status"]["State"], 99) <= RUNNING
         }
+        down = retry(lambda: list_down_nodes(client), advice=advice) if busy else {}
         if busy <= down.keys():
             for name in sorted(down[key] for key in busy):
                 text = f"Node {name} is down. Its tasks of {stack} stop when it returns."
                 click.echo(one_line(text), err=True)
             return
-        time.sleep(_POLL_S)

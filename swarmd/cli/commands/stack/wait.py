@@ -5,28 +5,26 @@ in place; elsewhere a line is printed when it changes.  A failure goes to standa
 failed task's last log lines and the next command.
 """
 
-import os
+import math
 import re
-import sys
-import time
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
 
 import click
 
+from swarmd.cli.board import Board
 from swarmd.cli.command import SeveralError
 from swarmd.cli.commands.service.logs import frames
 from swarmd.cli.format.tables import Json
 from swarmd.cli.wait import wait_on_service
-from swarmd.client.http import ApiError, Client, path
+from swarmd.client.http import Client, path
+from swarmd.client.polling import Deadline, poll, retry
 from swarmd.client.services import is_scheduled
 from swarmd.deploy.revision import Deployment, has_progress
-from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import one_line
 
-_POLL_S = 0.1
-#: How long the daemon or the leader may be away before the wait ends.
-_OUTAGE_S = 60.0
 _LOG_LINES, _LOG_CHARS, _LOG_S = 10, 300, 5.0
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _FAILED = ("recovering", "failed")
@@ -48,7 +46,7 @@ def wait_for(
     Raises:
         PreconditionError: it has failed; the message is the whole report.
     """
-    if not has_progress(client, sent.stack):
+    if not retry(lambda: has_progress(client, sent.stack), advice=_describe_rest(sent.stack)):
         _wait_for_each(client, sent.service_ids, is_quiet=is_quiet)
         return
     wait = _Wait(client, sent, is_quiet=is_quiet, timeout=timeout, is_start_enough=is_start_enough)
@@ -59,12 +57,17 @@ def wait_for(
         raise
 
 
+def _describe_rest(stack: str, *, is_watched: bool = False) -> str:
+    watch = ", and the leader takes it back if it fails" * is_watched
+    return f"The deployment goes on{watch}. To see how far it is: swarmd stack ps {stack}"
+
+
 def _wait_for_each(client: Client, service_ids: Sequence[str], *, is_quiet: bool) -> None:
     """Wait as the docker CLI does, for one service after the other."""
     problems: list[str] = []
     for service_id in service_ids:
         try:
-            if not is_scheduled(client.get(path("services", service_id))["Spec"]):
+            if not is_scheduled(retry(partial(client.get, path("services", service_id)))["Spec"]):
                 wait_on_service(client, service_id, is_quiet=is_quiet)
         except SwarmError as error:
             problems.append(f"{service_id}: {error}")
@@ -86,7 +89,7 @@ class _Wait:
     ) -> None:
         self._client, self._sent, self._timeout = client, sent, timeout
         self._is_start_enough = is_start_enough
-        self._until = time.perf_counter() + timeout / 1e9 if timeout else None
+        self._until = Deadline(timeout / 1e9 or math.inf)
         self._revision = sent.revision
         self._services: list[Json] = []
         changed = sent.revision["Changed"] if sent.revision else ()
@@ -128,27 +131,15 @@ class _Wait:
 
     def goes_on(self) -> str:
         """What to say when the command ends before the deployment does."""
-        watch = ", and the leader takes it back if it fails" * (self._atomic_state() in _OPEN)
-        return f"The deployment goes on{watch}. To see how far it is: swarmd stack ps {self._sent.stack}"
+        return _describe_rest(self._sent.stack, is_watched=self._atomic_state() in _OPEN)
 
     # ---- watching
 
     def _poll(self, has_ended: Callable[[], bool]) -> None:
-        answered_at = time.perf_counter()
-        while True:
-            try:
-                self._look()
-            except (ApiError, UnavailableError) as error:
-                if isinstance(error, ApiError) and error.status < 500:
-                    raise
-                if time.perf_counter() > answered_at + _OUTAGE_S:
-                    raise UnavailableError(f"{error}\n{self.goes_on()}") from error
-            else:
-                answered_at = time.perf_counter()
-                if has_ended():
-                    return
-                self._board.show(self._lines())
-            time.sleep(_POLL_S)
+        for _ in poll(self._look, advice=self.goes_on()):
+            if has_ended():
+                return
+            self._board.show(self._lines())
 
     def _look(self) -> None:
         query = {"revision": str(self._revision["Number"])} if self._revision else {}
@@ -187,7 +178,7 @@ class _Wait:
         return busy.isdisjoint(self._list_undone() or busy)
 
     def _is_late(self) -> bool:
-        return self._until is not None and time.perf_counter() >= self._until
+        return self._until.has_passed
 
     def _list_interrupted(self) -> list[str]:
         """The services that were stopped before their version had worked."""
@@ -242,7 +233,7 @@ class _Wait:
         self._fail("  ".join((*sentences, advice)))
 
     def _await_rollback(self) -> None:
-        self._until = time.perf_counter() + self._timeout / 1e9 if self._timeout else None
+        self._until = Deadline(self._timeout / 1e9 or math.inf)
         self._poll(lambda: self._is_settled() or self._is_late())
 
     # ---- words
@@ -328,41 +319,3 @@ def _log_end(client: Client, task_id: str) -> list[str]:
         return [f"(its log could not be read: {error})"]
     lines = _COLOUR.sub("", data.decode(errors="replace")).expandtabs(4).splitlines()[-_LOG_LINES:]
     return [line if len(line) <= _LOG_CHARS else f"{line[:_LOG_CHARS]}…" for line in lines]
-
-
-class Board:
-    """The services' lines on standard output."""
-
-    def __init__(self, *, is_quiet: bool) -> None:
-        self._is_quiet, self._is_terminal = is_quiet, sys.stdout.isatty()
-        self._lines: dict[str, str] = {}
-        #: rows of the terminal that the next drawing replaces
-        self._rows = 0
-
-    def show(self, lines: dict[str, str], *, is_final: bool = False) -> None:
-        """Bring the display up to date."""
-        changed = [line for key, line in lines.items() if self._lines.get(key) != line]
-        is_same, self._lines = lines == self._lines, lines
-        if self._is_quiet or (is_same and not is_final):
-            return
-        if not self._is_terminal:
-            click.echo("".join(f"{line}\n" for line in changed), nl=False)
-            return
-        rows = list(lines.values())
-        if not is_final:  # what wraps or scrolls away cannot be drawn again
-            columns, height = os.get_terminal_size(sys.stdout.fileno())
-            rows = [row[: (columns or 80) - 1] for row in rows[: max(1, (height or 24) - 1)]]
-        up = f"\x1b[{self._rows}A" if self._rows else ""
-        click.echo(f"{up}\r\x1b[J" + "".join(f"{row}\n" for row in rows), nl=False, color=True)
-        self._rows = 0 if is_final else len(rows)
-
-    def keep(self) -> None:
-        """Leave the lines as they were last shown."""
-        self.finish(self._lines, "")
-
-    def finish(self, lines: dict[str, str], summary: str) -> None:
-        """Draw the lines in full, for good."""
-        self.show(lines, is_final=True)
-        self._lines = {}
-        if summary and not self._is_quiet:
-            click.echo(summary)

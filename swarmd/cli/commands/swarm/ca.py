@@ -1,6 +1,5 @@
 """`swarmd swarm ca`: the swarm's root certificate, and its replacement."""
 
-import time
 from collections.abc import Sequence
 from typing import Any
 
@@ -12,7 +11,8 @@ from swarmd.cli.format.progress import Line
 from swarmd.cli.format.tables import Json
 from swarmd.cli.wait import Display
 from swarmd.client.http import ApiError, Client
-from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.client.polling import poll, retry
+from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
 from swarmd.lib.printable import one_line
 
 _POLL_S = 0.2
@@ -55,7 +55,7 @@ def ca(ctx: click.Context, session: Session, args: list[str], /, **flags: Any) -
         _wait(client, is_quiet=flags["quiet"])
         if flags["quiet"]:
             return
-        swarm = client.get("/swarm")
+        swarm = retry(lambda: client.get("/swarm"))
     root = swarm.get("TLSInfo", {}).get("TrustRoot", "").strip()
     if not root:
         raise PreconditionError("No CA information available")
@@ -135,7 +135,7 @@ def _describe_outages(client: Client, node_ids: set[str]) -> list[str]:
     """The problems of these nodes, which give the age of their slots' backups."""
     try:
         problems = client.list("/swarmd/problems")
-    except ApiError:
+    except (ApiError, UnavailableError):
         return []  # Docker has no such list, and the next poll reports any other cause
     return [
         one_line(f"{problem['Title']}: {problem['Cause']}")
@@ -147,17 +147,18 @@ def _describe_outages(client: Client, node_ids: set[str]) -> list[str]:
 def _wait(client: Client, *, is_quiet: bool) -> None:
     display, reported = Display(is_quiet=is_quiet), set[str]()
     try:
-        while True:
-            swarm, nodes = client.get("/swarm"), client.list("/nodes")
+        for swarm, nodes in poll(
+            lambda: (client.get("/swarm"), client.list("/nodes")),
+            interval_s=_POLL_S,
+            advice="The rotation goes on without this command.",
+        ):
             down = {node["ID"] for node in nodes if node.get("Status", {}).get("State") == "down"}
             for text in _describe_outages(client, down - reported) if down - reported else ():
                 display.message(text)
-                display = Display(is_quiet=is_quiet)  # the former would draw over the message
             reported = down
             lines, is_done = rotation_lines(swarm, nodes)
             display.show(lines)
             if is_done:
                 return
-            time.sleep(_POLL_S)
     except KeyboardInterrupt:
         display.message("Operation continuing in background.")

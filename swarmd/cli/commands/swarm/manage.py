@@ -1,6 +1,5 @@
 """`swarmd swarm`: make a swarm, join one, leave it, change its settings."""
 
-import time
 from collections.abc import Sequence
 from typing import Any
 
@@ -12,6 +11,7 @@ from swarmd.cli.commands.swarm.flags import availability, listen_address, merged
 from swarmd.cli.commands.swarm.lock import show_unlock_key
 from swarmd.cli.flags.parse import unsigned
 from swarmd.client.http import ApiError, Client, path
+from swarmd.client.polling import pause
 from swarmd.defaults import API_PROBLEM, LISTEN_ADDRESS
 from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
@@ -204,7 +204,7 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
     client.post("/swarm/update", spec, {"version": str(swarm["Version"]["Index"])})
     click.echo("Swarm updated.")
     if flags["api_listen"] and not client.host.startswith("https://"):
-        time.sleep(_BINDING_S)
+        pause(_BINDING_S)
         for warning in client.get("/info").get("Warnings") or ():
             if API_PROBLEM in warning:
                 click.echo(one_line(warning), err=True)

@@ -4,7 +4,6 @@ The leader carries an operation out.  A command only queues it, and shows how fa
 """
 
 import json
-import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
@@ -18,6 +17,7 @@ from swarmd.cli.wait import Display
 from swarmd.client.http import Client, filters, path
 from swarmd.client.nodes import update_node
 from swarmd.client.operations import OPERATIONS, chosen_backup, followed, local_time
+from swarmd.client.polling import poll, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import in_values, one_line
 from swarmd.model.storage.volumes import SHARED_HOME
@@ -26,7 +26,7 @@ from swarmd.model.storage.writers import build_remove_command
 AT_HELP = 'The last backup up to this time ("yesterday", "6h", "2026-12-24 18:00"), or with this id'
 _DRY_RUN = switch("--dry-run", text="Show what would happen, without doing it")
 #: The longest wait for a slot to run again.
-_START_S, _POLL_S = 300.0, 0.1
+_START_S = 300.0
 
 
 def _queuing(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -200,7 +200,9 @@ def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) 
     for warning in client.get("/swarmd/whatif", {"drain": node_id}).get("Warnings") or ():
         click.echo(one_line(f"WARNING: {warning}"), err=True)
     while slots := [
-        one["Slot"] for one in client.get(OPERATIONS)["Homes"] if one["NodeID"] == node_id
+        one["Slot"]
+        for one in retry(lambda: client.get(OPERATIONS))["Homes"]
+        if one["NodeID"] == node_id
     ]:
         if not move_data:
             waiting = one_line(", ".join(sorted(slots)))
@@ -212,7 +214,11 @@ def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) 
         if dry_run:
             break
     if not dry_run:
-        update_node(client, node_id, lambda node: node["Spec"] | {"Availability": "drain"})
+        retry(
+            lambda: update_node(
+                client, node_id, lambda node: node["Spec"] | {"Availability": "drain"}
+            )
+        )
     click.echo(f"Node {args[0]} {'would be' if dry_run else 'is'} drained.")
 
 
@@ -336,15 +342,19 @@ def _start_problem(client: Client, slot: str) -> str:
     """Wait until the slot runs again; returns why it does not."""
     service, _, number = slot.rpartition(".")
     wanted = filters({"service": [service], "desired-state": ["running", "ready"]})
-    first, deadline = "", time.monotonic() + _START_S  # noqa: TID251 - a command has no Clock
-    while tasks := [one for one in client.list("/tasks", wanted) if str(one.get("Slot")) == number]:
-        first = first or tasks[0]["ID"]
-        if tasks[0]["Status"]["State"] == "running":
+    first, advice = "", f"see `swarmd service explain {service}`"
+    for listed in poll(
+        lambda: client.list("/tasks", wanted),
+        timeout_s=_START_S,
+        advice=f"The operation is done, but {slot} may not have started: {advice}",
+    ):
+        task = next((task for task in listed if str(task.get("Slot")) == number), None)
+        if task is None or task["Status"]["State"] == "running":
+            return ""
+        first = first or task["ID"]
+        if task["ID"] != first:
             break
-        if tasks[0]["ID"] != first or time.monotonic() > deadline:  # noqa: TID251
-            return f"{slot} has not started: see `swarmd service explain {service}`"
-        time.sleep(_POLL_S)
-    return ""
+    return f"{slot} has not started: {advice}"
 
 
 def _words(error: SwarmError) -> str:

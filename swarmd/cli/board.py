@@ -1,0 +1,44 @@
+"""Lines of progress.  A terminal redraws them in place; elsewhere a line is printed when it changes."""
+
+import os
+import sys
+
+import click
+
+
+class Board:
+    """Lines, each with a key, on standard output."""
+
+    def __init__(self, *, is_quiet: bool) -> None:
+        self._is_quiet, self._is_terminal = is_quiet, sys.stdout.isatty()
+        self._lines: dict[str, str] = {}
+        #: rows of the terminal that the next drawing replaces
+        self._rows = 0
+
+    def show(self, lines: dict[str, str], *, is_final: bool = False) -> None:
+        """Bring the display up to date."""
+        changed = [line for key, line in lines.items() if self._lines.get(key) != line]
+        is_same, self._lines = lines == self._lines, lines
+        if self._is_quiet or (is_same and not is_final):
+            return
+        if not self._is_terminal:
+            click.echo("".join(f"{line}\n" for line in changed), nl=False)
+            return
+        rows = list(lines.values())
+        if not is_final:  # what wraps or scrolls away cannot be drawn again
+            columns, height = os.get_terminal_size(sys.stdout.fileno())
+            rows = [row[: (columns or 80) - 1] for row in rows[: max(1, (height or 24) - 1)]]
+        up = f"\x1b[{self._rows}A" if self._rows else ""
+        click.echo(f"{up}\r\x1b[J" + "".join(f"{row}\n" for row in rows), nl=False, color=True)
+        self._rows = 0 if is_final else len(rows)
+
+    def keep(self) -> None:
+        """Leave the lines as they were last shown."""
+        self.finish(self._lines, "")
+
+    def finish(self, lines: dict[str, str], summary: str) -> None:
+        """Draw the lines in full, for good."""
+        self.show(lines, is_final=True)
+        self._lines = {}
+        if summary and not self._is_quiet:
+            click.echo(summary)
