@@ -116,6 +116,7 @@ _OURS = """
     DELETE /swarmd/losses/{id}                     loss_accept          deploy      own
     GET    /swarmd/problems                        problem_list         read        own
     GET    /swarmd/routes                          route_list           read        own
+    GET    /swarmd/routes/logs                     route_logs           read        own
     GET    /swarmd/usage                           usage                read        swarm
     GET    /swarmd/services/{id}/usage             service_usage        read        service
     GET    /swarmd/logs                            any_logs             read        own

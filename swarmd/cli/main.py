@@ -339,6 +339,7 @@ route = LazyGroup(
     {
         "ca": ("swarmd.cli.commands.route:ca", "Print the certificate of the routes' CA"),
         "list": ("swarmd.cli.commands.route:ls", ""),
+        "logs": ("swarmd.cli.commands.route:logs", "Show the last failed requests to a host"),
         "ls": ("swarmd.cli.commands.route:ls", "List the routes, and what is wrong with them"),
     },
     "Show HTTP routes",

@@ -52,6 +52,7 @@ from swarmd.ports import Address, CertificateFacts, Connection, Peer, Timestamp
 from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import Witness
 from swarmd.routes.report import ProxyReport, collect
+from swarmd.routes.samples import ProxyCalls
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
 from swarmd.volumes.catalog import Catalog
@@ -92,7 +93,9 @@ class Daemon:
         self.take_overs = TakeOverHandlers(self.view, lambda: self._managing().take_overs)
         self.volumes = VolumeHandlers(self.view, lambda: self._managing().volumes, Catalog(ports))
         self.images = ImageHandlers(self.view, lambda: self._managing().images)
-        self.routes = RouteHandlers(self.view, self.now, self._proxy_reports, ports.crypto)
+        self.routes = RouteHandlers(
+            self.view, self.now, self._proxy_reports, ports.crypto, self._make_proxy_calls
+        )
         api = ApiHooks(
             on_store=self.nouns.events.follow,
             forward=lambda _peer, payload: self.nouns.forwarder.serve(payload),
@@ -218,6 +221,10 @@ class Daemon:
         self.require_manager()
         assert self.node is not None
         return self.node
+
+    def _make_proxy_calls(self) -> ProxyCalls:
+        node = self._managing()
+        return ProxyCalls(lambda: node.identity, node.peers, node.planes.proxy.traffic.handlers)
 
     async def _proxy_reports(self, view: View) -> Mapping[NodeID, ProxyReport]:
         node = self.node

@@ -101,8 +101,10 @@ def parse_lines(lines: Iterable[str]) -> list[tuple[str, LoggedRequest]]:
     requests: dict[str | int, tuple[str, LoggedRequest]] = {}
     for number, match in enumerate(filter(None, map(_LINE.match, lines))):
         key = number if match["note"] == "-" else match["note"]
-        has_lua_answered = key in requests and requests[key][1].status
-        if not has_lua_answered and (ending := _find_ending(match)):
+        if key in requests and requests[key][1].status:  # Lua has answered, and knows better why
+            continue
+        requests.pop(key, None)
+        if ending := _find_ending(match):
             requests[key] = match["backend"], _build_request(match, ending)
     return list(requests.values())
 

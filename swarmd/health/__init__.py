@@ -8,6 +8,7 @@ node_faults  what nodes report: proxies, networks, crashing loops, OOM kills
 paths        blocked paths of the overlay networks
 services     missing replicas and crash loops
 slow_starts  tasks that take too long to get ready
+answers      routes whose clients get errors, and ejected tasks
 losses       slots that have lost their data, or may have old data
 deployments  failed updates and deployments
 jobs         failed and missed runs

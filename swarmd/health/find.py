@@ -6,11 +6,21 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.health import deployments, hosts, jobs, upkeep
+from swarmd.health.answers import find_failed_answers
 from swarmd.health.clocks import find_wrong_clocks
 from swarmd.health.losses import find_doubts, find_losses
 from swarmd.health.node_faults import find_node_faults, list_reported
 from swarmd.health.paths import find_blocked_paths
-from swarmd.health.problem import PLANNED, SLOW, Facts, Finding, Problem, Topic, of_service
+from swarmd.health.problem import (
+    IMMEDIATE,
+    PLANNED,
+    SLOW,
+    Facts,
+    Finding,
+    Problem,
+    Topic,
+    of_service,
+)
 from swarmd.health.services import Examiner, service_key
 from swarmd.health.slow_starts import find_stalled_update
 from swarmd.health.tokens import find_expiring_tokens
@@ -39,6 +49,7 @@ class Found(msgspec.Struct, frozen=True):
 def find(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Found:
     """Examine the whole swarm."""
     findings = list(_findings(view, facts, crypto, now))
+    findings += list(find_failed_answers(view, facts, findings, now))
     unresolved = frozenset(finding.key for finding in findings)
     known = {finding.key: finding for finding in findings if isinstance(finding, Problem)}
     causes = {key: _cause_of(view, problem, known) for key, problem in known.items()}
@@ -131,4 +142,6 @@ def _root(key: str, causes: Mapping[str, str]) -> str:
 def _worsened(root: Problem, effect: Problem) -> Problem:
     """An incident is as bad as its worst effect.  A drained node is missed once it has one."""
     severity = Severity.CRITICAL if effect.severity is Severity.CRITICAL else root.severity
+    if effect.grace == IMMEDIATE:
+        return replace(root, severity=severity, grace=IMMEDIATE)
     return replace(root, severity=severity, grace=PLANNED if root.grace is None else root.grace)

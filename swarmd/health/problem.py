@@ -16,12 +16,17 @@ from swarmd.model.spec import SECOND
 from swarmd.model.task import Task
 from swarmd.ports import DiskSpace, Timestamp
 from swarmd.ports.engine import Writer
+from swarmd.ports.proxy import RouteKey
+from swarmd.routes.ejection import Ejection
+from swarmd.routes.outages import Outage
 from swarmd.store.view import View
 
 MINUTE = 60 * SECOND
 DAY = 24 * HOUR
 #: Grace times: of what is certain, of what may heal at once, of what may only be slow, of planned work.
 CERTAIN, BRIEF, SLOW, PLANNED = 5 * SECOND, 30 * SECOND, 10 * MINUTE, 30 * MINUTE
+#: Of what clients have suffered long enough.  It also ends the grace time of its cause.
+IMMEDIATE = 0
 
 
 class Topic(StrEnum):
@@ -98,6 +103,9 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     unchecked: AbstractSet[NodeID] = frozenset()
     #: from the last heartbeats; older nodes have none
     reports: Mapping[NodeID, NodeReport] = {}
+    outages: Mapping[RouteKey, Outage] = {}
+    #: by service id, then by task id
+    ejections: Mapping[str, Mapping[str, Ejection]] = {}
 
 
 def stack_of(view: View, service: Service) -> str:

@@ -12,6 +12,7 @@ from swarmd.model.ids import NodeID
 from swarmd.ports import Crypto, DiskSpace, Seconds
 from swarmd.ports.engine import Writer
 from swarmd.raft.interface import Raft
+from swarmd.routes.monitor import TrafficMonitor
 from swarmd.store.store import Store
 from swarmd.store.view import View
 
@@ -26,7 +27,7 @@ CollectWriters = Callable[[View, Collection[NodeID]], Awaitable[Mapping[NodeID, 
 class Survey:
     """Finds the problems during one leadership term.  It does nothing unless somebody asks."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913
         self,
         store: Store,
         raft: Raft,
@@ -34,7 +35,10 @@ class Survey:
         crypto: Crypto,
         writers: CollectWriters | None = None,
         reports: NodeReports | None = None,
+        *,
+        traffic: TrafficMonitor | None = None,
     ) -> None:
+        self._traffic = traffic
         self._reports = reports or NodeReports()
         self._store, self._raft, self._usage, self._crypto = store, raft, usage, crypto
         self._disks: Mapping[NodeID, DiskSpace] = {}
@@ -95,6 +99,8 @@ class Survey:
             unreachable=unreachable,
             writers=self._writers,
             unchecked=self._unchecked,
+            outages=self._traffic.outages.current if self._traffic else {},
+            ejections=self._traffic.ejections.current if self._traffic else {},
             reports=self._reports.by_node,
         )
         return find(view, facts, self._crypto, self._store.now())

@@ -59,7 +59,13 @@ class LeaderLoops:
         self._releases = ReleaseVerdicts(store, self.traffic.windows)
         self._ordering = Ordering(store, ports, self.routes.take_certificates, self._need.ring)
         self.survey = Survey(
-            store, raft, node.usage, ports.crypto, node.writers, reports=self.dispatcher.reports
+            store,
+            raft,
+            node.usage,
+            ports.crypto,
+            node.writers,
+            reports=self.dispatcher.reports,
+            traffic=self.traffic,
         )
         self._notifications = Notifications(store, self.survey, ports, self.dispatcher.logs.read)
         self._supervise = ports.supervise

@@ -101,7 +101,7 @@ class TrafficMeter:
         for key, traffic in readings:
             self._keep_failures(key, traffic.log)
             if traffic.tasks or traffic.total.requests:
-                summary = self._summarize(traffic)
+                summary = summarize(traffic, self._task_ids)
                 self._unreported.setdefault(key, Summary()).add(summary)
                 self._totals[key[0]] = self._totals.get(key[0], Tally()) + summary.total
         if readings or not routes:
@@ -123,23 +123,25 @@ class TrafficMeter:
             while len(failures) > _MAX_FAILURES // len(self._failures):
                 failures.popleft()
 
-    def _summarize(self, traffic: Traffic) -> Summary:
-        summary, times = Summary(), [0] * (len(ANSWER_TIMES_MS) + 1)
-        for address, tally in traffic.tasks.items():
-            if task_id := self._task_ids.get(address, ""):
-                summary.tasks[task_id] = tally
-        for request in traffic.log:
-            if request.ending is Ending.CANCELLED:
-                continue
-            if request.has_failed:
-                cause = Cause(request.ending, request.status, request.port)
-                summary.causes[cause] = summary.causes.get(cause, 0) + request.weight
-            else:
-                times[bisect_left(ANSWER_TIMES_MS, request.duration_ms)] += request.weight
-            client = crc32(request.client.encode())
-            summary.clients[client] = summary.clients.get(client, Tally()) + _count(request)
-        summary.total = traffic.total + Tally(times=tuple(times))
-        return summary
+
+def summarize(traffic: Traffic, task_ids: Mapping[str, str]) -> Summary:
+    """What the leader needs of a reading.  `task_ids` is by address."""
+    summary, times = Summary(), [0] * (len(ANSWER_TIMES_MS) + 1)
+    for address, tally in traffic.tasks.items():
+        if task_id := task_ids.get(address):
+            summary.tasks[task_id] = tally
+    for request in traffic.log:
+        if request.ending is Ending.CANCELLED:
+            continue
+        if request.has_failed:
+            cause = Cause(request.ending, request.status, request.port)
+            summary.causes[cause] = summary.causes.get(cause, 0) + request.weight
+        else:
+            times[bisect_left(ANSWER_TIMES_MS, request.duration_ms)] += request.weight
+        client = crc32(request.client.encode())
+        summary.clients[client] = summary.clients.get(client, Tally()) + _count(request)
+    summary.total = traffic.total + Tally(times=tuple(times))
+    return summary
 
 
 def _count(request: LoggedRequest) -> Tally:

@@ -63,7 +63,9 @@ class Outages:
         before, self.current, now = self.current, {}, self._windows.read_at
         for key, timeout_s in timeouts.items():
             steps, known = self._windows.list_steps(key[0], address=key[1]), before.get(key)
-            outage = _find_errors(steps, now, known) or _find_stall(steps, timeout_s)
+            outage = _find_errors(steps, now, known)
+            if outage is None or now - outage.failed_at > _MAX_GAP:
+                outage = _find_stall(steps, timeout_s) or outage
             if outage and known:
                 outage = replace(outage, since=min(outage.since, known.since))
             if (outage := outage or known) and not _is_over(outage, steps, now):

@@ -1,12 +1,17 @@
-"""`GET /swarmd/routes`: the HTTP routes.  The manager that is asked asks the nodes."""
+"""`GET /swarmd/routes`: the HTTP routes, and their failed requests.  The manager that is asked asks the nodes."""
 
 from collections.abc import Awaitable, Callable, Mapping
 
 from swarmd.api import respond
 from swarmd.api.message import Handler, Request, Response
+from swarmd.api.read import read_number
+from swarmd.errors import NotFoundError
 from swarmd.model.ids import NodeID
+from swarmd.model.routes import host_matches
 from swarmd.ports import Crypto, Timestamp
+from swarmd.routes.failures import DEFAULT_TAIL, MAX_TAIL, gather_failures
 from swarmd.routes.report import ProxyReport, certified, node_problems, row
+from swarmd.routes.samples import ProxyCalls
 from swarmd.routes.table import all_routes
 from swarmd.store.view import View
 
@@ -22,12 +27,14 @@ class RouteHandlers:
         now: Callable[[], Timestamp],
         reports: Reports,
         crypto: Crypto,
+        get_calls: Callable[[], ProxyCalls] | None = None,
     ) -> None:
+        self._get_calls = get_calls
         self._view, self._now, self._reports, self._crypto = view, now, reports, crypto
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
-        return {"route_list": self.routes}
+        return {"route_list": self.routes, "route_logs": self.logs}
 
     async def routes(self, request: Request) -> Response:
         """Respond with all routes, or those of the service named in `service`; the nodes' faults; and the CA."""
@@ -50,3 +57,22 @@ class RouteHandlers:
                 "CACertificate": ca.certificate if ca else "",
             }
         )
+
+    async def logs(self, request: Request) -> Response:
+        """Respond with the last `tail` failed requests to `host`, to `service`, or to any route."""
+        view, host, name = self._view(), request.query.get("host", ""), request.query.get("service")
+        tail = min(read_number(request, "tail") or DEFAULT_TAIL, MAX_TAIL)
+        keys = [
+            entry.route.key
+            for entry in all_routes(view, self._crypto).entries
+            if request.rights.sees(entry.stack)
+            and (not name or entry.service == name)
+            and (not host or host_matches(entry.route.host, host))
+        ]
+        if host and not keys:
+            raise NotFoundError(f"no route has the host {host}: see `swarmd route ls`")
+        if not (keys and self._get_calls):
+            return respond.json({"Requests": [], "Problems": []})
+        exact_host = "" if host.startswith("*") else host
+        rows, problems = await gather_failures(view, self._get_calls(), keys, exact_host, tail)
+        return respond.json({"Requests": rows, "Problems": problems})

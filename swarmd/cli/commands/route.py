@@ -1,16 +1,18 @@
 """`swarmd route`: the HTTP routes of the swarm."""
 
 import json
+import re
 from collections.abc import Iterator
 
 import click
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.format.tables import Json, table
-from swarmd.errors import PreconditionError
+from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 
 _HEADER = ("ROUTE", "TARGET", "READY", "CERTIFICATE", "EXPIRES", "REQUESTS", "ERRORS")
+_LOGS_HEADER = ("TIME", "NODE", "STATUS", "TASK", "ENDED BY", "REQUEST")
 
 
 @command("ls")
@@ -36,6 +38,51 @@ def ls(session: Session, _args: list[str], /, **flags: bool) -> None:
     click.echo(table([_HEADER, *rows]).rstrip("\n"))
     if lines := list(problems(found)):
         click.echo("\n".join(["", *map(one_line, lines)]))
+
+
+@command("logs", "HOST", count=(1, 1))
+@click.option(
+    "-n", "--tail", type=click.IntRange(1, 1000), default=50, help="Number of requests to show"
+)
+@switch("--json", text="Print as JSON")
+def logs(session: Session, args: list[str], /, *, tail: int, **flags: bool) -> None:
+    """Show the last failed requests to a host, from all nodes.
+
+    These are the requests with a status of 500 and above, or without a whole answer.  Query strings
+    and the clients' addresses are not kept.
+    """
+    # People paste a URL, or a route with its path and port.
+    host = re.split("[/:]", re.sub("^https?://", "", args[0].lower()))[0].rstrip(".") or args[0]
+    try:
+        found = session.client.get("/swarmd/routes/logs", {"host": host, "tail": str(tail)})
+    except SwarmError as error:
+        if error.code is not ErrorCode.UNKNOWN_CALL:
+            raise
+        raise PreconditionError(
+            "`swarmd route logs` needs swarmd 0.4: upgrade the nodes"
+        ) from error
+    if flags["json"]:
+        click.echo(json.dumps(found, indent=4))
+        return
+    if rows := [_format_failure(request, host) for request in found["Requests"]]:
+        click.echo(table([_LOGS_HEADER, *rows]).rstrip("\n"))
+    elif not found["Problems"]:
+        click.echo(f"No request to {host} has failed lately.", err=True)
+    for problem in found["Problems"]:
+        click.echo(f"WARNING: {one_line(problem)}", err=True)
+
+
+def _format_failure(request: Json, host: str) -> tuple[str, ...]:
+    other_host = "" if request["Host"] == host else request["Host"]
+    cells = (
+        f"{request['Time'][:19]}Z",
+        request["Node"],
+        str(request["Status"] or "-"),
+        request["Task"] or request["TaskID"][:12] or "-",
+        f"{request['EndedBy']}: {request['Reason']}",
+        f"{request['Method']} {other_host}{request['Path']}",
+    )
+    return tuple(map(one_line, cells))
 
 
 @command("ca")

@@ -1,13 +1,17 @@
 """What clients get from a route in a simulated swarm, and what swarmd makes of it."""
 
 import itertools
+import json
+import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
 from swarmd.ports.traffic import Ending
-from tests.unit.routes.test_swarm import proxies
+from swarmd.routes.meter import MAX_FAILURES_PER_ROUTE
+from tests.unit.health.notify.test_loop import add, change_leader, got
+from tests.unit.routes.test_swarm import do, proxies
 from tests.unit.stacks.simulated import Shop, simulated
 from tests.unit.stacks.test_deployments import deploy
 
@@ -54,3 +58,95 @@ def test_the_leader_counts_each_request_once_and_writes_nothing(shop: Shop):
     tasks = manager.leading.traffic.windows.sum_by_task(shop.view.service_named("shop_web").id, 0)
     assert 0 <= len(visitor.statuses) - sum(tally.successes for tally in tasks.values()) <= 3
     assert (len(tasks), writes) == (3, [])
+
+
+def list_addresses(shop: Shop) -> list[list[str]]:
+    return [sorted(tasks) for proxy in proxies(shop) for tasks in proxy.servers.values()]
+
+
+def test_a_total_outage_is_in_status_within_thirty_seconds_with_its_cause(shop: Shop):
+    visitor = Visitor(shop)
+    for outcome, cause in (
+        (Ending.REFUSED, "nothing listens on port 80 of the tasks of shop_web"),
+        (None, "requests got no answer"),
+    ):
+        visitor.respond = lambda _, outcome=outcome: outcome
+        shop.wait(27)
+        status = shop("status")
+        assert (status.code, cause in status.out) == (1, True), status.out
+        assert list(map(len, list_addresses(shop))) == [3, 3, 3]
+        visitor.respond = lambda _: 200
+        shop.wait(31)
+        shop.ok("status")
+
+
+def test_a_receiver_hears_within_a_minute_at_ten_requests_a_minute_and_only_once(shop: Shop):
+    add(shop)
+    Visitor(shop, interval_s=6).respond = lambda _: 500
+    shop.wait(59)
+    (message,) = got(shop)
+    assert "shop.test fails" in message.title
+    assert "the status is 500" in message.body
+    assert "Next: swarmd route logs shop.test" in message.body
+    change_leader(shop)
+    shop.wait(70)
+    assert (len(got(shop)), shop("status").code) == (1, 1)
+    do(shop, "service scale -d shop_web=0")
+    shop.ok("status")
+
+
+def test_a_failing_task_loses_its_traffic_on_all_nodes_until_it_works_again(shop: Shop):
+    add(shop)
+    visitor, (bad, *good) = Visitor(shop, interval_s=0.25), list_addresses(shop)[0]
+    visitor.respond = lambda address: 500 if address == bad else 200
+    shop.wait(15)
+    assert list_addresses(shop) == [good] * 3
+    assert "gets no requests for now" in shop("status").out
+    assert not got(shop)
+    shop.wait(45)
+    (message,) = got(shop)
+    assert "gets no requests for now" in message.title
+    visitor.respond = lambda _: 200
+    shop.wait(55)
+    assert list_addresses(shop) == [[bad, *good]] * 3
+    shop.ok("status")
+
+
+def test_no_receiver_hears_of_errors_while_the_database_is_away_for_a_drain(shop: Shop):
+    do(shop, "service update -d --constraint-add node.hostname==h3 shop_db", wait_s=15)
+    add(shop)
+    visitor = Visitor(shop)
+    visitor.respond = lambda _: 503
+    do(shop, "node update --availability drain h3", wait_s=70)
+    assert "shop.test fails" in shop("status").out
+    do(shop, "node update --availability active h3", wait_s=20)
+    assert not got(shop)
+    shop.wait(40)
+    (message,) = got(shop)
+    assert "shop.test fails" in message.title, "the errors have outlasted the work"
+
+
+def test_route_logs_shows_the_last_failures_of_all_nodes(shop: Shop):
+    assert "No request" in shop("route logs shop.test").err
+    assert "swarmd route ls" in shop("route logs other.test").err
+    for proxy, outcome in zip(proxies(shop), (500, Ending.TIMED_OUT, None), strict=True):
+        proxy.request("shop.test", lambda _: 404)
+        proxy.request("shop.test", lambda _, outcome=outcome: outcome, path="/cart\x1b[2J")
+    _, *rows = shop.ok("route logs https://Shop.test/").splitlines()
+    assert len(rows) == 3
+    for row in (
+        r"h1 .* 500 .* task: ans",
+        r"h2 .* 504 .* proxy: no ans",
+        r"h3 .* - .* client: left",
+    ):
+        assert re.search(row, "\n".join(rows))
+    assert all("shop_web." in row and row.endswith("GET /cart\\x1b[2J") for row in rows)
+
+    for _ in range(300):
+        proxies(shop)[0].request("shop.test", lambda _: 500)
+    shop.swarm.world.kill(shop.swarm.third)
+    text = shop("route logs --json --tail 1000 shop.test").out
+    assert len(json.loads(text)["Requests"]) == MAX_FAILURES_PER_ROUTE + 1
+    assert "203.0.113.1" not in text
+    partial = shop("route logs -n 2 shop.test")
+    assert (len(partial.out.splitlines()), "node h3 are missing" in partial.err) == (3, True)

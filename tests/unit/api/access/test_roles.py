@@ -16,7 +16,7 @@ from tests.unit.api.fake_cluster import request
 OPEN = {
     "discover": """caller container_inspect container_list events info network_inspect network_list
         node_inspect node_list ping service_inspect service_list task_inspect task_list version""",
-    "read": """any_logs problem_list search_logs
+    "read": """any_logs problem_list route_logs search_logs
         container_logs container_stats history history_state* node_versions
         operation_list route_list service_explain service_logs service_usage service_versions
         service_runs service_timeline
@@ -112,6 +112,8 @@ async def test_a_limited_caller_sees_only_the_routes_of_its_stacks(root: Client)
     for client, hosts in ((root, ["bank.test", "shop.test"]), (root.of("read"), ["shop.test"])):
         assert [one["Host"] for one in (await client.ok("GET /swarmd/routes"))["Routes"]] == hosts
     assert (await root.of().ok("GET /swarmd/routes", service="bank_web"))["Routes"] == []
+    for host, status in (("shop.test", 200), ("bank.test", 404)):
+        assert (await root.of("read").ask("GET /swarmd/routes/logs", host=host)).status == status
 
 
 async def test_the_objects_of_another_stack_do_not_exist(root: Client) -> None:

@@ -1,0 +1,172 @@
+"""Routes whose clients get errors, and tasks that are ejected for theirs.  Pure.
+
+No text here comes from a client or a container.
+"""
+
+import shlex
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.health.deployments import update_key
+from swarmd.health.problem import (
+    CERTAIN,
+    IMMEDIATE,
+    MINUTE,
+    SLOW,
+    Facts,
+    Finding,
+    Problem,
+    Topic,
+    Undecided,
+    called,
+    logs_command,
+    of_service,
+    stack_of,
+)
+from swarmd.health.services import service_key
+from swarmd.model.receiver import Severity
+from swarmd.model.service import CheckState, Service
+from swarmd.model.spec import SECOND
+from swarmd.model.task import VACATED, Task
+from swarmd.ports import Timestamp
+from swarmd.ports.traffic import Ending
+from swarmd.routes.ejection import Ejection
+from swarmd.routes.outages import Outage
+from swarmd.store.view import View
+
+#: Receivers hear of an outage that has lasted this long, so within a minute of its first error.
+_NOTIFY_AFTER = 44 * SECOND
+#: Errors are read this long after a task has ended them, at most.
+_READING_DELAY = 6 * SECOND
+_CAUSES = {
+    Ending.ANSWERED: "the status is {status} from {tasks}",
+    Ending.DROPPED: "connections to {tasks} close without an answer",
+    Ending.TRUNCATED: "the answers of {tasks} break off",
+    Ending.INVALID: "the answers of {tasks} are not valid HTTP: check the port and --route-protocol",
+    Ending.TIMED_OUT: "no answer comes from {tasks} within --route-timeout",
+    Ending.REFUSED: (
+        "nothing listens on port {port} of {tasks}: check the route's port, and that the server "
+        "listens on 0.0.0.0"
+    ),
+    Ending.UNREACHABLE: "connections to port {port} of {tasks} time out: run `swarmd doctor`",
+    Ending.NO_TASK: "{service} has no ready task",
+    Ending.PROXY_ERROR: "the proxy itself answers {status}: run `swarmd doctor`",
+}
+
+
+def find_failed_answers(
+    view: View, facts: Facts, others: Sequence[Finding], now: Timestamp
+) -> Iterator[Finding]:
+    """`others` are the findings from the records, which may explain an outage."""
+    for service_id, ejections in facts.ejections.items():
+        if service := view.service(service_id):
+            yield _describe_ejections(view, service, ejections, now)
+    if not facts.outages:
+        return
+    findings, servers = (
+        {finding.key: finding for finding in others},
+        defaultdict[str, list[Service]](list),
+    )
+    for service in view.services().values():
+        if not view.spec(service).runs_to_completion:
+            servers[stack_of(view, service)].append(service)
+    for (service_id, address), outage in facts.outages.items():
+        service = view.service(service_id)
+        if service and not service.is_stopped and view.scaled_spec(service).slots != 0:
+            problem = of_service(view, service, _describe_outage(view, service, address, outage))
+            yield _relate(view, problem, outage, servers[problem.stack], findings)
+
+
+def _describe_outage(view: View, service: Service, address: str, outage: Outage) -> Problem:
+    tasks = _list_tasks(view, service, outage.task_ids)
+    names = called(view, tasks[0]) if len(tasks) == 1 else f"the tasks of {service.name}"
+    title, cause = f"{address} fails {outage.errors} of {outage.requests} requests", ""
+    command = f"swarmd route logs {shlex.quote(address.partition('/')[0])}"
+    if outage.is_stall:
+        title, cause = (
+            f"{address} does not answer",
+            f"{outage.errors} requests got no answer from {names}",
+        )
+        command = f"swarmd service logs --tail 50 {service.name}"
+    elif outage.cause:
+        cause = _CAUSES.get(outage.cause.ending, "").format(
+            status=outage.cause.status, port=outage.cause.port, tasks=names, service=service.name
+        )
+    is_bad_release = view.current(service).check_state is CheckState.FAILED
+    return Problem(
+        key=f"answers/{service.id}/{address}",
+        topic=Topic.ROUTE,
+        severity=Severity.CRITICAL if 2 * outage.errors >= outage.requests else Severity.WARNING,
+        title=title,
+        cause=cause,
+        command=command,
+        since=outage.since,
+        follows=update_key(service.id) if is_bad_release else "",
+        task_id=tasks[0].id if tasks else "",
+    )
+
+
+def _relate(
+    view: View,
+    problem: Problem,
+    outage: Outage,
+    stack: Sequence[Service],
+    findings: Mapping[str, Finding],
+) -> Finding:
+    """Any service of the stack may be what the route needs, such as its database."""
+    returned_at, is_planned, follows = 0, False, problem.follows
+    for service in stack:
+        tasks = view.tasks_of(service.id).values()
+        finding = findings.get(service_key(service.id))
+        ready = [task.running_at for task in tasks if task.is_wanted and task.is_ready]
+        if ready and not isinstance(finding, Problem):
+            returned_at = max(returned_at, min(ready))
+        elif finding and not ready:
+            # An older trouble explains nothing, and its receivers would get no new message.
+            changed = [task for task in tasks if abs(task.observed_at - outage.since) < MINUTE]
+            is_planned = is_planned or (bool(changed) and _is_planned(finding, changed))
+            is_new = isinstance(finding, Problem) and abs(finding.since - outage.since) < MINUTE
+            if service.id == problem.service_id or (is_new and problem.stack and not follows):
+                follows = finding.key
+    if outage.failed_at <= returned_at + _READING_DELAY:
+        return Undecided(problem.key)
+    is_due = not is_planned and outage.failed_at - max(outage.since, returned_at) >= _NOTIFY_AFTER
+    return replace(problem, follows=follows, grace=IMMEDIATE if is_due else SLOW)
+
+
+def _is_planned(finding: Finding, tasks: Sequence[Task]) -> bool:
+    """Whether a service lacks its tasks for an update, a move, a drain or `node vacate`."""
+    if isinstance(finding, Undecided) or (finding.grace or 0) >= SLOW:
+        return True
+    return any(task.status.err == VACATED for task in tasks)
+
+
+def _describe_ejections(
+    view: View, service: Service, ejections: Mapping[str, Ejection], now: Timestamp
+) -> Finding:
+    """Receivers hear only of a task that has failed again after its return."""
+    key = f"ejected/{service.id}"
+    task_ids = [task_id for task_id, ejection in ejections.items() if ejection.ends_at > now]
+    if not (tasks := _list_tasks(view, service, task_ids)):
+        return Undecided(key)
+    ejection, name = ejections[tasks[0].id], called(view, tasks[0])
+    verb = f"and {len(tasks) - 1} more get" if tasks[1:] else "gets"
+    problem = Problem(
+        key=key,
+        topic=Topic.ROUTE,
+        title=f"{name} {verb} no requests for now",
+        cause=f"{name} failed {ejection.errors} of {ejection.requests} requests while other tasks "
+        f"succeeded. It is tried again after {(ejection.ends_at - ejection.began_at) // SECOND} s",
+        command=logs_command(tasks[0]),
+        since=ejection.since,
+        grace=CERTAIN if ejection.count > 1 else SLOW,
+        task_id=tasks[0].id,
+    )
+    return of_service(view, service, problem)
+
+
+def _list_tasks(view: View, service: Service, task_ids: Sequence[str]) -> list[Task]:
+    """A node must not get another service's task named, nor its log sent to a receiver."""
+    return [task for task in map(view.task, task_ids) if task and task.service_id == service.id]
