@@ -151,3 +151,14 @@ def test_a_step_forward_ends_no_lease(site: Site) -> None:
     site.user.wait(30)
     assert abs(first.daemon.now() - first.host.clock.wall()) < SECOND
     assert site.find_hosts() == [second]
+
+
+def test_a_ca_of_routes_that_is_dated_in_the_future_is_replaced(site: Site) -> None:
+    first, user = site.swarm.first, site.user
+    restart(site, {first: DAY_S})
+    user.ok(first, "swarmd service create -d --replicas 0 --route a.test:80 busybox")
+    user.wait(3)
+    old_ca, old_table = user.ok(first, "swarmd route ca"), first.host.proxy.table
+    warning = user.run(first, RESET).err
+    user.wait_until(lambda: first.host.proxy.table.certificates != old_table.certificates, 10)
+    assert user.follow(first, warning) != old_ca
