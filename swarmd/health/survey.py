@@ -16,7 +16,7 @@ from swarmd.routes.monitor import TrafficMonitor
 from swarmd.store.store import Store
 from swarmd.store.view import View
 
-#: Nodes read their disks this often.
+#: Nodes are asked about their disks this often.
 MEASURE_S: Seconds = 30.0
 #: Callers share the nodes' lists of writers for this long.
 _WRITERS_MAX_AGE_S: Seconds = 5.0
@@ -49,14 +49,14 @@ class Survey:
         self._unchecked: frozenset[NodeID] = frozenset()
         self._measuring = asyncio.Lock()
 
-    async def measure(self) -> None:
+    async def measure(self, *, force: bool = False) -> None:
         """Ask the nodes about their disks and writers, unless that was done lately.
 
         A second caller waits for the answers too, or it would take their absence for an all-clear.
         """
         clock = asyncio.get_running_loop().time
         async with self._measuring:
-            if (now := clock()) >= self._disks_fresh_until:
+            if (now := clock()) >= self._disks_fresh_until or force:
                 await self._measure_disks()
                 self._disks_fresh_until = now + MEASURE_S
             if self._collect_writers and clock() >= self._writers_fresh_until:

@@ -30,7 +30,6 @@ SAMPLE_S: Seconds = 5.0
 #: The longest wait for one node, and for all of them.
 ANSWER_S: Seconds = 2.0
 COLLECT_S: Seconds = 15.0
-_DISK_S: Seconds = 30.0
 
 
 class Sampler:
@@ -117,7 +116,7 @@ class Sampler:
                 self._disk = await self._ports.meters.disk(path)
             except (EngineError, OSError):
                 path, self._disk = "", DiskSpace()
-            await asyncio.sleep(_DISK_S)
+            await asyncio.sleep(SAMPLE_S)
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
         """Answer a manager with `report`."""

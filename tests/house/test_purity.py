@@ -33,7 +33,7 @@ IO = {
     "api.access": "discovery gate pacing task_socket",
     "api.extensions": (
         "history images leadership logins node_logs plan rebalance receivers saved_plans volumes "
-        "whatif"
+        "time_reset whatif"
     ),
     "api.proxy": "events forward hijack remote_containers upstream",
     "autoscale": "loop",
@@ -81,7 +81,7 @@ IO = {
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "
-        "leader_loops manager raft_membership role_watcher secret_keys stack_cleanup"
+        "leader_loops manager raft_membership role_watcher secret_keys stack_cleanup timekeeper"
     ),
     "net": "caller contexts datagrams https serve streams tls",
     "node": (

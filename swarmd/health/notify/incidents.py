@@ -59,14 +59,20 @@ class Watch:
         """The problems that have outlasted their grace time, and their effects."""
         return [problem for incident in self._ripe for problem in incident]
 
+    def has_all_clear(self, receiver: Receiver) -> bool:
+        """Whether `advanced` would end one of the receiver's incidents."""
+        return len(receiver.outbox) < MOST_NOTICES and any(map(self._is_over, receiver.incidents))
+
+    def _is_over(self, key: str) -> bool:
+        return key not in self._last and self._now - self._began >= CALM
+
     def advanced(self, view: View, receiver: Receiver) -> Receiver:
         """The receiver with a notice for each incident that has begun or ended."""
         if receiver.heartbeat:
             return receiver
         incidents, outbox = dict(receiver.incidents), list[Notice](receiver.outbox)
         for key, incident in receiver.incidents.items():
-            is_over = key not in self._last and self._now - self._began >= CALM
-            if is_over and len(outbox) < MOST_NOTICES:
+            if self._is_over(key) and len(outbox) < MOST_NOTICES:
                 outbox.append(all_clear(key, incident, self._now - CALM, _fate(view, incident)))
                 del incidents[key]
         ripe = () if self._now < receiver.muted_until else self._ripe

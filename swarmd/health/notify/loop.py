@@ -17,6 +17,7 @@ from swarmd.health.notify import messages
 from swarmd.health.notify.addresses import address_of
 from swarmd.health.notify.incidents import Watch
 from swarmd.health.survey import MEASURE_S, Survey
+from swarmd.lib.tasks import convert_bugs
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.ids import RequestID, id_of
 from swarmd.model.receiver import Notice, Receiver
@@ -68,6 +69,9 @@ class Notifications:
                     began = clock()
                     watch.look(self._survey.found(), self._store.now())
                     took_s = clock() - began
+                    if any(map(watch.has_all_clear, self._store.view().receivers().values())):
+                        await self._survey.measure(force=True)  # a disk may be full again
+                        watch.look(self._survey.found(), self._store.now())
                     view = self._store.view()
                     for one in view.receivers().values():
                         await self._update(one.name, partial(watch.advanced, view))
@@ -127,7 +131,8 @@ class Notifications:
             logs = await self._last_lines(notices, receiver.log_lines) if receiver.log_lines else {}
             message = messages.message(receiver, notices, logs)
         try:
-            await self._ports.notifier.send(address_of(self._ports.crypto, receiver), message)
+            sending = self._ports.notifier.send(address_of(self._ports.crypto, receiver), message)
+            await convert_bugs(sending, UnavailableError, UnavailableError)
         except UnavailableError as error:
             extra = {"receiver": receiver.name, "reason": str(error)}
             log.warning("could not send a notification", extra=extra)

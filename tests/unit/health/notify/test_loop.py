@@ -5,6 +5,7 @@ import json
 import pytest
 
 from swarmd.explain.event_text import event_text
+from swarmd.ports import DiskSpace
 from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
 from tests.unit.stacks.simulated import Shop
 
@@ -309,3 +310,39 @@ def test_bad_input_is_refused_with_its_cause(shop: Shop) -> None:
         ran = shop(f"notify {line}")
         assert (ran.code, said in ran.err) == (1, True), ran
     assert not shop.view.receivers()
+
+
+def test_a_disk_is_measured_again_before_its_all_clear(shop: Shop, monkeypatch) -> None:
+    async def measure(*_: object) -> DiskSpace:
+        return DiskSpace(used_bytes=used, total_bytes=100)
+
+    def has_problems() -> bool:
+        return bool(shop.swarm.first.manager.leading.survey.found().problems)
+
+    used = 99
+    monkeypatch.setattr(shop.swarm.third.daemon._ports.meters, "disk", measure)
+    shop.wait(12)
+    add(shop)
+    shop.wait(40)
+    used = 10
+    while has_problems():
+        shop.wait(1)
+    shop.wait(10)
+    monkeypatch.setattr("swarmd.health.survey.MEASURE_S", 3600)  # one more regular reading
+    shop.wait(30)
+    used = 99
+    shop.wait(25)
+    assert has_problems()
+    assert titles(shop) == ["the disk of h3 is 99% full"]
+
+
+def test_a_bug_in_a_delivery_is_shown_with_its_receiver(shop: Shop, monkeypatch) -> None:
+    async def crash(*_: object) -> None:
+        raise KeyError
+
+    add(shop)
+    monkeypatch.setattr(shop.swarm.first.daemon.notifier, "send", crash)
+    monkeypatch.setattr("swarmd.lib.tasks.log.disabled", True)
+    shop.ok(f"{CREATE} web {LOOP}")
+    shop.wait(20)
+    assert "internal error (KeyError)" in shop.ok("notify ls")
