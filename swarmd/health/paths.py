@@ -12,9 +12,12 @@ from swarmd.health.problem import Problem, Topic, of_service
 from swarmd.model.faults import FaultKind
 from swarmd.model.ids import NetworkID, NodeID, ServiceID
 from swarmd.model.receiver import Severity
+from swarmd.model.spec import SECOND
 from swarmd.model.task import Task
 from swarmd.store.view import View
 
+#: A node that has returned has this long to set up its networks, and the others to notice.
+_SETUP_TIME = 15 * SECOND
 _TRAFFIC = {FaultKind.OVERLAY_PATH: "overlay", FaultKind.ENCRYPTED_PATH: "encrypted"}
 
 
@@ -26,6 +29,7 @@ def find_blocked_paths(view: View, reported: Sequence[Reported]) -> Iterator[Pro
             for item in reported
             if item.fault.kind == kind and item.fault.subject != item.node.id
             if (target := view.node(item.fault.subject)) and is_working(target)
+            if item.since + item.fault.age_s * SECOND >= target.status.since + _SETUP_TIME
         ]
         if paths:
             yield from _examine(view, kind, paths)

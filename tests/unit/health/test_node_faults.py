@@ -7,6 +7,7 @@ import pytest
 from swarmd.dataplane.withdrawal_delivery import Delivery
 from swarmd.dispatcher.reports import NodeReport
 from swarmd.model.faults import Fault, FaultKind
+from swarmd.model.spec import SECOND
 from tests.unit.health.notify.test_loop import add, change_leader, titles
 from tests.unit.health.test_find import CREATE, found, listed, only
 from tests.unit.stacks.simulated import Shop
@@ -45,6 +46,14 @@ def test_a_blocked_overlay_is_one_incident_with_the_services_that_it_cuts_off(sh
     block(shop)
     shop.wait(10)
     assert listed(shop) == []
+
+
+def test_a_node_that_has_just_returned_is_not_called_blocked(shop: Shop) -> None:
+    target = shop.view.node(shop.swarm.third.node_id)
+    fault = Fault(kind=FaultKind.OVERLAY_PATH, subject=target.id, age_s=60)
+    for seconds, keys in ((5, []), (20, ["overlay-path"])):
+        report = NodeReport(faults=(fault,), received_at=target.status.since + seconds * SECOND)
+        assert list(found(shop, reports={shop.swarm.second.node_id: report}).problems) == keys
 
 
 def test_paths_to_a_node_behind_nat_count_only_if_a_service_needs_them(
