@@ -49,7 +49,7 @@ def table(listed: Sequence[Json], rights: Rights) -> dict[str, Json]:
             "kind": one["Kind"],
             "severity": one["Severity"],
             "text": one["Title"],
-            "cause": one["Cause"] if rights.sees_cause(key) else "",
+            "cause": one["Cause"] if rights.sees_cause(one["Kind"], one["ServiceID"]) else "",
             "command": one["Command"],
             "since": one["Since"],
             "follows": one["Follows"] if one["Follows"] in seen else "",

@@ -53,9 +53,9 @@ class Rights(Record, frozen=True, kw_only=True):
             return self.is_root
         return kind == "node" or self.sees(stack)
 
-    def sees_cause(self, key: str) -> bool:
+    def sees_cause(self, kind: str, service_id: str) -> bool:
         """Whether a shown problem has its cause.  That of a stack's deployment may quote a spec."""
-        return self.sees_specs or not key.startswith("stack/")
+        return self.sees_specs or kind != "deployment" or bool(service_id)
 
     def owns(self, stack: str) -> bool:
         """Whether the objects of a stack may be deployed and used without a grant."""

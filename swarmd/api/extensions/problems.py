@@ -23,7 +23,7 @@ async def problems(call: Call) -> Response:
                 "Kind": one.topic,
                 "Severity": one.severity,
                 "Title": one.title,
-                "Cause": one.cause if call.rights.sees_cause(one.key) else "",
+                "Cause": one.cause if call.rights.sees_cause(one.topic, one.service_id) else "",
                 "Command": one.command,
                 "Since": rfc3339(one.since) if one.since else "",
                 "Follows": one.follows if one.follows in seen else "",

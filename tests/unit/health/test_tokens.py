@@ -4,7 +4,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from swarmd.health.deployments import stack_key
 from swarmd.health.problem import DAY, Problem, Topic
 from swarmd.health.tokens import find_expiring_tokens
 from swarmd.model.user import Rights, Token, UserRole
@@ -36,4 +35,7 @@ def test_only_administrators_see_the_problems_of_credentials() -> None:
     deployer, reader = Rights(role=UserRole.DEPLOY), Rights(role=UserRole.READ)
     hidden = {topic for topic in Topic if not deployer.sees_problem(topic, "")}
     assert hidden == {Topic.LOGIN, Topic.RECEIVER, Topic.TOKEN}
-    assert [rights.sees_cause(stack_key("shop")) for rights in (deployer, reader)] == [True, False]
+    assert [rights.sees_cause(Topic.DEPLOYMENT, "") for rights in (deployer, reader)] == [
+        True,
+        False,
+    ]
