@@ -12,6 +12,7 @@ import ssl
 import sys
 from collections.abc import Mapping
 from typing import NoReturn
+from urllib.parse import unquote
 
 import apprise
 import requests
@@ -25,7 +26,9 @@ _CAUSES = re.compile(
     r"|STARTTLS extension not supported|WRONG_VERSION_NUMBER|unexpectedly closed"
     r"|closed connection without response|\([45]\d\d, b'[^']*'"
 )
+_LOGIN = re.compile(r"\w+://[^/?:]*:(?P<password>[^/?]*|.*)@")
 _FORMS = "Apprise's forms are listed at https://github.com/caronc/apprise"
+_ENCODING = "in a password, write / as %2F, # as %23, ? as %3F, @ as %40 and : as %3A"
 _CONNECT_S, _READ_S = 15.0, 30.0
 #: They read Markdown even in plain text.  Apprise escapes it only for the format of that name.
 _MARKDOWN = ("Discord", "Guilded", "Mattermost", "Rocket.Chat", "Zulip")
@@ -59,9 +62,13 @@ def main() -> None:
     service = _service(address)
     if service is None and address.lower().startswith(("http://", "https://")):
         _post(address, message)
+    if message is None and service is not None and _loses_password(service, address):
+        _end(FAILED, f"its login cannot be read: {_ENCODING}")
     # Apprise only warns of a topic or a chat that it cannot use.
     if service is None or (message is None and complaints.texts):
-        _end(FAILED, f"{'; '.join(complaints.texts) or 'Apprise cannot read it'}. {_FORMS}")
+        reasons = list(complaints.texts) or ["Apprise cannot read it"]
+        hints = [_ENCODING] if service is None and _LOGIN.match(address) else []
+        _end(FAILED, f"{'; '.join(reasons + hints)}. {_FORMS}")
     complaints.texts.clear()
     if message is not None and (status := _notify(service, address, message)):
         _end(status, ": ".join(complaints.texts) or "the service did not take the message")
@@ -78,6 +85,16 @@ def _service(address: str) -> apprise.NotifyBase | None:
     if service is not None and str(service.service_name) in _MARKDOWN and "format=" not in address:
         return _service(f"{address}{'&' if '?' in address else '?'}format=markdown")
     return service
+
+
+def _loses_password(service: apprise.NotifyBase, address: str) -> bool:
+    """Apprise silently drops a password with `/`, `#` or `?`, and cuts one at `@` or `:`."""
+    login = _LOGIN.match(address)
+    if not login or not any("{password}@{host}" in form for form in service.templates):
+        return False
+    if not service.password:
+        return not service.host  # with a host, the colon was that of a port
+    return unquote(login["password"]).startswith((f"{service.password}@", f"{service.password}:"))
 
 
 def _notify(service: apprise.NotifyBase, address: str, message: Mapping[str, str]) -> int:

@@ -6,14 +6,17 @@ import subprocess
 import sys
 
 import pytest
+from apprise import Apprise
 
 from swarmd.errors import PartlyDeliveredError, UnavailableError
+from swarmd.health.notify.sender import _loses_password
 from swarmd.health.notify.sending import AppriseNotifier
 from swarmd.ports.notifier import Message
 from tests.real.receivers import mail_server, webhook
 from tools.lab.shell import sh
 
-pytestmark = pytest.mark.slow
+# A plugin of Apprise imports `imghdr`.
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:'imghdr':DeprecationWarning")]
 
 TEXT = Message(title="wéb is down", body="<b>bold</b> *star*\nNext: look", kind="failure")
 send, check = AppriseNotifier().send, AppriseNotifier().check
@@ -85,6 +88,7 @@ async def test_a_failure_names_its_cause_and_no_part_of_the_address(scheme: str)
     [
         ("gopher://hunter2", "Apprise's forms"),
         ("ntfys://hunter2.test", "topic"),
+        ("mailto://me:a/hunter2@127.0.0.1?smtp=127.0.0.1&from=a@x.test&to=b@x.test", "/ as %2F"),
         ("https://hunter2:port/", "no valid host"),
     ],
 )
@@ -92,6 +96,32 @@ async def test_an_address_that_cannot_work_is_refused(address: str, said: str) -
     with pytest.raises(UnavailableError, match=said) as failure:
         await check(address)
     assert "hunter2" not in str(failure.value)
+
+
+@pytest.mark.parametrize(
+    "form", ["mailto://me:{}@x.test?smtp=x.test&from=a@x.test", "ntfys://me:{}@x.test/ops"]
+)
+@pytest.mark.parametrize("mark", "/#?@:")
+def test_a_reserved_character_of_a_password_must_be_encoded(form: str, mark: str) -> None:
+    raw, encoded = form.format(f"a{mark}b"), form.format(f"a%{ord(mark):X}b")
+    assert _loses_password(Apprise.instantiate(raw), raw)
+    assert not _loses_password(Apprise.instantiate(encoded), encoded)
+    assert Apprise.instantiate(encoded).password == f"a{mark}b"
+
+
+@pytest.mark.parametrize(
+    "address",
+    [
+        "mailto://x.test:25?from=a@x.test&to=b@x.test",
+        "mailto://me:secret@x.test:25/b@x.test",
+        "json://[::1]:80/@ops",
+        "matrixs://me:secret@x.test/@ann:x.test",
+        "rocket://me:hook/token@x.test/#ops",
+        "tgram://123456789:abcdefg_hijklmnop/@ops",
+    ],
+)
+def test_other_colons_and_at_signs_are_no_cut_password(address: str) -> None:
+    assert not _loses_password(Apprise.instantiate(address), address)
 
 
 def test_the_daemon_does_not_load_apprise() -> None:
