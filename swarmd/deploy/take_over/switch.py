@@ -15,36 +15,28 @@ from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Phase, Status
+from swarmd.model.task import UNPLACED_STATES, TaskState
 
 _POLL_INTERVAL_S, _PROGRESS_INTERVAL_S = 0.5, 5.0
 #: The longest wait for a step that copies and stops nothing of Compose's.
 _STEP_TIMEOUT_S = 180.0
-_UNSTARTED = (
-    "new",
-    "allocated",
-    "pending",
-    "assigned",
-    "accepted",
-    "preparing",
-    "ready",
-    "rejected",
-)
 
 
 def may_have_written(task: Json) -> bool:
     """Whether a task has a writable mount, and its container may have started."""
     status, mounts = task["Status"], task["Spec"]["ContainerSpec"].get("Mounts", ())
     has_not_started = "starting container failed" in status.get("Err", "")
-    if status["State"] in _UNSTARTED or has_not_started:
+    state = TaskState(status["State"])
+    if state.rank < TaskState.STARTING.rank or state is TaskState.REJECTED or has_not_started:
         return False
     return any(mount.get("Source") and not mount.get("ReadOnly") for mount in mounts)
 
 
 def _may_still_run(task: Json) -> bool:
-    state = task["Status"]["State"]
-    if state in ("new", "allocated", "pending"):
-        return task["DesiredState"] not in ("shutdown", "remove")
-    return state in ("assigned", "accepted", "preparing", "ready", "starting", "running")
+    state = TaskState(task["Status"]["State"])
+    if state in UNPLACED_STATES:
+        return task["DesiredState"] not in (TaskState.SHUTDOWN, TaskState.REMOVE)
+    return not state.is_terminal
 
 
 class Switch:

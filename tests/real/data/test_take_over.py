@@ -122,3 +122,7 @@ def test_all_data_comes_along_under_the_images_that_ran(operator: Operator, tmp_
 
     operator.run(1, f"swarmd volume move notes_app {operator.swarm.host(2)}")
     check_data(operator, stops=4)
+
+    # Its new node has the image, but not the tag.
+    operator.run(1, "cd laptop && swarmd down && swarmd up --detach app")
+    check_data(operator, stops=5)
