@@ -31,7 +31,13 @@ from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.features import FOLDERS_LEVEL
-from swarmd.model.storage.folders import REPLACED, STORE_SUFFIX, find_versions, make_store_target
+from swarmd.model.storage.folders import (
+    REPLACED,
+    STORE_SUFFIX,
+    UNKNOWN_VERSION,
+    find_versions,
+    make_store_target,
+)
 from swarmd.model.storage.merge import Entries, FolderQuery, FolderState, is_directory
 from swarmd.model.storage.volumes import Spec, expand_slot, volumes
 from swarmd.model.storage.writers import is_within
@@ -149,6 +155,8 @@ class FolderPlanner:
             item.is_seeded = not item.obstacle and _needs_seed(scan)
         has_store = item.version or (not deployed and swarm.copies(folder.volume + STORE_SUFFIX))
         if not (scan.has_files or has_store) or (item.obstacle and not item.is_new):
+            if group and item.obstacle and not deployed and (has_store or swarm.takes_folders()):
+                item.version = UNKNOWN_VERSION  # the node would take none for a rollback
             return item
         if item.node_id and not item.obstacle:
             item.state = self._fetch_state(item)
@@ -446,6 +454,7 @@ def _describe_changes(item: _FolderPlan) -> Iterator[str]:
             f"overwritten, with the application's copy in {store}/{REPLACED}",
             files.keys() & found.keys() & set(update.version.forced if update.version else ()),
         ),
+        ("left as the volume has it, because of --keep-files", update.declined),
         (f"a database, {databases}", item.scan.databases),
         (
             "missing here, but may be data, so deleted only with --overwrite-files",

@@ -269,3 +269,19 @@ def test_a_rollback_passes_over_several_versions_to_a_folder_without_files(blog:
     assert blog.read() == {"own": "kept"}
     blog.up("-d", a="2")
     assert blog.read() == {"own": "kept", "a": "2"}
+
+
+@pytest.mark.parametrize("text", ["1", None])
+def test_an_up_that_cannot_see_the_volume_removes_no_file(blog: Blog, text: str | None) -> None:
+    blog.up("-d --node h1")
+    blog.up("-d --node=", a="1")
+    blog.run("swarmd volume move blog_app h2")  # without the old copy, `up` would refuse
+    host = blog.host
+    blog.run("swarmd down")
+    blog.site.stop(host)
+    blog.site.user.wait(30)
+    assert "goes on" in blog.up("--timeout 1s", 1, a=text)
+    blog.site.start(host)
+    assert blog.read() == {"a": "1"}
+    blog.up("-d", a="2")
+    assert blog.read() == {"a": "2"}
