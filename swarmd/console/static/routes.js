@@ -19,7 +19,7 @@ function counters(swarm, isPartial) {
   const cell = (key) => (route) => (isPartial && !route.Requests ? "–" : route[key].toLocaleString("en"));
   const failing = new Set(swarm.problems.map((problem) => problem.key.match(/^answers\/\w+\/(.+)/)?.[1]));
   const Errors = (route) => (failing.has(address(route))
-    ? html`<${Badge} tone="bad" text="${cell("Errors")(route)}, failing now" />` : cell("Errors")(route));
+    ? html`<div>${cell("Errors")(route)} <${Badge} tone="bad" text="failing now" /></div>` : cell("Errors")(route));
   return { Requests: cell("Requests"), Errors };
 }
 

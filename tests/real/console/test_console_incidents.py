@@ -5,6 +5,7 @@ import re
 import pytest
 from playwright.sync_api import Page, expect
 
+from swarmd.health.problem import Problem, Topic
 from swarmd.model.cluster import HOUR
 from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import VACATED
@@ -12,7 +13,7 @@ from swarmd.store.entry import PutNode
 from tests.browser import confirm, follow, press, sees
 from tests.unit.api.backed_up import backed_up, good, operation
 from tests.unit.api.fake_cluster import service, worker
-from tests.unit.console.parts import release
+from tests.unit.console.parts import has_problems, release
 from tests.unit.console.simulated import DAY, GIB, Simulated
 from tests.unit.console.test_timeline import MINUTE, create_web, end_first_slot
 
@@ -42,12 +43,14 @@ def test_charts_show_an_outage_beside_the_release_that_caused_it(
     for key, values in OUTAGE.items():
         monkeypatch.setitem(DAY, key, values)
     spec = service(Labels={"swarmd.route": "shop.test:80"}, UpdateConfig={"Order": "start-first"})
-    swarm.run(swarm.api.create(spec))
+    key = f"answers/{swarm.run(swarm.api.create(spec))}/shop.test"
+    has_problems(swarm, Problem(key=key, topic=Topic.ROUTE, title="failing", command="logs"))
     swarm.run(swarm.cluster.settle())
     swarm.cluster.now += 2 * HOUR
     swarm.run(release(swarm, "web", f"swarmd.invalid/shop/web:amd64-{'a' * 64}"))
     swarm.cluster.now += 30 * MINUTE
     follow(page, "web")
+    expect(page.locator("td .badge.bad")).to_have_text("failing now")
     charts = page.get_by_role("figure")
     expect(charts).to_contain_text(["Requests", "Errors0%", "≤ 100 ms", "CPU", "14 OOM kills"])
     expect(charts).to_have_count(5)
