@@ -111,7 +111,7 @@ def rotation_lines(swarm: Json, nodes: Sequence[Json]) -> tuple[tuple[Line, ...]
     wanted = swarm.get("TLSInfo", {})
     infos = [node.get("Description", {}).get("TLSInfo") or {} for node in nodes]
     issuer = ("CertIssuerPublicKey", "CertIssuerSubject")
-    certificates = sum(all(info.get(k) == wanted.get(k) for k in issuer) for info in infos)
+    certificates = sum(all(info.get(k, "") == wanted.get(k, "") for k in issuer) for info in infos)
     is_settled = certificates == len(nodes) and not swarm.get("RootRotationInProgress")
     roots = sum(info.get("TrustRoot") == wanted.get("TrustRoot") for info in infos)
     shown = roots if is_settled else 0
@@ -123,7 +123,7 @@ def rotation_lines(swarm: Json, nodes: Sequence[Json]) -> tuple[tuple[Line, ...]
         str(node.get("Description", {}).get("Hostname") or node["ID"])
         for node, info in zip(nodes, infos, strict=True)
         if node.get("Status", {}).get("State") == "down"
-        and any(info.get(k) != wanted.get(k) for k in issuer)
+        and any(info.get(k, "") != wanted.get(k, "") for k in issuer)
     ]
     if away:
         help_ = f"down: start them, or remove them with {advise_removal()}"
