@@ -20,7 +20,7 @@ from swarmd.model.meta import Meta
 from swarmd.model.node import NodeStatus
 from swarmd.model.payload import Config, Secret
 from swarmd.model.receiver import Incident, Receiver
-from swarmd.model.service import JobStatus, StoredSpec, Trial, UpdateStatus
+from swarmd.model.service import AnswerCheck, JobStatus, StoredSpec, Trial, UpdateStatus
 from swarmd.model.stack import Atomic, SavedPlan, StackRevision
 from swarmd.model.storage.operation import Backup, Operation
 from swarmd.model.task import Task, TaskStatus
@@ -38,6 +38,7 @@ _EVENTS: Mapping[type, str] = {
     NodeStatus: "since",
     Task: "observed_at running_at created_at restarts tried_since",
     StoredSpec: "proven_at",
+    AnswerCheck: "failed_at",
     UpdateStatus: "started_at completed_at resumed_at",
     Trial: "began_at",
     JobStatus: "started_at rescheduled_at",

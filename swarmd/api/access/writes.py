@@ -21,7 +21,7 @@ from swarmd.api.access.known_fields import without_empty
 from swarmd.api.access.ownership import Spec, stack_of, stack_of_name
 from swarmd.api.writes import swarm_secrets
 from swarmd.dispatcher.control.logins import login_for
-from swarmd.dispatcher.control.versions import last_good
+from swarmd.dispatcher.control.versions import last_good, list_failed_releases
 from swarmd.dispatcher.swarm_logins import repository_of
 from swarmd.errors import BadRequestError, NotPermittedError
 from swarmd.model.constraints import parse, placement_excess
@@ -278,6 +278,7 @@ class _Check:
         for service in view.services_in(stack):
             tasks, good = view.tasks_of(service.id).values(), last_good(view, service)
             versions = {service.spec_version, *(t.spec_version for t in tasks if not t.is_terminal)}
+            versions.update(stored.version for stored in list_failed_releases(view, service))
             for version in sorted(versions | ({good.version} if good else set())):
                 spec = view.specs_of(service.id)[version].spec
                 needs = [*admission.service_needs(view, self._rights, spec)]

@@ -234,6 +234,8 @@ class Canaries:
         """Send requests through each proxy to each task that it knows."""
         for proxy in (machine.host.proxy for machine in self._world.machines):
             for service_id, addresses in proxy.servers.items():
+                if service_id != view.id_by_name("service", _TRIED):
+                    continue
                 for task in view.tasks_of(ServiceID(service_id)).values():
                     held = (one for part in task.attachments for one in part.addresses)
                     errors = _REQUESTS * _is_bad(view.spec_of(task))
