@@ -4,7 +4,7 @@ The leader judges whether it has converged (`stacks.convergence`).  `format.prog
 and counts those of a job's run.  It judges a service only for Docker and for swarmd before 0.4.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from swarmd.cli.board import Board
 from swarmd.cli.format.progress import Line, Progress, given_up, progress, run_of, run_progress
@@ -22,10 +22,12 @@ def wait_on_service(
     is_quiet: bool,
     is_rollback: bool = False,
     run: int | None = None,
+    is_release: bool = False,
 ) -> None:
     """Return when the service has converged; at Ctrl-C, say how to go on watching, and return.
 
-    With `run`, wait for that run of a job, even if a later one begins.
+    With `run`, wait for that run of a job, even if a later one begins.  With `is_release`, it is a
+    failure if another client asks for other tasks meanwhile.
 
     Raises:
         PreconditionError: its tasks fail, the update or the rollback was paused, or the update was rolled back and
@@ -33,8 +35,18 @@ def wait_on_service(
     """
     display = Display(is_quiet=is_quiet)
     advice = f"Operation continuing in background.\nUse `swarmd service ps {service_id}` to check progress."
+    query: dict[str, str] = {}
+
+    def fetch() -> tuple[Json, Progress]:
+        # The verdict comes first, so that the last drawing is no older than it.
+        verdict = _fetch_verdict(client, service_id, query) if run is None else None
+        found = _fetch_progress(client, service_id, run, verdict)
+        if is_release and verdict:
+            query["since"] = str(verdict["Version"])
+        return found
+
     try:
-        for service, now in poll(lambda: _fetch_progress(client, service_id, run), advice=advice):
+        for service, now in poll(fetch, advice=advice):
             _show(display, service_id, now, is_job="JobStatus" in service)
             if now.is_done:
                 break
@@ -48,9 +60,9 @@ def wait_on_service(
         )
 
 
-def _fetch_progress(client: Client, service_id: str, run: int | None) -> tuple[Json, Progress]:
-    # The verdict comes first, so that the last drawing is no older than it.
-    verdict = _fetch_verdict(client, service_id) if run is None else None
+def _fetch_progress(
+    client: Client, service_id: str, run: int | None, verdict: Json | None
+) -> tuple[Json, Progress]:
     service = client.get(path("services", service_id))
     if service.get("JobStatus", {}).get("AwaitsRun"):
         return service, Progress((), is_done=True)
@@ -66,10 +78,10 @@ def _fetch_progress(client: Client, service_id: str, run: int | None) -> tuple[J
     return service, drawn
 
 
-def _fetch_verdict(client: Client, service_id: str) -> Json | None:
+def _fetch_verdict(client: Client, service_id: str, query: Mapping[str, str]) -> Json | None:
     """None if the swarm is too old to give one."""
     try:
-        return client.find(path("swarmd", "services", service_id, "progress"))
+        return client.find(path("swarmd", "services", service_id, "progress"), query)
     except ApiError as error:
         if not error.is_too_old:
             raise
@@ -79,6 +91,9 @@ def _fetch_verdict(client: Client, service_id: str) -> Json | None:
 def _apply_verdict(drawn: Progress, verdict: Json, name: str) -> Progress:
     """Where the drawing has Docker's words for the same outcome, they are kept."""
     text = one_line(verdict["Text"])
+    if verdict.get("IsSuperseded"):
+        error = f"this version was superseded by a later change of {name}. To see it: swarmd history {name}"
+        return Progress(drawn.lines, is_done=False, error=error)
     match verdict["State"]:
         case "done":
             return Progress(drawn.lines, is_done=True, is_rolled_back=verdict["IsRolledBack"])

@@ -9,6 +9,8 @@ import msgspec
 from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import current_tasks
 from swarmd.model.base import docker_name
+from swarmd.model.ids import Version
+from swarmd.model.sameness import is_same_work
 from swarmd.model.service import Awaited, Service
 from swarmd.ports import Timestamp
 from swarmd.stacks.progress import Judge, Progress, State
@@ -24,10 +26,15 @@ class Convergence(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
     text: str
     #: the state is that of the version to which a rollback has returned
     is_rolled_back: bool
+    #: of the current spec
+    version: int = 0
+    #: a client has asked for other tasks than those of the version that the caller waits for
+    is_superseded: bool = False
 
 
-def judge_convergence(view: View, service: Service, now: Timestamp) -> Convergence:
-    """Judge the service's current version."""
+def judge_convergence(view: View, service: Service, now: Timestamp, since: int = 0) -> Convergence:
+    """Judge the service's current version.  `since` is the one that the caller saw last."""
+    is_superseded = _is_superseded(view, service, since)
     status, is_rolled_back = service.update_status, False
     if status and status.state.is_rollback:
         is_rolled_back = not (status.state.is_under_way or status.state.is_paused)
@@ -37,7 +44,21 @@ def judge_convergence(view: View, service: Service, now: Timestamp) -> Convergen
     state, text = _decide(view, service, progress), progress.cause or progress.text
     if state is State.FAILED and given_up_task(view, service):
         text += ", and its restart policy allows no other"
-    return Convergence(state=state, text=text, is_rolled_back=is_rolled_back)
+    return Convergence(
+        state=state,
+        text=text,
+        is_rolled_back=is_rolled_back,
+        version=service.spec_version,
+        is_superseded=is_superseded,
+    )
+
+
+def _is_superseded(view: View, service: Service, since: int) -> bool:
+    """A rollback leads to a lower version.  One that is no longer stored has left no task."""
+    if not 0 < since < service.spec_version:
+        return False
+    seen = view.stored_spec(service.id, Version(since))
+    return seen is None or not is_same_work(seen.spec, view.spec(service))
 
 
 def _decide(view: View, service: Service, progress: Progress) -> State:

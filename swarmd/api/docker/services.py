@@ -1,5 +1,6 @@
 """`/services`: create, list, inspect, update, remove."""
 
+import re
 from collections.abc import Iterator, Mapping
 
 import msgspec
@@ -287,7 +288,11 @@ async def progress(call: Call) -> Response:
     """Whether a service has converged."""
     now, view = await call.time(), call.view
     check_level(view, DEPLOYMENTS_LEVEL, "the progress of deployments")
-    return respond.json(judge_convergence(view, find_service(view, call.request.params["id"]), now))
+    since = call.request.query.get("since", "0")
+    if not re.fullmatch("[0-9]{1,19}", since):
+        raise InvalidArgumentError("invalid since: give the Version of an earlier answer")
+    service = find_service(view, call.request.params["id"])
+    return respond.json(judge_convergence(view, service, now, int(since)))
 
 
 async def versions(call: Call) -> Response:

@@ -44,7 +44,7 @@ def create(session: Session, args: list[str], /, **flags: Any) -> None:
     assert isinstance(answer, dict)
     click.echo(answer["ID"])
     if not (flags["detach"] or _runs_later(spec, flags)):
-        wait_on_service(client, answer["ID"], is_quiet=bool(flags["quiet"]))
+        wait_on_service(client, answer["ID"], is_quiet=bool(flags["quiet"]), is_release=True)
 
 
 @plannable
@@ -65,6 +65,7 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
             reference,
             is_quiet=bool(flags["quiet"]),
             is_rollback=bool(flags["rollback"]),
+            is_release=True,
         )
 
 
@@ -81,7 +82,7 @@ def rollback(
     spec = (_return_to_last_good if last_good else _roll_back)(session.client, service)
     click.echo(args[0])
     if not (detach or is_scheduled(spec)):
-        wait_on_service(session.client, args[0], is_quiet=quiet, is_rollback=True)
+        wait_on_service(session.client, args[0], is_quiet=quiet, is_rollback=True, is_release=True)
 
 
 def _runs_later(spec: Json, flags: dict[str, Any]) -> bool:

@@ -100,6 +100,11 @@ class _Wait:
         self._stopping: list[str] = []
         #: service id → its state when it had failed, and the end of the failed task's log
         self._failures: dict[str, tuple[Json, list[str]]] = {}
+        #: the revision that it waits for, also if an earlier command has made that
+        self._since = ""
+        #: the services that it waits for, and those of them that another client has replaced
+        self._names = {member["Name"] for member in changed if member["ID"] in sent.service_ids}
+        self._superseded: list[str] = []
         self._board = Board(is_quiet=is_quiet)
 
     def run(self) -> None:
@@ -110,6 +115,9 @@ class _Wait:
             self._follow_partial_rollback()
         elif self._atomic_state() == "superseded":
             self._fail(f"{self._title()} was superseded by a later deployment.")
+        elif self._superseded:
+            names = ", ".join(self._superseded)
+            self._fail(f"{self._title()} was superseded by a later change of {names}.")
         elif self._failures:
             self._fail(f"{self._title()} failed.")
         elif stopped := self._list_interrupted():
@@ -143,6 +151,8 @@ class _Wait:
 
     def _look(self) -> None:
         query = {"revision": str(self._revision["Number"])} if self._revision else {}
+        if self._since:
+            query["since"] = self._since
         if self._timeout:
             query["timeout"] = str(self._timeout)
         found = self._client.get(path("swarmd", "stacks", self._sent.stack, "progress"), query)
@@ -152,6 +162,9 @@ class _Wait:
         self._shown.update(one["ID"] for one in self._services if one["State"] != "done")
         names = self._changed.union(service["Name"] for service in self._services)
         self._stopping = sorted(names.intersection(found.get("Stopping", ())))
+        self._names.update(row["Name"] for row in self._services if row["ID"] in self._shown)
+        self._since = str(found.get("Since", ""))
+        self._superseded = [name for name in found.get("Superseded", ()) if name in self._names]
         is_frozen = self._atomic_state() in ("undone", "stuck") or self._list_undone()
         for one in self._services:
             known = self._failures.get(one["ID"])
@@ -193,7 +206,7 @@ class _Wait:
             return "IsGuarded" in self._revision["Atomic"] and (has_started or self._is_late())
         if self._atomic_state() in _OPEN:
             return False  # the leader decides, and keeps the time
-        if self._atomic_state() not in ("", "succeeded") or self._is_late():
+        if self._atomic_state() not in ("", "succeeded") or self._superseded or self._is_late():
             return True
         is_recovering = any(one["State"] == "recovering" for one in self._services)
         return not is_recovering if self._failures else self._is_settled()
@@ -288,6 +301,7 @@ class _Wait:
         first = next((one for one in suspects if one["TaskID"]), next(iter(suspects), None))
         if (
             first is None
+            or self._superseded
             or self._atomic_state() == "undone"
             or first["Name"] in self._list_undone()
         ):
