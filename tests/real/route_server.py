@@ -3,8 +3,9 @@
 After the stop signal it accepts no connection, finishes its requests, and answers the next message
 of each WebSocket with the close frame "going away".
 
-It closes without an answer for a path that begins with /drop, resets the connection for /reset, and
-stays silent for /hang.  Its answers list those paths.  With $DROP it answers nothing.
+It closes without an answer for a path that begins with /drop or its host name, resets the connection
+for /reset, and stays silent for /hang.  Its answers list those paths.
+With $DROP it answers nothing.
 """
 
 import base64
@@ -35,7 +36,10 @@ class Handler(BaseHTTPRequestHandler):
             self._echo(key)
             return
         self.rfile.read(int(self.headers["Content-Length"] or 0))
-        if self.path.startswith(("/drop", "/reset", "/hang")) or "DROP" in os.environ:
+        if (
+            self.path.startswith(("/drop", "/reset", "/hang", f"/{socket.gethostname()}"))
+            or "DROP" in os.environ
+        ):
             self._drop()
             return
         headers = {name.lower(): value for name, value in self.headers.items()}

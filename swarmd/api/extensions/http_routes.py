@@ -70,7 +70,7 @@ class RouteHandlers:
             and (not host or host_matches(entry.route.host, host))
         ]
         if host and not keys:
-            raise NotFoundError(f"no route has the host {host}: see `swarmd route ls`")
+            raise NotFoundError("route", host, hint="`swarmd route ls` lists the hosts")
         if not (keys and self._get_calls):
             return respond.json({"Requests": [], "Problems": []})
         exact_host = "" if host.startswith("*") else host

@@ -1,6 +1,7 @@
 """Each node's HAProxy answers the swarm's routes, and loses no request while tasks move."""
 
 import json
+import re
 import subprocess
 import sys
 import sysconfig
@@ -121,6 +122,35 @@ def test_a_post_that_its_task_drops_runs_once_and_counts_as_one_error(
     assert client.told(url)["dropped"].split() == sent
     assert count_errors() - errors_before == len(sent)
     swarm.docker(1, "service", "rm", "pay")
+
+
+def test_a_task_that_drops_requests_is_ejected_and_a_wrong_port_is_named(client: Client):
+    swarm, url = client.swarm, "https://odd.test"
+    create(swarm, "odd", "--replicas=2", "--route=odd.test:8000", "--route=deaf.test:81")
+    swarm.settled("odd", 2)
+    client.awaits(200, url)
+    bad = client.told(url)["task"]
+
+    def is_listed(text: str, urls: str) -> bool:
+        client.ask(urls, "--parallel", node=2)
+        return text in str(swarm.daemons[1].get("/swarmd/problems"))
+
+    swarm.eventually("it is named", lambda: is_listed("gets no requests", f"{url}/{bad}?key=[1-4]"))
+    swarm.eventually(
+        "another node avoids it",
+        lambda: all(client.told(url, node=3)["task"] != bad for _ in range(3)),
+    )
+    last = swarmd(swarm, "route", "logs", "odd.test").splitlines()[-1]
+    assert re.search(
+        rf"{swarm.host(2)} .* odd\.\d +task: closed without an answer +GET /{bad}$", last
+    )
+    (row,) = (line for line in swarmd(swarm, "route", "ls").splitlines() if "odd:8000" in line)
+    assert int(row.split()[-1]) >= 5
+    swarm.eventually(
+        "the port is named",
+        lambda: is_listed("nothing listens on port 81", "https://deaf.test/[1-2]"),
+    )
+    swarm.docker(1, "service", "rm", "odd")
 
 
 def test_slow_passwords_hold_up_neither_the_tasks_nor_the_requests_of_others(client: Client):

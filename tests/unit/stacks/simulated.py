@@ -148,7 +148,7 @@ class Shop:
         except SwarmError as error:
             response = respond.refusal(error)
         assert isinstance(response.body, bytes)
-        if match.name.endswith("_logs") and response.status < 400:
+        if match.name.endswith("_logs") and match.name != "route_logs" and response.status < 400:
             return SimpleNamespace(chunks=lambda: iter([response.body]))
         found = json.loads(response.body or b"null")
         if response.status >= 400:
