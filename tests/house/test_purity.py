@@ -97,7 +97,7 @@ IO = {
     "sim": "faults host loop many run world",
     "sim.fakes": "chance disk engine engine_state kernel memory_files net notifier probes proxy signers task_probes volumes",
     "sim.managers": "council members sitting writers",
-    "sim.workloads": "application client data fleet jobs operators payloads releases rivals tenant workload",
+    "sim.workloads": "application bad_releases client data fleet jobs operators payloads releases rivals tenant workload",
     "store": "store",
     "usage": "collector",
     "volumes": "archives catalog local loop report runner transfer",
