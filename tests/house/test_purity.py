@@ -81,7 +81,7 @@ IO = {
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "
-        "leader_loops manager raft_membership role_watcher secret_keys stack_cleanup timekeeper"
+        "leader_loops manager raft_membership release_verdicts role_watcher secret_keys stack_cleanup timekeeper"
     ),
     "net": "caller contexts datagrams https serve streams tls",
     "node": (
