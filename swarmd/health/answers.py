@@ -149,14 +149,16 @@ def _describe_ejections(
     """Receivers hear only of a task that has failed again after its return."""
     key = f"ejected/{service.id}"
     task_ids = [task_id for task_id, ejection in ejections.items() if ejection.ends_at > now]
-    if not (tasks := _list_tasks(view, service, task_ids)):
+    # A new trial is no all-clear, least of all for clients that reach the task past the proxies.
+    on_trial = [task_id for task_id, ejection in ejections.items() if not ejection.has_recovered]
+    if not (tasks := _list_tasks(view, service, task_ids or on_trial)):
         return Undecided(key)
     ejection, name = ejections[tasks[0].id], called(view, tasks[0])
     verb = f"and {len(tasks) - 1} more get" if tasks[1:] else "gets"
     problem = Problem(
         key=key,
         topic=Topic.ROUTE,
-        title=f"{name} {verb} no requests for now",
+        title=f"{name} {verb} {'no requests for now' if task_ids else 'requests again, on trial'}",
         cause=f"{name} failed {ejection.errors} of {ejection.requests} requests while other tasks "
         f"succeeded. It is tried again after {(ejection.ends_at - ejection.began_at) // SECOND} s",
         command=logs_command(tasks[0]),

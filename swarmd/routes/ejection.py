@@ -38,6 +38,8 @@ class Ejection(msgspec.Struct, frozen=True, kw_only=True):
     #: what led to it
     errors: int
     requests: int
+    #: it has answered well since its return
+    has_recovered: bool = False
 
 
 class Ejections:
@@ -61,7 +63,7 @@ class Ejections:
         """Judge a service.  `groups` has the tasks that may be ejected; peers share a number."""
         now = self._windows.read_at
         ejections = {
-            task_id: ejection
+            task_id: self._check_recovery(service_id, task_id, ejection)
             for task_id, ejection in self.current.pop(service_id, {}).items()
             if task_id in groups and ejection.began_at <= now < ejection.ends_at + _PROBATION
         }
@@ -83,6 +85,13 @@ class Ejections:
                 ejections[task_id] = new
         if ejections:
             self.current[service_id] = ejections
+
+    def _check_recovery(self, service_id: str, task_id: str, ejection: Ejection) -> Ejection:
+        if ejection.has_recovered or ejection.ends_at > self._windows.read_at:
+            return ejection
+        tally = self._windows.sum_by_task(service_id, ejection.ends_at).get(task_id, Tally())
+        has_recovered = tally.errors < _MIN_SHARE * tally.successes
+        return msgspec.structs.replace(ejection, has_recovered=has_recovered)
 
     def _judge(
         self,

@@ -103,7 +103,9 @@ def test_a_failing_task_loses_its_traffic_on_all_nodes_until_it_works_again(shop
     assert list_addresses(shop) == [good] * 3
     assert "gets no requests for now" in shop("status").out
     assert not got(shop)
-    shop.wait(45)
+    for _ in range(15):  # also while it is tried again
+        shop.wait(3)
+        assert "while other tasks succeeded" in shop("status").out
     (message,) = got(shop)
     assert "gets no requests for now" in message.title
     visitor.respond = lambda _: 200
