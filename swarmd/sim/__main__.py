@@ -16,6 +16,7 @@ from swarmd.sim.many import run_each
 from swarmd.sim.outcome import Mix, Outcome
 from swarmd.sim.run import run
 from swarmd.sim.story import Story
+from swarmd.sim.workloads.outages import Outages
 from swarmd.sim.world import World
 
 
@@ -43,24 +44,26 @@ from swarmd.sim.world import World
     "--routes", is_flag=True, help="Give the usual services routes, and canaries verdicts"
 )
 @click.option("--tenant", is_flag=True, help="Ask for more than the quota of a stack")
+@click.option("--ledger", is_flag=True, help="Judge status and messages by what clients get")
 @click.option("--logins", is_flag=True, help="With --tenant: let the swarm log in to a registry")
 @click.option(
     "--fault",
     "faults",
-    type=click.Choice([name for name, _, _ in Faults.KINDS]),
+    type=click.Choice([name for name, _, _ in Faults.KINDS] + list(Outages.KINDS)),
     multiple=True,
     help="Inject only this kind of fault (can be repeated)",
 )
 def main(seed: int, seeds: int | None, jobs: int, story: str | None, **mix: Any) -> None:
     """Boot the real daemons on simulated ports, break them, heal them, check the invariants."""
     chosen = Mix(**mix)
-    if (
-        chosen.fleet + chosen.application + chosen.tenant + chosen.canaries + chosen.only_managers
-        > 1
-    ):
+    workloads = (chosen.fleet, chosen.application, chosen.tenant, chosen.canaries, chosen.ledger)
+    if sum(workloads) + chosen.only_managers > 1:
         raise click.UsageError(
-            "choose one of --fleet, --application, --tenant, --canaries and --only-managers"
+            "choose one of --fleet, --application, --tenant, --canaries, --ledger and --only-managers"
         )
+    for fault in chosen.faults:
+        if fault in Outages.KINDS and not chosen.ledger:
+            raise click.UsageError(f"--fault {fault} needs --ledger")
     one = partial(_run, chosen, story)
     if seeds:
         sys.exit(not run_each(one, range(seed, seed + seeds), jobs, chosen))

@@ -32,6 +32,8 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
     logins: bool = False
     #: names of faults; empty = all of them
     faults: tuple[str, ...] = ()
+    #: the workload of `outages` instead of the usual one
+    ledger: bool = False
 
     def command(self, seed: int) -> str:
         """The command line that runs `seed` with these settings."""

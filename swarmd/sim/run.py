@@ -24,6 +24,7 @@ from swarmd.sim.workloads.application import APPLICATION_S, Application
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.fleet import FLEET_S, Fleet
 from swarmd.sim.workloads.operators import Operator
+from swarmd.sim.workloads.outages import Outages
 from swarmd.sim.workloads.releases import Canaries, CanaryChecks
 from swarmd.sim.workloads.rivals import Rivals
 from swarmd.sim.workloads.tenant import Tenant, TenantChecks
@@ -114,7 +115,10 @@ class _Run:
             await self._boot()
             if isinstance(self._workload, Application | Tenant):
                 await self._workload.begin()
-            await self._break()
+            if self._mix.ledger:
+                await Outages(self._world, self._client, self._mix.faults).run()
+            else:
+                await self._break()
             await self._heal()
             looking.cancel()
             self._world.shut_down()

@@ -25,6 +25,7 @@ def as_if_large(seed, mix):
 #: Nobody else is elected meanwhile: what the one manager judges by is what it has read.
 ALONE = Mix(managers=1, workers=4, faults=("stall",))
 APPLICATION = Mix(application=True, workers=0)
+SITE = Mix(ledger=True, managers=1)
 RUNS = {
     **{f"seed {seed}": partial(run, seed) for seed in range(30)},
     **{f"fleet {seed}": partial(run, seed, mix=Mix(fleet=True)) for seed in range(4)},
@@ -34,6 +35,7 @@ RUNS = {
     "logins 0": partial(run, 0, mix=Mix(tenant=True, logins=True)),
     **{f"canaries {seed}": partial(run, seed, mix=Mix(canaries=True)) for seed in range(2)},
     **{f"verdicts {n}": partial(run, n, mix=Mix(canaries=True, routes=True)) for n in range(2)},
+    **{f"ledger {seed}": partial(run, seed, mix=SITE) for seed in range(2)},
     **{f"as if large {seed}": partial(as_if_large, seed, Mix()) for seed in range(2)},
     "an application as if large": partial(as_if_large, 0, APPLICATION),
     **{f"alone {seed}": partial(run, seed, mix=ALONE) for seed in range(3)},

@@ -10,4 +10,5 @@ Modules:
     ending              the final state
     fleet_checks        scheduled, autoscaled, rebalanced and stateful services
     application_checks  the five rules of deployments
+    ledger              status and messages agree with what clients got
 """

@@ -8,7 +8,7 @@ import asyncio
 import gzip
 from collections.abc import AsyncIterator, Awaitable, Callable
 from random import Random
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -89,6 +89,12 @@ class Client:
             self._world.violate(f"a client reads {reference} of {version}, after one of {least}")
         self._read[handler, reference] = max(version, self._read.get((handler, reference), 0))
         return found
+
+    async def read_list(self, handler: str) -> list[dict[str, Any]]:
+        """Read a list from any manager.  Raises SwarmError or UnansweredError."""
+        response = await self._ask(handler, _request("GET", "", b"", {}, ""))
+        assert isinstance(response.body, bytes)
+        return msgspec.json.decode(response.body, type=list[dict[str, Any]])
 
     async def write(
         self,

@@ -3,6 +3,7 @@
 import itertools
 
 from tests.sim.planted import (
+    alarms,
     deployments,
     disk,
     fleet,
@@ -17,7 +18,19 @@ from tests.sim.planted import (
 from tests.sim.planted.bug import BUGS, found
 
 #: Modules that register bugs, in the order of the table.
-FAMILIES = (raft, disk, store, placing, running, released, traffic, fleet, deployments, quotas)
+FAMILIES = (
+    raft,
+    disk,
+    store,
+    placing,
+    running,
+    released,
+    traffic,
+    fleet,
+    deployments,
+    quotas,
+    alarms,
+)
 #: Other seeds that are tried: the simulator's schedules change, and the known one may miss then.
 TRIES = 10
 
