@@ -60,6 +60,8 @@ def _check_service(stack: str, written: model.Service, spec: Spec) -> dict[str, 
         and template.get("RestartPolicy", {}).get("Condition") == "on-failure",
         "an unhealthy task gets no connections, and is replaced": bool(check)
         and check.get("Test") != ["NONE"],
+        # The plan is shown before images are pulled.
+        "an unhealthy task is replaced, if its image has a HEALTHCHECK": not check,
         "published ports answer on every node": has_ingress_port,
         "the host name never changes": spec["Labels"].get(COMPOSE) == "yes"
         and not written.keys() & {"hostname", "network_mode"},

@@ -7,7 +7,12 @@ from tests.unit.stacks.test_up_tasks import up
 
 pytestmark = pytest.mark.slow
 
-UNAFFECTED = {"read_only": True, "restart": "on-failure", "hostname": "own"}
+UNAFFECTED = {
+    "read_only": True,
+    "restart": "on-failure",
+    "hostname": "own",
+    "healthcheck": {"disable": True},
+}
 SERVICES = {
     "anonymous": UNAFFECTED | {"volumes": ["/cache"]},
     "checked": UNAFFECTED | {"healthcheck": {"test": "true"}},
@@ -18,7 +23,7 @@ SERVICES = {
     "published": UNAFFECTED | {"ports": ["8080:80"]},
     "reader": UNAFFECTED | {"volumes": ["./motd:/motd:ro"]},
     "routed": UNAFFECTED | {"deploy": {"labels": {"swarmd.route": "shop.test:80"}}},
-    "unchecked": UNAFFECTED | {"healthcheck": {"disable": True}},
+    "unchecked": UNAFFECTED,
     "writer": UNAFFECTED | {"volumes": ["./data:/data"]},
 }
 PLAN = """
@@ -29,6 +34,7 @@ PLAN = """
     writes to mounted folders stay in their volumes: writer
     a failed task restarts even without `restart`: default
     an unhealthy task gets no connections, and is replaced: checked
+    an unhealthy task is replaced, if its image has a HEALTHCHECK: default
     published ports answer on every node: published
     the host name never changes: default
     the host name has several addresses: published, routed
