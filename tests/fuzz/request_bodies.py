@@ -21,6 +21,7 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.console import actions, server
 from swarmd.console import stacks as uploads
 from swarmd.console.client import HttpError
+from swarmd.console.operations import Cancellation, SlotChange
 from swarmd.model.features import STACKS_LEVEL
 from swarmd.model.ids import RequestID
 from swarmd.store.apply import apply
@@ -118,4 +119,6 @@ DECODERS = (
     _console("action", actions.Action, sample(actions.Scale), sample(actions.Update)),
     _console("upload", uploads.Upload),
     _console("rollback", uploads.StackRollback),
+    _console("slot", SlotChange, SlotChange(action="restore", slot="db.1", backup="b")),
+    _console("cancellation", Cancellation, Cancellation(id="a")),
 )
