@@ -420,13 +420,18 @@ def _grace(local: Local) -> int:
     return max(grace, FOREIGN_GRACE) if is_foreign else grace
 
 
-def _stopping(local: Local, now: Timestamp, rules: Rules, **why: bool) -> Stopping:
+def _stopping(
+    local: Local, now: Timestamp, rules: Rules, *, is_unhealthy: bool = False
+) -> Stopping:
     is_serving = local.state is TaskState.RUNNING and bool(local.task.attachments)
     signal_at = now + (rules.signal_delay if is_serving else 0)
-    kill_at = signal_at + _grace(local)
-    stopping = Stopping(signal_at=signal_at, kill_at=kill_at, is_led_away=not is_serving, **why)
-    output = local.container.health_output if local.container and stopping.is_unhealthy else ""
-    return msgspec.structs.replace(stopping, health_output=output)
+    return Stopping(
+        signal_at=signal_at,
+        kill_at=signal_at + _grace(local),
+        is_led_away=not is_serving,
+        is_unhealthy=is_unhealthy,
+        health_output=local.container.health_output if local.container and is_unhealthy else "",
+    )
 
 
 def is_working(local: Local) -> bool:
@@ -438,7 +443,8 @@ def vacated(local: Local, now: Timestamp, rules: Rules) -> Local:
     """The task with an orderly stop begun, because its engine or host is about to stop."""
     if local.memory.stopping or not is_working(local):
         return local
-    return with_memory(local, stopping=_stopping(local, now, rules, is_interrupted=True))
+    stopping = msgspec.structs.replace(_stopping(local, now, rules), is_interrupted=True)
+    return with_memory(local, stopping=stopping)
 
 
 def fenced(local: Local, now: Timestamp, kill_at: Timestamp) -> Local:

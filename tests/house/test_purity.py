@@ -28,7 +28,8 @@ WORLD = {
 
 #: Package → its modules that import one of them.
 IO = {
-    "agent": "executor folders homes logs loop node_local observe prober pulls session waiting",
+    "agent": "executor homes logs loop node_local observe prober pulls session waiting",
+    "agent.folders": "local",
     "api": "audit connections leader listen listing remote server socket_activation",
     "api.access": "discovery gate pacing task_socket",
     "api.extensions": (
@@ -81,7 +82,7 @@ IO = {
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "
-        "leader_loops manager raft_membership release_verdicts role_watcher secret_keys stack_cleanup timekeeper"
+        "leader_loops manager raft_membership role_watcher secret_keys stack_cleanup timekeeper"
     ),
     "net": "caller contexts datagrams https serve streams tls",
     "node": (
@@ -92,12 +93,12 @@ IO = {
     "peers": "api_tunnel dispatcher_client fan_out listener pool",
     "ports": "bundle",
     "raft": "links member snapshotter waiting",
-    "routes": "feed loop ordering",
+    "routes": "feed loop meter monitor ordering",
     "ship": "archives docker steps",
     "sim": "faults host loop many run world",
     "sim.fakes": "chance disk engine engine_state kernel memory_files net notifier probes proxy signers task_probes volumes",
     "sim.managers": "council members sitting writers",
-    "sim.workloads": "application bad_releases client data fleet jobs operators payloads releases rivals tenant workload",
+    "sim.workloads": "application bad_releases client data fleet jobs operators outages payloads releases rivals tenant visitors workload",
     "store": "store",
     "usage": "collector",
     "volumes": "archives catalog local loop report runner transfer",

@@ -90,7 +90,8 @@ def _service(address: str) -> apprise.NotifyBase | None:
 def _loses_password(service: apprise.NotifyBase, address: str) -> bool:
     """Apprise silently drops a password with `/`, `#` or `?`, and cuts one at `@` or `:`."""
     login = _LOGIN.match(address)
-    if not login or not any("{password}@{host}" in form for form in service.templates):
+    templates: tuple[str, ...] = service.templates
+    if not login or not any("{password}@{host}" in template for template in templates):
         return False
     if not service.password:
         return not service.host  # with a host, the colon was that of a port
