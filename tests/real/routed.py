@@ -63,7 +63,8 @@ class Client:
 def shop_site(swarm: RealSwarm, ca: Path, replicas: int) -> Client:
     """`web` answers shop.test on all nodes, and `api` its path /api from the first host."""
     hosts = ("--route=shop.test:8000", "--route=*.shop.test:8000")
-    create(swarm, "web", f"--replicas={replicas}", *hosts)
+    # The time-out also ends an `idle_connection`, which must outlast a slow test.
+    create(swarm, "web", f"--replicas={replicas}", "--route-timeout=5m", *hosts)
     place = f"--constraint=node.hostname=={swarm.host(1)}"
     create(swarm, "api", "--route=shop.test/api:8000", "--route-strip-path", place)
     swarm.settled("web", replicas)

@@ -14,7 +14,7 @@ from tests.real.s3 import s3
 from tests.real.swarm import COMMAND_S, RealSwarm
 from tools.images import bases, oci
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
 IMAGE = "ledger.invalid/postgres:debian"
 COMPOSE = f"""

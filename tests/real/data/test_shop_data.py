@@ -13,7 +13,7 @@ from tests.real.s3 import Store, s3
 from tests.real.shop import ROOT, Shop, opened
 from tests.real.swarm import RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
 #: As in docs/backups.md.
 DUMP = "pg_dump -U shop --clean --if-exists shop"

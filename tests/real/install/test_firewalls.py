@@ -10,7 +10,7 @@ import pytest
 from tests.real.booted import ADDRESS, NEIGHBOUR, Booted, booted
 from tests.real.packages import newest
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
 _FIREWALLS = Path(__file__).parents[3] / ".firewalls"
 _SERVE = ("busybox", "sh", "-c", "hostname >/index.html; exec httpd -f -h /")

@@ -13,7 +13,7 @@ import pytest
 from tests.real.swarm import RealSwarm
 from tests.unit.agent.test_folder_store import SQLITE, write
 
-pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm, pytest.mark.timeout(900)]
 
 
 class Project:

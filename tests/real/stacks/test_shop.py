@@ -17,7 +17,7 @@ from tests.real.shop import Shop, opened
 from tests.real.shop_load import outside
 from tests.real.swarm import RealSwarm
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
 
 @pytest.fixture(scope="module")
