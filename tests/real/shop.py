@@ -33,7 +33,9 @@ _COMMAND_S = 300.0
 
 #: "crash": the web app ends at its start with a KeyError.  "migration": the migration fails.
 #: "orders": the web app is ready, but takes no order.
-Fault = Literal["", "crash", "migration", "orders"]
+#: "500": it answers all orders with that status.  "on demand": see `shop_switches`.
+Fault = Literal["", "crash", "migration", "orders", "500", "on demand"]
+_APPS = {"500": "switches:fail_orders", "on demand": "switches:application"}
 _ENV = {"crash": ("env", "-u", "DATABASE_URL"), "orders": ("env", "DATABASE_URL=host=db user=typo")}
 
 
@@ -96,12 +98,14 @@ class Shop:
         table = "misspelt" if fault == "migration" else "orders"
         change = f'ALTER TABLE {table} ADD COLUMN "since_{version}" text;\n'
         files[f"/app/migrations/002_{version}.sql"] = change
+        if fault in _APPS:
+            files["/app/switches.py"] = Path(__file__).with_name("shop_switches.py").read_text()
         image = bases.python().derived(
             files,
             Env=[f"VERSION={version}"],
             WorkingDir="/app",
             User="nobody",
-            Cmd=[*_ENV.get(fault, ()), "gunicorn", "web:application"],
+            Cmd=[*_ENV.get(fault, ()), "gunicorn", _APPS.get(fault, "web:application")],
         )
         self._push(image, f"shop:{version}")
 

@@ -126,6 +126,10 @@ class Load:
         """The orders from a mark until now; waits for those that are under way."""
         return [order.result() for order in self._orders[since:]]
 
+    def list_ended(self, since: int = 0) -> list[Seen]:
+        """Like `seen`, but leaves out the orders that are under way."""
+        return [order.result() for order in self._orders[since:] if order.done()]
+
     def failed(self, since: int = 0) -> list[Seen]:
         """Those that were not confirmed."""
         return [one for one in self.seen(since) if one.order is None]
