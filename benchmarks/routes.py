@@ -36,7 +36,7 @@ from benchmarks.peers import (
     swarmd_on,
     until,
 )
-from swarmd.haproxy import config
+from swarmd.haproxy import config, request_log
 from swarmd.haproxy.build import Lua
 from swarmd.model.routes import HTTP, ROUTE
 from swarmd.ports.proxy import ProxyRoute, ProxyTable
@@ -187,9 +187,13 @@ def run_variant(
     """An HAProxy with a variant of swarmd's configuration runs meanwhile."""
     route = ProxyRoute(service_id="web", host=SITE, port=PORT)
     table, servers = ProxyTable(routes=(route,)), {"web": dict.fromkeys(tasks)}
-    lua = Lua.FILTERS if variant == "rules" else Lua.NONE
+    lua = Lua.FILTERS if variant in ("rules", "unlogged") else Lua.NONE
     files = config.files(table, servers, [port], str(folder), has_ipv6=False, lua=lua)
     text = files[config.CONFIG]
+    if variant == "unlogged":
+        for rule in (*request_log.FRONTEND_RULES, *request_log.BACKEND_RULES):
+            text = text.replace(f"    {rule}\n", "")
+        text = text.replace("unless { status -m", "if { var(txn.began) -m found } !{ status -m")
     if variant == "hop":
         text = text.replace("    use_backend", f"{_HOP_RULE}    use_backend")
         text += _HOP.format(backend=config.backend_name(route))

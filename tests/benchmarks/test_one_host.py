@@ -8,6 +8,7 @@ pytestmark = pytest.mark.real
 
 RUNS = {
     "agents": ("--agents=2 --tasks=1 --seconds=0", "single tasks, while 2 run # # #"),
+    "answers": ("--hosts=1 --seconds=1 --rounds=1 --idle=1", "POST: # µs; with the log: #"),
     "console": (
         "--nodes=3 --hosts=1 --services=1 --pages=2 --idle=0.1",
         "manager with 2 pages: # MiB",
