@@ -10,7 +10,7 @@ from swarmd.model.container_options import options_of
 from swarmd.model.ids import TaskID
 from swarmd.model.names import is_mutable
 from swarmd.model.spec import ContainerSpec, ServiceSpec
-from swarmd.model.task import PortState, Task, TaskState, TaskStatus, task_name
+from swarmd.model.task import HostPort, PortState, Task, TaskState, TaskStatus, task_name
 from swarmd.ports import Container, Timestamp
 from swarmd.wire.task_networks import TaskNetworks
 
@@ -193,3 +193,13 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
 def container_spec(spec: ServiceSpec) -> ContainerSpec:
     """The service's container spec, or an empty one, which fails at create for lack of an image."""
     return spec.task_template.container_spec or ContainerSpec()
+
+
+def list_host_ports(spec: ServiceSpec, container: Container) -> tuple[HostPort, ...]:
+    """The ports of mode=host as the engine bound them."""
+    wanted = {(p.protocol or "tcp", p.target_port) for p in spec.ports if not p.is_ingress}
+    return tuple(
+        HostPort(protocol=protocol, target_port=target, published_port=published)
+        for protocol, target, published in container.ports
+        if (protocol, target) in wanted
+    )

@@ -33,7 +33,7 @@ from swarmd.agent.actions import (
     Start,
 )
 from swarmd.agent.folders.local import list_folder_versions
-from swarmd.agent.local import Image, Local, Memory, Stopping, container_spec
+from swarmd.agent.local import Image, Local, Memory, Stopping, container_spec, list_host_ports
 from swarmd.agent.port_wait import awaits_port, describe_closed_port
 from swarmd.agent.probes import describe_slow_start, slow_start_ends_at
 from swarmd.agent.statuses import UNHEALTHY, at_least, ended, with_memory, with_status
@@ -45,14 +45,13 @@ from swarmd.model.ids import ClusterID
 from swarmd.model.names import is_mutable
 from swarmd.model.rollout import PULL_POLICY, PullPolicy
 from swarmd.model.settings import prune_threshold, shares_image, value
-from swarmd.model.spec import SECOND, ServiceSpec
+from swarmd.model.spec import SECOND
 from swarmd.model.storage.writers import needs_guard
 from swarmd.model.task import (
     NOT_READY,
     STOPPED,
     VACATED,
     ContainerStatus,
-    HostPort,
     TaskState,
     TaskStatus,
 )
@@ -259,7 +258,7 @@ def _alive(local: Local, container: Container) -> Local:
         is_unready=bool(unready),
         port_state=local.memory.port_state,
         container=process,
-        host_ports=_host_ports(local.spec, container),
+        host_ports=list_host_ports(local.spec, container),
     )
     return with_status(local, running)
 
@@ -490,13 +489,3 @@ def is_going(container: Container) -> bool:
 
 def _step(local: Local, action: Action | None = None) -> Step:
     return Step(memory=local.memory, action=action)
-
-
-def _host_ports(spec: ServiceSpec, container: Container) -> tuple[HostPort, ...]:
-    """The ports of mode=host as the engine bound them."""
-    wanted = {(p.protocol or "tcp", p.target_port) for p in spec.ports if not p.is_ingress}
-    return tuple(
-        HostPort(protocol=protocol, target_port=target, published_port=published)
-        for protocol, target, published in container.ports
-        if (protocol, target) in wanted
-    )
