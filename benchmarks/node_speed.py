@@ -59,6 +59,7 @@ from swarmd.model.networking.dataplane_delta import (
     PlaneChange,
     ServicePart,
 )
+from swarmd.model.spec import ServiceSpec
 from swarmd.ports import EngineNetwork
 from swarmd.wire.bridge import BRIDGE_OPTION
 from swarmd.wire.packed import pack
@@ -172,12 +173,9 @@ class Cluster:
                 SimpleNamespace(network_id=i, addresses=address(i, number)) for i in self.networks
             ],
         )
-        spec = SimpleNamespace(
-            task_template=SimpleNamespace(container_spec=None), ports=(), labels={}
-        )
         return SimpleNamespace(
             task=task,
-            spec=spec,
+            spec=ServiceSpec(name=task.service_id),
             container_id=f"c{number}",
             pid=pid,
             is_serving=is_serving,

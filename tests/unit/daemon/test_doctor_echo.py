@@ -5,6 +5,7 @@ import asyncio
 from msgspec.structs import replace
 
 from swarmd.model.node import Role
+from swarmd.overlay.loop import PERIOD_S
 from tests.unit.daemon.swarm import Swarm
 
 
@@ -17,7 +18,7 @@ def test_the_doctor_notices_a_small_mtu(swarm: Swarm) -> None:
 
     async def story() -> None:
         await swarm.join(swarm.second, Role.WORKER)
-        await asyncio.sleep(10)
+        await asyncio.sleep(2.5 * PERIOD_S)  # between two repairs, which would restore the MTU
         assert await probe_second() == (True, True, True, 0)
         links = swarm.second.host.kernel.links
         (tunnel,) = (link for link in links.values() if link.vxlan)

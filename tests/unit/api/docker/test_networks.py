@@ -325,7 +325,7 @@ async def test_a_create_is_refused_in_docker_s_words(
     api: Api, body: object, status: int, message: str
 ) -> None:
     answer = await refusal(api, body)
-    assert answer == respond.error(status, message)
+    assert (answer.status, answer.body) == (status, respond.error(status, message).body)
 
 
 @pytest.mark.parametrize(
