@@ -75,18 +75,27 @@ class _Generation:
         self._silence: Silence | None = None
 
     async def ask(self, commands: Sequence[str]) -> str:
-        """The worker's answers.  Raises OSError; ConnectionRefusedError if it has ended."""
+        """The worker's answers.  Raises OSError; ConnectionRefusedError if it has ended.
+
+        The master is the last resort.  It leaks one of its ten connections if an answer is large
+        or late (HAProxy's issues 3070 and 3351), and then is silent beside a healthy worker.
+        """
         async with asyncio.timeout(_ANSWER_S):
             try:
-                reader, writer = await asyncio.open_unix_connection(
-                    f"{self.folder}/{_MASTER_SOCKET}"
-                )
-            except FileNotFoundError as error:
-                raise ConnectionRefusedError("HAProxy does not run") from error
-            with contextlib.closing(writer):
-                writer.write("; ".join(f"@1 {command}" for command in commands).encode() + b"\n")
+                return await self._send(config.WORKER_SOCKET, commands)
+            except ConnectionRefusedError:  # a worker closes its socket when it is told to end
+                return await self._send(_MASTER_SOCKET, [f"@1 {command}" for command in commands])
+
+    async def _send(self, socket_name: str, commands: Sequence[str]) -> str:
+        try:
+            reader, writer = await asyncio.open_unix_connection(f"{self.folder}/{socket_name}")
+        except FileNotFoundError as error:
+            raise ConnectionRefusedError("HAProxy does not run") from error
+        with contextlib.closing(writer):
+            writer.write("; ".join(commands).encode() + b"\n")
+            if socket_name == _MASTER_SOCKET:  # the worker closes after one line
                 writer.write_eof()
-                return (await reader.read()).decode(errors="replace")
+            return (await reader.read()).decode(errors="replace")
 
     async def about(self) -> Mapping[str, str] | None:
         """The worker's `show info`; None if it has ended.  Raises OSError."""
@@ -113,7 +122,7 @@ class _Generation:
     async def kill_if_hung(self) -> bool:
         """As `Proxy.kill_if_hung`."""
         path, silence = f"{self.folder}/{config.CONFIG}", self._silence
-        if silence:  # before the question, which wakes the master
+        if silence:  # before the question, which may wake the master
             silence.record(await asyncio.to_thread(read_activity, path))
         with contextlib.suppress(OSError):
             async with asyncio.timeout(_CHECK_TIMEOUT_S):

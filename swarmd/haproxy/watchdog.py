@@ -24,7 +24,7 @@ class Activity(NamedTuple):
 
     #: a signal or a debugger has stopped one
     is_stopped: bool = False
-    #: a thread runs, or waits for a processor
+    #: a thread runs, or waits for a processor or a disk
     is_runnable: bool = False
     #: of the worker; the master also wakes for each question that it passes on
     context_switches: int = 0
@@ -62,7 +62,7 @@ def read_activity(config_path: str) -> Activity:
             states.add(thread["State"])
             if pid not in parents.values():
                 switches += sum(int(thread[key]) for key in thread if key.endswith("ctxt_switches"))
-    return Activity(not states.isdisjoint("Tt"), "R" in states, switches)
+    return Activity(not states.isdisjoint("Tt"), not states.isdisjoint("RD"), switches)
 
 
 def kill_processes(config_path: str) -> bool:

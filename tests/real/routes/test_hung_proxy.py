@@ -14,7 +14,7 @@ import pytest
 from swarmd.haproxy import config, process, watchdog
 from swarmd.linux.kernel import LinuxKernel
 from swarmd.model.networking.dataplane import DataPlane, PlaneService, ServiceNetwork
-from swarmd.ports.proxy import ProxyRoute, ProxyTable
+from swarmd.ports.proxy import ProxyRoute, ProxyTable, Serving
 from swarmd.routes.feed import Published
 from swarmd.routes.loop import ProxyLoop
 from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
@@ -62,7 +62,8 @@ def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(process, "apart", lambda *_: asyncio.sleep(0, ()))
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     yield tmp_path / "p"
-    watchdog.kill_processes(f"{tmp_path}/p/1/{config.CONFIG}")
+    for generation in (1, 2):
+        watchdog.kill_processes(f"{tmp_path}/p/{generation}/{config.CONFIG}")
     subprocess.run(["umount", "--lazy", tmp_path / "p"], check=True)
 
 
@@ -73,6 +74,8 @@ def test_it_is_replaced_within_ten_seconds(root: Path, stopped: str) -> None:
             old = find_processes(root)
             (pid,) = (pid for pid in old if (old[pid] in old) == (stopped == "worker"))
             os.kill(pid, signal.SIGSTOP)
+            if stopped == "master":  # that matters only once its worker has gone
+                os.kill(*(old.keys() - {pid}), signal.SIGKILL)
             began = time.perf_counter()
             while old.keys() & find_processes(root) or not await is_answered():  # noqa: ASYNC110
                 await asyncio.sleep(0.25)
@@ -104,5 +107,49 @@ def test_one_that_serves_clients_and_has_no_time_for_commands_stays(
                 await is_answered()
                 await asyncio.sleep(0.2)
             assert (len(old), find_processes(root)) == (2, old)
+
+    asyncio.run(story())
+
+
+def test_a_worker_stays_and_takes_commands_while_its_master_is_silent(root: Path) -> None:
+    async def story() -> None:
+        async with run_loop(root) as proxy:
+            old = find_processes(root)
+            (master,) = (pid for pid in old if old[pid] not in old)
+            os.kill(master, signal.SIGSTOP)
+            assert not any([await proxy.kill_if_hung() for _ in range(6)])
+            reader, writer = await asyncio.open_connection("127.0.0.1", 80)
+            with contextlib.closing(writer):
+                writer.write(b"GET / HTTP/1.0\r\nHost: a.test\r\n\r\n")
+                assert b"503" in await reader.read()
+            readings = await proxy.pop_traffic(TABLE.routes)
+            assert sum(traffic.total.errors for _, traffic in readings) == 1
+            assert await proxy.set_servers({"a": {"127.0.0.7": None}})
+            assert "127.0.0.7" in await proxy._newest().ask(["show servers state"])
+            assert find_processes(root) == old
+
+    asyncio.run(story())
+
+
+@pytest.mark.parametrize("is_ending", [False, True])
+def test_an_old_worker_answers_until_its_last_client_leaves(root: Path, is_ending: bool) -> None:
+    async def story() -> None:
+        with contextlib.closing(process.HAProxy(LinuxKernel(), root)) as proxy:
+            await proxy.start(TABLE, Serving("old", (80,)), {})
+            old, wanted = proxy._newest(), Serving("new", (80,))
+            _, writer = await asyncio.open_connection("127.0.0.1", 80)
+            with contextlib.closing(writer):
+                writer.write(b"GET /")
+                await proxy.start(TABLE, wanted, {})
+                if is_ending:
+                    old.end(signal.SIGUSR1)
+                    await asyncio.sleep(0.3)
+                assert await proxy.serving() == wanted
+                assert ((await old.about())["CurrConns"], old.is_ending) == ("1", is_ending)
+            async with asyncio.timeout(30):
+                while "1" in proxy._known or find_processes(root):
+                    assert await proxy.serving() == wanted
+                    await asyncio.sleep(0.1)
+            assert await is_answered()
 
     asyncio.run(story())

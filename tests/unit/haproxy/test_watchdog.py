@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
+from swarmd.haproxy import watchdog
 from swarmd.haproxy.watchdog import Activity, Silence
 
 CASES = {
@@ -25,3 +26,10 @@ def test_checks_until_it_is_given_up(activity_at: Callable[[int], Activity], che
         assert not silence.is_hung
         silence.record(activity_at(number))
     assert silence.is_hung
+
+
+@pytest.mark.parametrize(("state", "is_busy"), [("R", True), ("D", True), ("S", False)])
+def test_waiting_for_swap_is_work(monkeypatch: pytest.MonkeyPatch, state: str, is_busy: bool):
+    monkeypatch.setattr(watchdog, "find_processes", lambda _: {2: 1})
+    monkeypatch.setattr(watchdog, "_read_threads", lambda _: [{"State": state}])
+    assert watchdog.read_activity("haproxy.cfg") == Activity(is_runnable=is_busy)
