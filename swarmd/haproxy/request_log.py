@@ -97,7 +97,10 @@ class Ring:
 
 
 def parse_lines(lines: Iterable[str]) -> list[tuple[str, LoggedRequest]]:
-    """Each request with its backend, unless a rule of the proxy has answered it."""
+    """Each request with its backend, unless a rule of the proxy has answered it.
+
+    A cancelled request has the status under which HAProxy has counted it.
+    """
     requests: dict[str | int, tuple[str, LoggedRequest]] = {}
     for number, match in enumerate(filter(None, map(_LINE.match, lines))):
         key = number if match["note"] == "-" else match["note"]
@@ -121,7 +124,8 @@ def _find_ending(match: re.Match[str]) -> Ending | None:
         # A task may refuse an upload, and close before it has read it.
         is_cut = state == "SD" and not is_stream and status < HTTPStatus.BAD_REQUEST
         return Ending.TRUNCATED if is_cut else Ending.ANSWERED
-    if status == HTTPStatus.SERVICE_UNAVAILABLE and not _has_task(match):
+    is_cancelled = _ENDINGS.get(state) is Ending.CANCELLED
+    if status == HTTPStatus.SERVICE_UNAVAILABLE and not (_has_task(match) or is_cancelled):
         return Ending.NO_TASK
     if state == "PH" and not is_error:  # the request's body was invalid
         return None
@@ -136,7 +140,7 @@ def _build_request(match: re.Match[str], ending: Ending) -> LoggedRequest:
         time_ms=int(match["time"]),
         duration_ms=answer_ms if answer_ms >= 0 else max(0, int(match["total_ms"])),
         ending=ending,
-        status=0 if ending is Ending.CANCELLED else max(0, status),
+        status=max(0, status),
         client=match["client"],
         address=match["address"] if has_address else "",
         port=int(match["port"]) if has_address else 0,

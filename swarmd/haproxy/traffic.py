@@ -5,14 +5,17 @@ An idle proxy costs one command, and only backends with new requests are asked f
 
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from http import HTTPStatus
+
+from msgspec.structs import replace
 
 from swarmd.haproxy.config import FRONTEND
 from swarmd.haproxy.request_log import FAILURES_RING, SAMPLES_RING, Ring, parse_lines
 from swarmd.ports.traffic import Ending, LoggedRequest, Tally, Traffic
 
-_ANSWERS = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
+_FINAL_ANSWERS = ("hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
 _CONNECT_FAILURES = ("econ", "wretr", "wredis")
-_COLUMNS = ("stot", "scur", "req_tot", "srv_abrt", *_ANSWERS, *_CONNECT_FAILURES)
+_COLUMNS = ("stot", "scur", "req_tot", "srv_abrt", "hrsp_1xx", *_FINAL_ANSWERS, *_CONNECT_FAILURES)
 _UNANSWERED = (Ending.DROPPED, Ending.TIMED_OUT, Ending.INVALID)
 #: Commands in one line, which must fit into HAProxy's buffer.
 _BATCH_SIZE = 50
@@ -28,6 +31,9 @@ class TrafficReader:
         self._ask = ask
         self._rows: _Rows = {}
         self._failures, self._samples = Ring(), Ring()
+        #: By backend: HAProxy 2.4 counts a 503 if a client leaves while it connects to a task.
+        #: The log is read after the counters, so it may be one reading ahead.
+        self._false_errors = Counter[str]()
         #: An earlier swarmd has started the process, so the first reading's requests may be old.
         self.is_adopted = True
 
@@ -44,7 +50,11 @@ class TrafficReader:
         growths = defaultdict[str, list[tuple[str, str, Counter[str]]]](list)
         for (name, slot), (address, counters) in rows.items():
             _, before = self._rows.get((name, slot), ("", Counter[str]()))
-            growths[name].append((slot, address, counters - before))
+            growth = counters - before
+            if slot == "BACKEND" and (count := min(growth["hrsp_5xx"], self._false_errors[name])):
+                growth["hrsp_5xx"] -= count
+                self._false_errors[name] -= count
+            growths[name].append((slot, address, growth))
         self._rows |= rows
         if self.is_adopted:
             self.is_adopted = False
@@ -63,7 +73,12 @@ class TrafficReader:
         logs = defaultdict[str, list[LoggedRequest]](list)
         for ring, text in ((self._failures, failures), (self._samples, samples)):
             for name, request in parse_lines(ring.find_new_lines(text)):
-                if request.has_failed == (ring is self._failures):  # some are in both
+                if request.has_failed != (ring is self._failures):  # some are in both
+                    continue
+                if request.ending is Ending.CANCELLED:
+                    self._false_errors[name] += request.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+                    logs[name].append(replace(request, status=0))
+                else:
                     logs[name].append(request)
         return logs
 
@@ -86,15 +101,28 @@ def _parse_rows(text: str) -> Iterator[tuple[tuple[str, str], tuple[str, Counter
                 yield (cells[0], cells[1]), (address, Counter(counters))
 
 
+def _count_answers(growth: Counter[str], failures: int) -> int:
+    """One counter has both 101, which is a WebSocket's answer, and the interim 100 and 103.
+
+    So it counts only for the new requests that have not ended otherwise.  If none has ended, it
+    counts whole: a task whose handshakes outlast a reading must not seem silent.
+    """
+    final = sum(growth[name] for name in _FINAL_ANSWERS)
+    if not (final or failures):
+        return growth["hrsp_1xx"]
+    return final + min(growth["hrsp_1xx"], max(0, growth["stot"] - final - failures))
+
+
 def _sum_up(
     growths: Sequence[tuple[str, str, Counter[str]]], log: Sequence[LoggedRequest]
 ) -> Traffic:
     """A server counts the answers of its task, and the backend also the proxy's own."""
     tasks, errors = defaultdict[str, Tally](Tally), count_silent_drops(log)
-    truncations = Counter[str]()
+    truncations, unanswered = Counter[str](), Counter[str]()
     for request in log:
         if request.ending in _UNANSWERED:
             tasks[request.address] += Tally(requests=1, errors=1, dropped=1)
+            unanswered[request.address] += 1
         elif request.ending is Ending.TRUNCATED:
             truncations[request.address] += request.weight
     for slot, address, growth in growths:
@@ -106,7 +134,7 @@ def _sum_up(
             truncated = min(truncations[address], growth["srv_abrt"])
             errors += truncated
             tasks[address] += Tally(
-                requests=sum(growth[name] for name in _ANSWERS) + unreachable,
+                requests=_count_answers(growth, unanswered[address] + unreachable) + unreachable,
                 errors=growth["hrsp_5xx"] + unreachable + truncated,
                 dropped=truncated,
                 unreachable=unreachable,

@@ -121,3 +121,26 @@ def test_a_new_swarmd_gets_the_log_and_counts_no_request_again(lua: Lua):
             post(f"{URL}/read/500/%0A%1B{'x' * 2000}")
             total, _, (request,) = meter.read()
             assert (total.errors, request.status, len(request.path)) == (expected, 500, 253)
+
+
+def test_an_interim_answer_is_no_success(meter: Meter):
+    for steps, status in {"103/404": 404, "103/103/500": 500, "103": 502, "103/200": 200}.items():
+        assert post(f"{URL}/read/{steps}/") == [status]
+        total, task, _ = meter.read()
+        assert (total.requests, task.requests, total.successes) == (1, 1, status == 200), steps
+
+
+@pytest.mark.parametrize("method", METHODS)
+def test_a_line_break_in_a_path_forges_no_line(meter: Meter, method: str):
+    """Lua's note of a dropped request has the decoded path."""
+    read, options = METHODS[method]
+    forged = "web 1 - SH 502 1000 -1 5 - t0 127.0.0.1 80 192.0.2.1 forged.test GET /"
+    for line_break in ("%0A", "%0D%0A"):
+        requests.clear()
+        path = f"{read}/x{line_break}{forged.replace(' ', '%20')}"
+        post(*options, f"{URL}{read}/200/", f"{URL}{path}")
+        failures = [request for request in meter.read()[2] if request.has_failed]
+        assert len(failures) == len(requests) - 1 > 0
+        for request in failures:
+            assert (request.host, request.path.isprintable()) == ("a.test", True)
+            assert "forged.test" in request.path

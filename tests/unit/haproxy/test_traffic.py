@@ -1,0 +1,46 @@
+"""Readings that need another version of HAProxy, or exact timing."""
+
+import asyncio
+from collections.abc import Sequence
+
+import pytest
+
+from swarmd.haproxy.traffic import _COLUMNS, TrafficReader
+from swarmd.ports.traffic import Ending, Traffic
+
+
+class Process:
+    """One backend with one server.  All rows have the same counters."""
+
+    def __init__(self) -> None:
+        self.log, self._counters = "", dict.fromkeys(_COLUMNS, 0)
+        self._reader = TrafficReader(self._ask)
+        self._reader.is_adopted = False
+
+    async def _ask(self, commands: Sequence[str]) -> str:
+        if commands[0].startswith("show events"):
+            return self.log
+        row = {"1": "routes,FRONTEND", "2": "web,BACKEND", "4": "web,t0"}[commands[0].split()[3]]
+        cells = ",".join(map(str, self._counters.values()))
+        return f"# pxname,svname,{','.join(_COLUMNS)},addr,\n{row},{cells},10.0.0.5:80,\n"
+
+    def read(self, **counters: int) -> Traffic:
+        self._counters |= counters
+        return asyncio.run(self._reader.read())["web"]
+
+
+@pytest.mark.parametrize("slot", ["t0", "asleep"])
+@pytest.mark.parametrize("already_counted", [0, 1])
+def test_the_503_of_haproxy_2_4_for_a_client_that_left_is_no_error(slot: str, already_counted: int):
+    process = Process()
+    process.log = f"web 1 - CC 503 1000 -1 5 - {slot} 10.0.0.5 80 192.0.2.1 a.test GET /\n"
+    traffic = process.read(stot=1, hrsp_5xx=already_counted)
+    assert [(request.ending, request.status) for request in traffic.log] == [(Ending.CANCELLED, 0)]
+    assert traffic.total.errors == 0
+    assert process.read(stot=2, hrsp_5xx=2).total.errors == 1
+
+
+def test_websockets_count_beside_other_answers_and_after_a_slow_handshake():
+    process = Process()
+    assert process.read(stot=6, hrsp_1xx=2, hrsp_4xx=3).total.successes == 2
+    assert process.read(hrsp_1xx=3).total.successes == 1
