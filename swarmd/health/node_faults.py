@@ -157,13 +157,14 @@ def _find_oom_kills(view: View, reported: Sequence[Reported]) -> Iterator[Proble
             continue
         task, _ = max(kills, key=lambda pair: pair[1].fault.count)
         count = sum(item.fault.count for _, item in kills)
-        processes = "a process" if count == 1 else f"{count} processes"
+        # The engine may send several events for one kill, or one for several.
+        events = "1 out-of-memory event" if count == 1 else f"{count} out-of-memory events"
         others = f" and {len(kills) - 1} more" if kills[1:] else ""
         problem = Problem(
             key=f"memory/{service_id}",
             topic=Topic.MEMORY,
             title=f"{service.name} runs out of memory",
-            cause=f"the kernel has killed {processes} inside {called(view, task)}{others}. "
+            cause=f"the engine has reported {events} in {called(view, task)}{others}. "
             f"{_advise_on_memory(view, task)}",
             command=logs_command(task),
             since=min(item.since for _, item in kills),
@@ -176,5 +177,8 @@ def _find_oom_kills(view: View, reported: Sequence[Reported]) -> Iterator[Proble
 def _advise_on_memory(view: View, task: Task) -> str:
     resources = view.spec_of(task).task_template.resources
     if limit := resources and resources.limits and resources.limits.memory_bytes:
-        return f"Raise its memory limit of {size_text(limit)}, or let it use less"
+        return (
+            f"Let it use less, or raise its memory limit of {size_text(limit)} unless its host is "
+            "short of memory"
+        )
     return "It has no memory limit, so its host is short of memory"

@@ -80,7 +80,8 @@ def test_oom_kills_inside_a_task_are_counted_without_a_write(shop: Shop) -> None
         shop.wait(6)
     assert listed(shop) == ["warning: web runs out of memory"]
     assert only(shop)["Cause"].startswith(
-        "the kernel has killed 3 processes inside web.1 on h3. Raise its memory limit of 384MiB"
+        "the engine has reported 3 out-of-memory events in web.1 on h3. Let it use less, or raise "
+        "its memory limit of 384MiB unless its host is short of memory"
     )
     assert shop.view.index == version
     # Only the task's own node is believed.
