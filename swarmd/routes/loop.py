@@ -140,18 +140,21 @@ class ProxyLoop:
     def problems(self) -> tuple[str, ...]:
         """Why this node does not answer routes, or not on both ports."""
         taken = map(self._describe_taken, self._taken)
-        problem = self._problem
-        if not problem and len(self._hangs) >= _MAX_HANGS:
-            problem = (
+        problem = self._describe_failure()
+        return (*([f"the proxy of routes fails: {problem}"] if problem else []), *taken)
+
+    def _describe_failure(self) -> str:
+        if not self._problem and len(self._hangs) >= _MAX_HANGS:
+            return (
                 f"it hung {len(self._hangs)} times in {_HANG_MINUTES} minutes, and was replaced "
                 "each time. Look for the cause in the system's log, and upgrade HAProxy"
             )
-        return (*([f"the proxy of routes fails: {problem}"] if problem else []), *taken)
+        return self._problem
 
     def list_faults(self) -> Iterator[Fault]:
         """The problems and refusals, for the leader."""
-        if self._problem:
-            yield Fault(kind=FaultKind.PROXY, detail=self._problem)
+        if problem := self._describe_failure():
+            yield Fault(kind=FaultKind.PROXY, detail=problem)
         for port in self._taken:
             detail = self._describe_taken(port)
             yield Fault(kind=FaultKind.PROXY_PORT, subject=str(port), detail=detail)
