@@ -46,7 +46,7 @@ def join_token(root_certificate: str, secret: str) -> str:
 
 
 def parse_token(text: str) -> JoinToken:
-    """Parse a join token.  Raises BadRequestError("invalid join token").with_code(ErrorCode.INVALID_JOIN_TOKEN)."""
+    """Parse a join token.  Raises BadRequestError."""
     match = _FORM.fullmatch(text.strip())
     number = int(match[1], 36) if match else 1 << 256
     if match is None or number >= 1 << 256:
