@@ -11,7 +11,7 @@ from swarmd.compose import StackSpecs
 from swarmd.compose.data_notes import pins
 from swarmd.deploy.up import DataPlan
 from swarmd.errors import PreconditionError
-from swarmd.lib.printable import one_line
+from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.storage.volumes import Spec, volumes
 from swarmd.model.storage.writers import (
     COMPOSE_PROJECT_LABEL,
@@ -52,7 +52,9 @@ def check_writers(
         "the project's data is in use, and a second writer would damage it:",
         *(f"  {obstacle.text}" for obstacle in obstacles),
         "Run these commands, which keep the named volumes, and then `swarmd up` again:",
-        *dict.fromkeys(f"  {obstacle.command}  # on {obstacle.host}" for obstacle in obstacles),
+        *dict.fromkeys(
+            f"  {obstacle.command}  # on {quote_word(obstacle.host)}" for obstacle in obstacles
+        ),
         f"A deliberate sidecar needs the label {SIDECAR_LABEL}=yes, or a read-only mount.",
     ]
     raise PreconditionError("\n".join(map(one_line, lines)))

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from swarmd.dispatcher.session_facts import managers_of
 from swarmd.health.problem import MINUTE, Facts, Finding, Problem, Topic, Undecided
 from swarmd.lib.golang import duration_text
+from swarmd.lib.printable import quote_word
 from swarmd.store.clock import find_median_offset
 from swarmd.store.view import View
 
@@ -44,7 +45,7 @@ def find_wrong_clocks(view: View, facts: Facts) -> Iterator[Finding]:
                 topic=Topic.CLOCK,
                 title=f"the clock of {name} is {_describe(offset)} the swarm's time",
                 cause="its tasks, its logs and its checks of certificates use that clock",
-                command=f"timedatectl set-ntp true    # on {name}",
+                command=f"timedatectl set-ntp true    # on {quote_word(name)}",
                 grace=_GRACE,
                 node_id=node.id,
             )

@@ -8,6 +8,7 @@ from swarmd.dispatcher.nodes import ENGINE_AWAY
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
 from swarmd.health.problem import PLANNED, Facts, Finding, Problem, Topic, Undecided
 from swarmd.lib.golang import size_text
+from swarmd.lib.printable import quote_word
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.ports import Timestamp
@@ -61,7 +62,7 @@ def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iter
         severity=Severity.CRITICAL,
         title=f"{name} is down" if is_down else f"the manager {name} is unreachable",
         cause=node.status.message if is_down else "it has no connection to the leader",
-        command=f"swarmd doctor    # on {name}" if lacks_engine else "swarmd doctor",
+        command=f"swarmd doctor    # on {quote_word(name)}" if lacks_engine else "swarmd doctor",
         since=node.status.since if is_down else 0,
         node_id=node.id,
     )
@@ -73,7 +74,7 @@ def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iter
             title=f"{problem.title}, and its certificate has expired",
             cause=f"it expired on {rfc3339(node.certificate_expires_at)[:10]}, so the managers "
             "refuse the node even if its host runs",
-            command=f"swarmd doctor    # on {name}",
+            command=f"swarmd doctor    # on {quote_word(name)}",
         )
     slots = list_stranded_slots(view, node) if is_down and not lacks_engine else []
     if advice := advise_if_lost(view, slots, now, hides_names=True):
@@ -123,7 +124,7 @@ def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
             title=f"the disk of {_name(node)} is {percent}% full",
             cause=f"{size_text(max(0, disk.total_bytes - disk.used_bytes))} are free for images, "
             "volumes and logs",
-            command=f"docker system df    # on {_name(node)}",
+            command=f"docker system df    # on {quote_word(_name(node))}",
             node_id=node.id,
         )
     elif percent >= _ROOMY:

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from swarmd.health.problem import CERTAIN, SLOW, Facts, Finding, Problem, Topic, Undecided, called
+from swarmd.lib.printable import quote_word
 from swarmd.model.features import WRITERS_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
@@ -75,7 +76,7 @@ def find_foreign_writers(view: View, service: Service, facts: Facts) -> Iterator
             title=f"another container writes to the data of {called(view, task)}",
             cause=f"{describe_source(conflicts[0].source)} is also mounted by {names}. {effect}. "
             f"A deliberate sidecar needs the label {SIDECAR_LABEL}=yes, or a read-only mount",
-            command=f"{' && '.join(commands)}  # on {node.hostname}",
+            command=f"{' && '.join(commands)}  # on {quote_word(node.hostname)}",
             grace=CERTAIN,
             node_id=node.id,
         )

@@ -1,5 +1,6 @@
 """Makes untrusted text safe to print: one line, no terminal control sequences."""
 
+import shlex
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -14,6 +15,11 @@ _JSON_ESCAPES = {code: f"\\u{code:04x}" for code in _UNPRINTABLE if code >= ord(
 def one_line(text: str) -> str:
     r"""`text` with control characters escaped: a line break becomes \n."""
     return text if text.isprintable() else text.translate(_ESCAPES)
+
+
+def quote_word(text: str) -> str:
+    """For a command to paste, even after `#`: an interactive zsh has no comments by default."""
+    return shlex.quote(one_line(text))
 
 
 def in_lines(text: str) -> str:

@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from swarmd.lib.printable import quote_word
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import is_sticky
 
@@ -131,7 +132,7 @@ def describe_wait(
 def build_remove_command(containers: Sequence[str], host: str) -> str:
     """The command that lets the engine remove the volumes of these containers.  It removes no volume."""
     names = shlex.join(containers)
-    return f"docker stop {names} && docker rm {names}  # on {host}"
+    return f"docker stop {names} && docker rm {names}  # on {quote_word(host)}"
 
 
 def describe_holders(containers: Sequence[str], host: str) -> str:

@@ -19,7 +19,7 @@ from swarmd.client.nodes import update_node
 from swarmd.client.operations import OPERATIONS, chosen_backup, followed, local_time
 from swarmd.client.polling import poll, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
-from swarmd.lib.printable import in_values, one_line
+from swarmd.lib.printable import in_values, one_line, quote_word
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.storage.writers import build_remove_command
 
@@ -307,7 +307,7 @@ def _outcome(client: Client, one: Json, *, has_started: bool) -> Iterator[str]:
                 yield f"{one['Source']} keeps the old copy. An administrator can remove it:"
                 if containers := _list_holders(client, one):
                     yield f"    {build_remove_command(containers, one['Source'])}"
-                yield f"    swarmd volume rm --node {one['Source']} {volumes}"
+                yield f"    swarmd volume rm --node {quote_word(one['Source'])} {volumes}"
         case "restore":
             yield f"{slot} has the data of the backup now, on {node}."
         case "import":
