@@ -124,10 +124,12 @@ def run_proxy(lua: Lua = Lua.FILTERS) -> Iterator[Path]:
         stack.callback(server.shutdown)
         process = stack.enter_context(subprocess.Popen([program, "-f", folder / config.CONFIG]))
         stack.callback(process.kill)
-        while not (folder / config.WORKER_SOCKET).exists():
+        while True:
+            with contextlib.suppress(FileNotFoundError, ConnectionRefusedError):
+                send_command(folder, config.BEGIN_COMMAND)
+                break
             assert process.poll() is None
             time.sleep(0.02)
-        send_command(folder, config.BEGIN_COMMAND)
         yield folder
         deadline = time.perf_counter() + 10
         while "fe=routes" in (streams := send_command(folder, "show sess")):
