@@ -59,7 +59,7 @@ from swarmd.model.networking.dataplane_delta import (
     PlaneChange,
     ServicePart,
 )
-from swarmd.model.spec import ServiceSpec
+from swarmd.model.spec import ServiceMode, ServiceSpec, TaskSpec
 from swarmd.ports import EngineNetwork
 from swarmd.wire.bridge import BRIDGE_OPTION
 from swarmd.wire.packed import pack
@@ -175,7 +175,9 @@ class Cluster:
         )
         return SimpleNamespace(
             task=task,
-            spec=ServiceSpec(name=task.service_id),
+            spec=ServiceSpec(
+                name="web", labels={}, task_template=TaskSpec(force_update=0), mode=ServiceMode()
+            ),
             container_id=f"c{number}",
             pid=pid,
             is_serving=is_serving,
