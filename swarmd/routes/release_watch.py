@@ -7,6 +7,7 @@ outage that begins before the update, during it or after it is not blamed on the
 Time counts only while a new task is ready.
 """
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
@@ -15,8 +16,10 @@ from msgspec.structs import replace
 
 from swarmd.model.service import AnswerCheck, CheckState, Figures
 from swarmd.model.spec import SECOND
+from swarmd.ports.proxy import ANSWER_TIMES_MS
 from swarmd.ports.traffic import Tally
 from swarmd.routes.verdict import FAR_FACTOR, FAR_MARGIN, is_far_worse, is_mostly_rejected
+from swarmd.routes.windows import OTHER_CLIENTS, Step, sum_steps
 
 #: With fewer requests in this period before its update, a service has no traffic.
 BASELINE_PERIOD, MIN_BASELINE_REQUESTS = 60 * SECOND, 8
@@ -31,6 +34,8 @@ _MAX_DOUBT, _DOUBT_IDLE = 120 * SECOND, 30 * SECOND
 #: For this long a version that has failed must answer well.
 _RECOVERY = 30 * SECOND
 _MAX_STEPS = 200
+#: The classes of `Tally.times` before this one are quick answers.
+_FIRST_SLOW_CLASS = bisect_left(ANSWER_TIMES_MS, 20_000)
 
 
 class Reading(NamedTuple):
@@ -43,6 +48,12 @@ class Reading(NamedTuple):
     has_old_tasks: bool = False
     #: failures may have another cause, such as a database that is down
     is_excused: bool = False
+    #: one client causes the errors, and a cookie keeps it away from the old tasks
+    is_sticky_clients_fault: bool = False
+    #: see `is_scan`
+    is_scanned: bool = False
+    #: see `is_silence_usual`
+    may_be_silent: bool = False
 
 
 class _Step(NamedTuple):
@@ -94,7 +105,7 @@ class ReleaseWatch:
 
     def _judge_doubt(self, reading: Reading) -> None:
         self._doubt_time += reading.duration
-        if reading.is_excused and not reading.old.requests:
+        if reading.is_sticky_clients_fault or (reading.is_excused and not reading.old.requests):
             self._doubted_at = self._time
         is_over = self._doubt_time >= _MAX_DOUBT + self._warm_up
         if cause := self._find_fault(reading):
@@ -118,7 +129,7 @@ class ReleaseWatch:
             return False
         new, old = self._sum_last(_SAMPLE)
         if not new.requests:
-            return new.started >= _HINT
+            return new.started >= _HINT and not reading.may_be_silent
         latest = sum(_take_last(self._last_old, _HINT), Tally())
         if _count_bad(latest) > 1 and not _looks_worse(new, latest):
             return False  # the old tasks fail too, or did in the end
@@ -141,8 +152,10 @@ class ReleaseWatch:
             old, when = self._get_baseline(), "before the update"
         if is_far_worse(to_figures(new), to_figures(old)):
             fault, before = f"failed {new.errors} of {new.requests} requests", old.errors
-        elif self._has_lost_answers(new, lasted) and is_mostly_rejected(
-            to_figures(new), to_figures(old)
+        elif (
+            not reading.is_scanned
+            and self._has_lost_answers(new, lasted)
+            and is_mostly_rejected(to_figures(new), to_figures(old))
         ):
             fault = f"answered {new.client_errors} of {new.requests} requests with 4xx"
             before = old.client_errors
@@ -166,6 +179,30 @@ class ReleaseWatch:
 
     def _set(self, state: CheckState, cause: str = "") -> None:
         self.check = replace(self.check, state=state, cause=cause)
+
+
+def is_scan(served: Iterable[Step], rejected: Iterable[Step]) -> bool:
+    """Whether the new tasks' 4xx go only to a few addresses that the old tasks did not serve.
+
+    `served` are the steps with good answers of old tasks, and `rejected` those with 4xx of new ones.
+    """
+    visitors = {
+        key
+        for _, summary in served
+        for key, tally in summary.clients.items()
+        if tally.successes > tally.client_errors
+    }
+    return bool(visitors) and not any(
+        tally.client_errors > tally.successes
+        for key, tally in sum_steps(rejected).clients.items()
+        if key in visitors or key == OTHER_CLIENTS
+    )
+
+
+def is_silence_usual(total: Tally, timeout_s: int) -> bool:
+    """Whether good answers may take longer than a doubt lasts, as those of long polls do."""
+    is_mostly_quick = 2 * sum(total.times[:_FIRST_SLOW_CLASS]) > sum(total.times)
+    return timeout_s * SECOND >= _MAX_DOUBT and not is_mostly_quick
 
 
 def to_figures(tally: Tally) -> Figures:

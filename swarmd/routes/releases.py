@@ -1,13 +1,13 @@
 """Which updates are judged by their answers, and what the proxies' figures say of them.  Pure."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.dispatcher.control.versions import canary_share, last_good, list_failed_releases
 from swarmd.dispatcher.scheduler.readiness import is_up
 from swarmd.model.features import ANSWER_CHECK_LEVEL
 from swarmd.model.rollout import ANSWER_CHECK, CheckMode
-from swarmd.model.routes import routes_of
+from swarmd.model.routes import COOKIE, TIMEOUT, option, routes_of
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.service import AnswerCheck, CheckState, Service, StoredSpec
 from swarmd.model.settings import value
@@ -15,8 +15,15 @@ from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.ports.traffic import Tally
 from swarmd.routes.outages import is_one_clients_fault
-from swarmd.routes.release_watch import BASELINE_PERIOD, MIN_BASELINE_REQUESTS, Reading, to_figures
-from swarmd.routes.windows import Windows
+from swarmd.routes.release_watch import (
+    BASELINE_PERIOD,
+    MIN_BASELINE_REQUESTS,
+    Reading,
+    is_scan,
+    is_silence_usual,
+    to_figures,
+)
+from swarmd.routes.windows import Step, Windows
 from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
@@ -68,14 +75,32 @@ def read_release(view: View, service: Service, windows: Windows, since: Timestam
         task for task in view.tasks_of(service.id).values() if task.is_wanted and task.is_ready
     ]
     good = last_good(view, service)
+    labels, steps = view.spec(service).labels, windows.list_steps(service.id)
+    is_clients_fault = is_one_clients_fault(windows, service.id, now - _CLIENT_PERIOD)
+    total = sum((summary.total for _, summary in steps), Tally())
     return Reading(
         duration=max(0, now - since) if any(map(clean.is_clean, ready)) else 0,
         new=new,
         old=old,
         has_old_tasks=any(_has_worked(versions[task.spec_version], good) for task in ready),
-        is_excused=_is_neighbour_down(view, service, now)
-        or is_one_clients_fault(windows, service.id, now - _CLIENT_PERIOD),
+        is_excused=_is_neighbour_down(view, service, now) or is_clients_fault,
+        is_sticky_clients_fault=is_clients_fault and bool(option(labels, COOKIE)),
+        is_scanned=_is_scanned(view, service, steps),
+        may_be_silent=is_silence_usual(total, option(labels, TIMEOUT)),
     )
+
+
+def _is_scanned(view: View, service: Service, steps: Sequence[Step]) -> bool:
+    clean = Cleanliness(view, service)
+    new_ids = {task.id for task in view.tasks_of(service.id).values() if clean.is_clean(task)}
+    served, rejected = [], []
+    for step in steps:
+        tallies = step[1].tasks.items()
+        if any(tally.successes for task_id, tally in tallies if task_id not in new_ids):
+            served.append(step)
+        if any(tally.client_errors for task_id, tally in tallies if task_id in new_ids):
+            rejected.append(step)
+    return is_scan(served, rejected)
 
 
 def _get_start(windows: Windows) -> Timestamp:

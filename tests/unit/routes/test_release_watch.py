@@ -7,10 +7,12 @@ import pytest
 from swarmd.model.service import AnswerCheck, CheckState, Figures
 from swarmd.model.spec import SECOND
 from swarmd.ports.traffic import Tally
-from swarmd.routes.release_watch import Reading, ReleaseWatch
+from swarmd.routes.release_watch import Reading, ReleaseWatch, is_scan, is_silence_usual
+from swarmd.routes.windows import Summary
 
 NONE, GOOD, BAD = Tally(), Tally(requests=12), Tally(requests=12, errors=12)
 REFUSED = Tally(requests=12, errors=12, unreachable=12)
+REJECTED = Tally(requests=12, client_errors=12)
 ONE, ONE_BAD = Tally(requests=1), Tally(requests=1, errors=1)
 
 
@@ -39,6 +41,12 @@ CASES = {
     "only 404": (read(5, Tally(requests=12, client_errors=12)), "ddddf"),
     "many 404": (read(2, Tally(requests=12, client_errors=9)), "pp"),
     "a scanner": (read(45, Tally(requests=512, client_errors=500)), "d" * 44 + "p"),
+    "only a scanner": (read(45, REJECTED, is_scanned=True), "d" * 44 + "p"),
+    "bad beside a scanner": (read(5, BAD, is_scanned=True), "ddddf"),
+    "a sticky client": (read(45, BAD, GOOD, is_sticky_clients_fault=True), "d" * 44 + "p"),
+    "a client that only new tasks fail": (read(5, BAD, GOOD, is_excused=True), "ddddf"),
+    "long polls": (read(50, Tally(started=3), may_be_silent=True), "a" * 6 + "p" * 44),
+    "long polls that fail": (read(5, BAD, may_be_silent=True), "ddddf"),
     "warms up": (read(4, BAD) + read(1, GOOD), "ddddp"),
     "listens late": (read(19, REFUSED) + read(1, GOOD), "d" * 19 + "p"),
     "never listens": (read(20, REFUSED), "d" * 19 + "f"),
@@ -86,3 +94,30 @@ def test_chance_condemns_no_release(rate: float):
     for run in range(100):
         readings = [read(1, draw(3), draw(3) if run % 2 else None)[0] for _ in range(20)]
         assert "f" not in judge(readings, usual=60, errors=draw(60).errors)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "expected"),
+    [
+        ({1: GOOD}, {2: REJECTED, 3: REJECTED}, True),
+        ({1: GOOD, 2: REJECTED + ONE}, {2: REJECTED}, True),
+        ({1: GOOD}, {1: Tally(requests=8, client_errors=1), 2: REJECTED}, True),
+        ({1: GOOD}, {1: REJECTED, 2: REJECTED}, False),
+        ({1: GOOD}, dict.fromkeys(range(2, 7), REJECTED), False),
+        ({}, {2: REJECTED}, False),
+    ],
+)
+def test_4xx_are_a_scan_if_only_a_few_strangers_get_them(
+    before: dict[int, Tally], after: dict[int, Tally], expected: bool
+):
+    assert is_scan([(0, Summary(clients=before))], [(1, Summary(clients=after))]) is expected
+
+
+@pytest.mark.parametrize(
+    ("quick", "slow", "timeout_s", "expected"),
+    [(0, 9, 600, True), (0, 0, 600, True), (9, 1, 600, False), (0, 9, 60, False)],
+)
+def test_silence_needs_a_long_timeout_and_few_quick_answers(
+    quick: int, slow: int, timeout_s: int, expected: bool
+):
+    assert is_silence_usual(Tally(times=(quick, *[0] * 11, slow)), timeout_s) is expected
