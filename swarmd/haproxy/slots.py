@@ -99,14 +99,17 @@ class Slots:
                 lost = sum(int(row.get(column) or 0) for column in _UNANSWERED)
                 # An answer that broke off is in both.  `eresp` also repeats some of `dresp`.
                 lost += min(int(row.get(column) or 0) for column in ("eresp", "srv_abrt"))
+                rejected = int(row["hrsp_4xx"] or 0)
+                # Scanners may be a preview's only clients, and they never reach the old tasks.
+                ignored = rejected if self._backends[name].kind is Kind.PREVIEW else 0
                 yield Sample(
                     service_id=service_of(name),
                     slot=f"{self._folder.rpartition('/')[2]}/{name}/{slot}",
                     address=address,
-                    requests=sum(int(row[column] or 0) for column in _ANSWERED) + lost,
+                    requests=sum(int(row[column] or 0) for column in _ANSWERED) + lost - ignored,
                     errors=int(row["hrsp_5xx"] or 0) + lost,
                     times=tuple(int(times.get(f"{slot}.{n}", 0)) for n in range(classes)),
-                    client_errors=int(row["hrsp_4xx"] or 0),
+                    client_errors=rejected - ignored,
                 )
 
 

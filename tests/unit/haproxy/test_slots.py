@@ -1,5 +1,7 @@
 """Tasks come and go by commands, as long as a backend has free slots."""
 
+import pytest
+
 from swarmd.haproxy.slots import Slots
 
 STATE = """1
@@ -79,3 +81,11 @@ def test_a_dropped_request_and_an_answer_that_broke_off_each_count_once():
     answer = f"# pxname,svname,{columns},\nweb.1f,s0,0,10,0,0,0,0,3,4,1,\n"
     (sample,) = Slots(SPLIT, "/f/2").samples("web.1f", answer)
     assert sample.errors == 3 + 1
+
+
+@pytest.mark.parametrize(("slot", "expected"), [("s0", (41, 30, 1)), ("p0", (11, 0, 1))])
+def test_the_4xx_of_a_preview_count_for_nothing(slot: str, expected: tuple[int, int, int]):
+    columns = "hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,hrsp_other"
+    answer = f"# pxname,svname,{columns},\nweb.1f,{slot},0,10,0,30,1,0,\n"
+    (sample,) = Slots(f"4 web.1f 1 {slot} {OLD} 2 0 256", "/f/2").samples("web.1f", answer)
+    assert (sample.requests, sample.client_errors, sample.errors) == expected
