@@ -6,6 +6,7 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from http import HTTPStatus
+from ipaddress import IPv6Address
 from zlib import crc32
 
 import msgspec
@@ -138,10 +139,21 @@ def summarize(traffic: Traffic, task_ids: Mapping[str, str]) -> Summary:
             summary.causes[cause] = summary.causes.get(cause, 0) + request.weight
         else:
             times[bisect_left(ANSWER_TIMES_MS, request.duration_ms)] += request.weight
-        client = crc32(request.client.encode())
+        client = _hash_client(request.client)
         summary.clients[client] = summary.clients.get(client, Tally()) + _count(request)
     summary.total = traffic.total + Tally(times=tuple(times))
     return summary
+
+
+def _hash_client(client: str) -> int:
+    """An IPv6 host can use any address of its /64."""
+    if ":" in client:
+        with contextlib.suppress(ValueError):  # a trusted balancer may forward any text
+            address = IPv6Address(client)
+            if address.ipv4_mapped is None:
+                return crc32(address.packed[:8])
+            client = str(address.ipv4_mapped)
+    return crc32(client.encode())
 
 
 def _count(request: LoggedRequest) -> Tally:

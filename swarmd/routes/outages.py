@@ -28,6 +28,10 @@ _MAX_IDLE = 90 * SECOND
 _QUIET_INTERVAL = 7.5 * SECOND
 #: Requests that arrive in this many readings, while none is answered, are a stall.
 _MIN_STALLED_READINGS = 5
+#: Fewer good answers make no main client: a scanner gets the home page too.
+_MIN_MAIN_SUCCESSES = 5
+#: The main client is no scanner if it has more errors than this for each good answer.
+_MAX_ERRORS_PER_SUCCESS = 3
 
 #: The tallies of a route or a task with the times of their readings, the oldest first.
 Series = Sequence[tuple[Timestamp, Tally]]
@@ -183,6 +187,8 @@ def _find_main_client(steps: Sequence[Step]) -> int | None:
     """The address that got most good answers.  It may be a balancer with all clients behind it."""
     clients = sum_steps(steps).clients
     successes = sum(tally.successes for tally in clients.values())
+    if successes < _MIN_MAIN_SUCCESSES:
+        return None
     return next((key for key, tally in clients.items() if 2 * tally.successes > successes), None)
 
 
@@ -190,6 +196,10 @@ def _find_culprits(summary: Summary, main_client: int | None) -> set[int]:
     """Scanners, who mostly get 4xx, and the client with most errors if the others are served."""
     known = {key: tally for key, tally in summary.clients.items() if key != OTHER_CLIENTS}
     culprits = {key for key, tally in known.items() if 2 * tally.client_errors > tally.requests}
+    if main_client is not None and main_client in culprits:
+        main = known[main_client]
+        if main.errors > _MAX_ERRORS_PER_SUCCESS * main.successes:
+            culprits.remove(main_client)
     worst = max(known, key=lambda key: known[key].errors, default=None)
     if worst is not None and worst != main_client:
         others = sum((tally for key, tally in summary.clients.items() if key != worst), Tally())

@@ -26,6 +26,7 @@ class Client(NamedTuple):
     respond: Callable[[float, str], int]
     is_new: bool = False
     duration_ms: int = 10
+    address: str = ""
 
 
 class Run:
@@ -49,7 +50,7 @@ class Run:
                     request = LoggedRequest(
                         ending=Ending.ANSWERED if status else Ending.CANCELLED,
                         status=status,
-                        client=str(number),
+                        client=client.address or str(number),
                         address=task,
                         duration_ms=client.duration_ms,
                     )
@@ -86,8 +87,30 @@ OUTAGES = {
     "many clients": (21, *[Client(20, repeat(500))] * 9),
     "beside a scanner": (18, Client(60, repeat(500)), Client(600, repeat(404), is_new=True)),
     "a balancer fails, a monitor does not": (18, Client(60, repeat(500)), Client(20, repeat(200))),
+    "behind a balancer, beside a scanner": (
+        18,
+        Client(60, repeat(500), address="10.0.0.1"),
+        Client(300, repeat(404), is_new=True, address="10.0.0.1"),
+    ),
+    "two IPv6 networks": (
+        18,
+        Client(60, repeat(200)),
+        *(Client(60, repeat(500), is_new=True, address=f"2001:db8:0:{n}::1") for n in (1, 2)),
+    ),
+    "two mapped IPv4 addresses": (
+        18,
+        Client(60, repeat(200)),
+        *(Client(60, repeat(500), is_new=True, address=f"::ffff:192.0.2.{n}") for n in (1, 2)),
+    ),
 }
 HARMLESS = {
+    "one IPv6 host": (
+        Client(60, repeat(200)),
+        *(Client(60, repeat(500), is_new=True, address=f"2001:db8::{n}") for n in (1, 2)),
+    ),
+    "a scanner that got the home page": (
+        Client(120, repeat(200, *[404, 404, 404, 500] * 99), is_new=True),
+    ),
     "a scanner": (Client(300, repeat(404), is_new=True),),
     "a scanner that finds bugs": (Client(300, repeat(404, 500, 404, 200, 404), is_new=True),),
     "one client's 400": (Client(60, repeat(200)), Client(120, repeat(400), is_new=True)),
