@@ -24,6 +24,8 @@ _PROBATION = 120 * SECOND
 _FIRST_EVIDENCE, _PROBATION_EVIDENCE = (5, 3, 3.5), (2, 1, 2.0)
 #: The least share of errors, and how many times its peers' share that must be.
 _MIN_SHARE, _MIN_FACTOR = 0.1, 10
+#: With a cookie, all errors of one user meet one task, whose other users would lose their sessions.
+_MIN_STICKY_SHARE = 0.9
 
 
 class Ejection(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,7 +61,9 @@ class Ejections:
             if ejection.ends_at > self._windows.read_at
         ]
 
-    def update(self, service_id: str, groups: Mapping[str, int], timeout_s: int) -> None:
+    def update(
+        self, service_id: str, groups: Mapping[str, int], timeout_s: int, *, is_sticky: bool = False
+    ) -> None:
         """Judge a service.  `groups` has the tasks that may be ejected; peers share a number."""
         now = self._windows.read_at
         ejections = {
@@ -81,7 +85,8 @@ class Ejections:
         )
         if task_id and len(ejected) < len(groups) // 2:
             peers = {key for key in groups if groups[key] == groups[task_id]} - {task_id, *ejected}
-            if new := self._judge(service_id, task_id, peers, ejections.get(task_id), timeout_s):
+            new = self._judge(service_id, task_id, peers, ejections.get(task_id), timeout_s)
+            if new and (not is_sticky or new.errors >= _MIN_STICKY_SHARE * new.requests):
                 ejections[task_id] = new
         if ejections:
             self.current[service_id] = ejections

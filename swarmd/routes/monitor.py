@@ -92,8 +92,14 @@ class TrafficMonitor:
             for key, summary in summaries
             if any(map(is_suspect, summary.tasks.values()))
         }
+        sticky_ids = {key[0] for key, _ in summaries if served[key].cookie}
         for service_id, timeout_s in timeouts.items():
-            self.ejections.update(service_id, _group_tasks(view, service_id), timeout_s)
+            self.ejections.update(
+                service_id,
+                _group_tasks(view, service_id),
+                timeout_s,
+                is_sticky=service_id in sticky_ids,
+            )
 
 
 def _group_tasks(view: View, service_id: str) -> dict[str, int]:

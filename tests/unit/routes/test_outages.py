@@ -32,7 +32,9 @@ class Client(NamedTuple):
 class Run:
     """Thirty good seconds, and then the fault.  The tasks take turns."""
 
-    def __init__(self, *clients: Client, tasks: str = "abc", seconds: int = 120) -> None:
+    def __init__(
+        self, *clients: Client, tasks: str = "abc", seconds: int = 120, is_sticky: bool = False
+    ) -> None:
         self.windows, turns = Windows(), itertools.cycle(tasks)
         outages, ejections = Outages(self.windows), Ejections(self.windows)
         #: the times of the readings with an outage, and those at which each task was out
@@ -60,7 +62,7 @@ class Run:
             self.windows.add(summaries, (1000 + now) * SECOND)
             if outages.current or any(is_suspect(summary.total) for _, summary in summaries):
                 outages.update({KEY: 60})
-            ejections.update("web", dict.fromkeys(tasks, 0), 60)
+            ejections.update("web", dict.fromkeys(tasks, 0), 60, is_sticky=is_sticky)
             self.alarms += [now] * len(outages.current)
             for task in ejections.list_ejected():
                 self.ejected.setdefault(task, []).append(now)
@@ -183,6 +185,18 @@ def test_errors_that_strike_all_tasks_by_chance_eject_none(share: float, tasks: 
     chance = Random(1)
     client = Client(120, lambda *_: 500 if chance.random() < share else 200)
     assert Run(client, tasks=tasks, seconds=180).ejected == {}
+
+
+@pytest.mark.parametrize(
+    ("statuses", "is_sticky", "ejected"),
+    [((500, 200), False, "b"), ((500, 200), True, ""), ((500,), True, "b"), ((HANGS,), True, "b")],
+)
+def test_with_a_cookie_a_task_must_fail_nearly_all_requests(
+    statuses: tuple[int, ...], is_sticky: bool, ejected: str
+):
+    respond = repeat(*statuses)
+    client = Client(120, lambda at, task: respond(at, task) if task == "b" else 200)
+    assert set(Run(client, seconds=60, is_sticky=is_sticky).ejected) == set(ejected)
 
 
 def test_a_node_keeps_half_of_the_tasks_and_all_canaries_whatever_it_is_told():
