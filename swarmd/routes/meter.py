@@ -17,7 +17,7 @@ from swarmd.ports import Peer, Seconds
 from swarmd.ports.proxy import ANSWER_TIMES_MS, Proxy, ProxyRoute, RouteKey, Servers
 from swarmd.ports.traffic import Ending, LoggedRequest, Tally, Text, Traffic
 from swarmd.routes.ejection import remove_ejected
-from swarmd.routes.windows import Cause, Summary
+from swarmd.routes.windows import Cause, Summary, pop_report
 from swarmd.wire.packed import pack, unpack
 
 #: That a node keeps of one route, and of all.  A route is sure of an equal share.
@@ -74,8 +74,7 @@ class TrafficMeter:
         self._ejected = unpack(payload, frozenset[str])
         self._ejected_until = asyncio.get_running_loop().time() + _EJECTION_LEASE_S
         await self._try_to_read()
-        summaries, self._unreported = self._unreported, {}
-        return pack(list(summaries.items()))
+        return pack(pop_report(self._unreported))
 
     async def _answer_failures(self, _peer: Peer | None, payload: bytes) -> bytes:
         keys, host, tail = unpack(payload, tuple[list[RouteKey], str, int])

@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from swarmd.dispatcher.control.versions import canary_shares
 from swarmd.dispatcher.feed.build import is_serving
 from swarmd.errors import SwarmError
@@ -11,12 +13,11 @@ from swarmd.lib.bell import Broadcast
 from swarmd.model.ids import NodeID
 from swarmd.peers import methods
 from swarmd.ports import Seconds
-from swarmd.ports.proxy import RouteKey
 from swarmd.routes.ejection import Ejections
 from swarmd.routes.feed import RouteFeed
 from swarmd.routes.outages import Outages, is_suspect
 from swarmd.routes.samples import ProxyCalls
-from swarmd.routes.windows import RECENT, Summary, Windows
+from swarmd.routes.windows import RECENT, Report, Summary, Windows
 from swarmd.store.store import Store
 from swarmd.store.view import View
 from swarmd.wire.packed import pack
@@ -24,8 +25,6 @@ from swarmd.wire.packed import pack
 READ_INTERVAL_S: Seconds = 3.0
 #: Nodes that have had no request lately take turns, so an idle swarm of any size costs the same.
 _IDLE_NODES_PER_READING = 24
-
-_Report = list[tuple[RouteKey, Summary]]
 
 
 class TrafficMonitor:
@@ -57,7 +56,7 @@ class TrafficMonitor:
             began, ejected = clock(), self.ejections.list_ejected()
             view, node_ids = self._store.view(), self._choose_nodes()
             self._judge(
-                await self._calls.ask(view, node_ids, methods.TRAFFIC, pack(ejected), _Report)
+                await self._calls.ask(view, node_ids, methods.TRAFFIC, pack(ejected), Report)
             )
             self.updated.notify()
             if set(self.ejections.list_ejected()) <= set(ejected):  # else tell the nodes at once
@@ -72,10 +71,15 @@ class TrafficMonitor:
         self._queue = queue[_IDLE_NODES_PER_READING:]
         return {*self._active_at, *queue[:_IDLE_NODES_PER_READING]} & self._feed.node_ids
 
-    def _judge(self, reports: Mapping[NodeID, _Report]) -> None:
+    def _judge(self, reports: Mapping[NodeID, Report]) -> None:
         view, now, served = self._store.view(), self._store.now(), self._feed.served
         self._active_at |= {node_id: now for node_id, report in reports.items() if report}
-        summaries = [item for report in reports.values() for item in report if item[0] in served]
+        summaries = [
+            (key, _drop_unknown_tasks(view, key[0], summary))
+            for report in reports.values()
+            for key, summary in dict(report).items()
+            if key in served
+        ]
         self.windows.add(summaries, now)
         # A closed route is a problem already, and a preview answers 503 while no canary runs.
         watched = (*self.outages.current, *(key for key, new in summaries if is_suspect(new.total)))
@@ -100,6 +104,14 @@ class TrafficMonitor:
                 timeout_s,
                 is_sticky=service_id in sticky_ids,
             )
+
+
+def _drop_unknown_tasks(view: View, service_id: str, summary: Summary) -> Summary:
+    """Invented ids would fill the leader's memory, and push the real ones out."""
+    known = view.tasks_of(service_id)
+    return replace(
+        summary, tasks={key: tally for key, tally in summary.tasks.items() if key in known}
+    )
 
 
 def _group_tasks(view: View, service_id: str) -> dict[str, int]:

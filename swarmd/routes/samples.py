@@ -19,6 +19,7 @@ from swarmd.ports import Seconds
 from swarmd.ports.proxy import ANSWER_TIMES_MS, Sample
 from swarmd.routes.table import proxy_nodes
 from swarmd.routes.verdict import plus
+from swarmd.routes.windows import MAX_REPORT_BYTES
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 
@@ -83,7 +84,9 @@ class ProxyCalls:
                 answers[node.id] = unpack(await self._here[method](None, payload), type_)
             elif node.feature_level >= TRAFFIC_LEVEL:
                 link = await self._peers.to_node(node, self._own().advertise_address)
-                answers[node.id] = unpack(await link.call(method, payload, timeout_s=None), type_)
+                answer = await link.call(method, payload, timeout_s=None)
+                if method != methods.TRAFFIC or len(answer) <= MAX_REPORT_BYTES:
+                    answers[node.id] = unpack(answer, type_)
 
         await for_ready_nodes(view, ask_node, each_s=_ANSWER_S, all_s=_ALL_S, among=node_ids)
         return answers

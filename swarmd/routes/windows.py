@@ -5,7 +5,7 @@ The leader has this only in memory, so counting causes no writes.
 
 from collections.abc import Iterable, Sequence
 from heapq import nlargest
-from typing import TypeVar
+from typing import Annotated, TypeVar
 
 import msgspec
 
@@ -13,11 +13,16 @@ from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.ports.proxy import RouteKey
 from swarmd.ports.traffic import Count, Ending, Tally, Text
+from swarmd.wire.packed import pack
 
 #: Each reading has a step of its own for `RECENT`.  Then a minute's steps are merged.
 RECENT, _MERGED_STEP, RETENTION = 120 * SECOND, 60 * SECOND, 600 * SECOND
 #: Of one summary.
 _MAX_TASKS, _MAX_CLIENTS, _MAX_CAUSES = 2048, 4, 8
+#: Of one report.  The leader refuses a larger one, which would stall it.
+MAX_REPORT_BYTES, _MAX_REPORT_ROUTES = 1 << 20, 4096
+#: The most that msgpack puts before the items of a list.
+_LIST_HEADER_BYTES = 5
 #: Stands for all clients that have no entry of their own.
 OTHER_CLIENTS = -1
 
@@ -38,11 +43,11 @@ class Summary(msgspec.Struct, kw_only=True, omit_defaults=True):
     #: what the clients got
     total: Tally = Tally()
     #: the attempts, by task id
-    tasks: dict[Text, Tally] = {}
+    tasks: Annotated[dict[Text, Tally], msgspec.Meta(max_length=_MAX_TASKS)] = {}
     #: estimates, by a checksum of the client's address
-    clients: dict[int, Tally] = {}
+    clients: Annotated[dict[int, Tally], msgspec.Meta(max_length=_MAX_CLIENTS)] = {}
     #: how many of the logged failures had each
-    causes: dict[Cause, Count] = {}
+    causes: Annotated[dict[Cause, Count], msgspec.Meta(max_length=_MAX_CAUSES)] = {}
 
     def add(self, other: "Summary") -> None:
         """Include these requests."""
@@ -66,6 +71,19 @@ class Summary(msgspec.Struct, kw_only=True, omit_defaults=True):
 
 #: A summary, and when it was read.
 Step = tuple[Timestamp, Summary]
+#: What a node tells the leader in one reading.
+Report = Annotated[list[tuple[RouteKey, Summary]], msgspec.Meta(max_length=_MAX_REPORT_ROUTES)]
+
+
+def pop_report(summaries: dict[RouteKey, Summary]) -> Report:
+    """Remove as many as fit into a report.  The others come first in the next one."""
+    report, size = [], _LIST_HEADER_BYTES
+    for key in list(summaries)[:_MAX_REPORT_ROUTES]:
+        size += len(pack((key, summaries[key])))
+        if size > MAX_REPORT_BYTES:
+            break
+        report.append((key, summaries.pop(key)))
+    return report
 
 
 def sum_steps(steps: Iterable[Step]) -> Summary:

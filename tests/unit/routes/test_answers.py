@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.ports.traffic import Ending
+from swarmd.ports.traffic import Ending, Tally
 from swarmd.routes.meter import MAX_FAILURES_PER_ROUTE
+from swarmd.routes.windows import MAX_REPORT_BYTES, Summary
 from tests.unit.health.notify.test_loop import add, change_leader, got
 from tests.unit.routes.test_swarm import do, proxies
 from tests.unit.stacks.simulated import Shop, simulated
@@ -58,6 +59,19 @@ def test_the_leader_counts_each_request_once_and_writes_nothing(shop: Shop):
     tasks = manager.leading.traffic.windows.sum_by_task(shop.view.service_named("shop_web").id, 0)
     assert 0 <= len(visitor.statuses) - sum(tally.successes for tally in tasks.values()) <= 3
     assert (len(tasks), writes) == (3, [])
+
+
+@pytest.mark.parametrize(("padding", "nodes"), [(0, 3), (MAX_REPORT_BYTES, 1)])
+def test_the_leader_keeps_no_invented_task_repeated_route_or_huge_report(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, padding: int, nodes: int
+):
+    key = proxies(shop)[0].table.routes[0].key
+    summary = Summary(total=Tally(requests=1), tasks={"invented": Tally(requests=1)})
+    report = [(key, summary), (key, summary), (("x" * padding, ""), summary)]
+    monkeypatch.setattr("swarmd.routes.meter.pop_report", lambda _: report)
+    shop.wait(4)
+    _, kept = find_leader(shop).daemon.node.manager.leading.traffic.windows.list_steps(key[0])[-1]
+    assert (kept.total.requests, kept.tasks) == (nodes, {})
 
 
 def list_addresses(shop: Shop) -> list[list[str]]:

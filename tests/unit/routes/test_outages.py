@@ -13,7 +13,7 @@ from swarmd.ports.traffic import Ending, LoggedRequest, Tally
 from swarmd.routes.ejection import Ejections, remove_ejected
 from swarmd.routes.meter import summarize
 from swarmd.routes.outages import Outages, is_suspect
-from swarmd.routes.windows import Cause, Summary, Windows
+from swarmd.routes.windows import MAX_REPORT_BYTES, Cause, Report, Summary, Windows, pop_report
 from swarmd.sim.fakes.traffic import TrafficLog
 from swarmd.wire.packed import pack, unpack
 
@@ -215,11 +215,24 @@ def test_the_windows_stay_small_and_survive_a_clock_that_is_set_back():
         clients=dict.fromkeys(many, Tally()),
         causes={Cause(Ending.REFUSED, 503, port): 1 for port in many},
     )
-    windows.add([(KEY, unpack(pack(flood), Summary))], SECOND)
+    windows.add([(KEY, flood)], SECOND)
     ((_, kept),) = windows.list_steps("web")
     assert (len(kept.tasks), len(kept.clients), len(kept.causes)) == (2048, 4, 8)
+    assert unpack(pack([(KEY, kept)]), Report) == [(KEY, kept)]
+    for field in ("tasks", "clients", "causes"):
+        with pytest.raises(WireError):
+            unpack(pack([(KEY, Summary(**{field: getattr(flood, field)}))]), Report)
 
 
 def test_a_report_with_negative_counts_is_refused():
     with pytest.raises(WireError):
         unpack(pack(Summary(total=Tally(errors=-1))), Summary)
+
+
+@pytest.mark.parametrize(("routes", "tasks"), [(5000, 0), (30, 2000)])
+def test_what_does_not_fit_into_a_report_is_in_the_next(routes: int, tasks: int):
+    summary = Summary(tasks={f"{number:25}": Tally() for number in range(tasks)})
+    summaries = {("web", str(number)): summary for number in range(routes)}
+    reports = [pack(pop_report(summaries)) for _ in range(2)]
+    assert max(map(len, reports)) <= MAX_REPORT_BYTES
+    assert sum(len(unpack(report, Report)) for report in reports) == routes
