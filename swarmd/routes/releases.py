@@ -7,7 +7,7 @@ from swarmd.dispatcher.control.versions import canary_share, last_good, list_fai
 from swarmd.dispatcher.scheduler.readiness import is_up
 from swarmd.model.features import ANSWER_CHECK_LEVEL
 from swarmd.model.rollout import ANSWER_CHECK, CheckMode
-from swarmd.model.routes import COOKIE, TIMEOUT, option, routes_of
+from swarmd.model.routes import COOKIE, TIMEOUT, routes_of
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.service import AnswerCheck, CheckState, Service, StoredSpec
 from swarmd.model.settings import value
@@ -84,9 +84,9 @@ def read_release(view: View, service: Service, windows: Windows, since: Timestam
         old=old,
         has_old_tasks=any(_has_worked(versions[task.spec_version], good) for task in ready),
         is_excused=_is_neighbour_down(view, service, now) or is_clients_fault,
-        is_sticky_clients_fault=is_clients_fault and bool(option(labels, COOKIE)),
+        is_sticky_clients_fault=is_clients_fault and bool(value(labels, COOKIE)),
         is_scanned=_is_scanned(view, service, steps),
-        may_be_silent=is_silence_usual(total, option(labels, TIMEOUT)),
+        may_be_silent=is_silence_usual(total, value(labels, TIMEOUT)),
     )
 
 
