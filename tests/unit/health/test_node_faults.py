@@ -75,6 +75,7 @@ def test_oom_kills_inside_a_task_are_counted_without_a_write(shop: Shop) -> None
     shop.wait(15)
     engine, version = shop.swarm.third.engine, shop.view.index
     (container,) = engine.containers.values()
+    engine.missed_events = 0
     for _ in range(3):
         shop.swarm.loop.call_soon(engine.tell, container, "oom")
         shop.wait(6)

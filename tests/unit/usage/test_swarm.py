@@ -20,6 +20,7 @@ def test_each_answer_and_kill_is_counted_once(tmp_path: Path) -> None:
         for proxy in proxies(shop):
             loop.call_soon(proxy.request, "a.test", lambda _: 200)
             loop.call_soon(proxy.request, "a.test", lambda _: 500)
+        engine.missed_events = 0
         loop.call_soon(engine.tell, *engine.containers.values(), "oom")
         shop.wait(15)
         collector, view = shop.swarm.second.daemon.node.collector, shop.view
