@@ -257,8 +257,8 @@ def test_the_list_of_volumes_has_the_databases(shop: Shop) -> None:
 def inboxes(shop: Shop) -> Iterator[tuple[Inbox, Inbox]]:
     """A webhook with log lines and a mail server, on the host outside."""
     swarm = shop.swarm
-    status = shop.swarmd("status").stdout
-    assert "Nothing is wrong" in status, status
+    # A route's errors stay on the list for a while after the power cut.
+    swarm.eventually("nothing is wrong", lambda: "Nothing is wrong" in shop.swarmd("status").stdout)
     with contextlib.ExitStack() as stack, outside(swarm) as thread:
         servers = (one(swarm.ip(swarm.numbers[-1] + 1)) for one in (webhook, mail_server))
         hook, mail = thread.map(stack.enter_context, servers)
