@@ -5,7 +5,7 @@ join token travels only in the API's bodies, inside ssh.
 """
 
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Any
 
@@ -71,22 +71,27 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     _settle(swarm, ids, flags["managers"])
     if manager is None:
         _remember(swarm.host)
-    return _examine(swarm, _SETTLING_S if new else 0)
+    return _examine(swarm, ids, _SETTLING_S if new else 0)
 
 
-def _examine(swarm: Client, patience_s: float) -> int:
+def _examine(swarm: Client, node_ids: Collection[str], patience_s: float) -> int:
     """Print the doctor's report, and return its exit status.  A new node's networks take a moment."""
     with contextlib.suppress(UnavailableError):  # the report names what lasts
-        remote.wait(lambda: "a problem" if _is_ill(swarm.get(_DOCTOR)) else "", patience_s)
+        remote.wait(
+            lambda: "a problem" if _is_ill(swarm.get(_DOCTOR), node_ids) else "", patience_s
+        )
     report = swarm.get(_DOCTOR)
     click.echo(told(report), nl=False)
-    return int(_is_ill(report))
+    return int(_is_ill(report, node_ids))
 
 
-def _is_ill(report: Json) -> bool:
-    """Only the probes count: a crashing service or a lost host is no fault of the new nodes."""
-    probed = (finding for finding in report["Findings"] if "Key" not in finding)
-    return any(finding["Severity"] == PROBLEM for finding in probed)
+def _is_ill(report: Json, node_ids: Collection[str]) -> bool:
+    """The probes count, and the listed problems of these nodes; a crashing service does not."""
+    return any(
+        "Key" not in finding or finding["Key"].partition("/")[2] in node_ids
+        for finding in report["Findings"]
+        if finding["Severity"] == PROBLEM
+    )
 
 
 def _current_manager(session: Session) -> Client | None:

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from swarmd.cli.commands.hosts import checkout, installed, joining, remote, turns
+from swarmd.cli.commands.hosts.add import _is_ill
 from swarmd.cli.commands.hosts.facts import Facts, Package, facts_of, head_of
 from swarmd.cli.main import run
 from swarmd.client import remembered
@@ -408,3 +409,16 @@ def test_an_installation_waits_a_while_for_another_apt(locked: int, tmp_path, mo
         assert (ended, last) == ([0], ["update ", "install docker.io", "install docker-cli"])
     else:
         assert ended == [1]
+
+
+@pytest.mark.parametrize(
+    ("finding", "fails"),
+    [
+        ({"Severity": "problem"}, True),
+        ({"Severity": "problem", "Key": "proxy/new"}, True),
+        ({"Severity": "warning", "Key": "disk/new"}, False),
+        ({"Severity": "problem", "Key": "node/other"}, False),
+    ],
+)
+def test_adding_fails_for_a_probe_or_a_problem_of_an_added_node(finding, fails):
+    assert _is_ill({"Findings": [finding]}, {"new"}) is fails
