@@ -76,7 +76,11 @@ def find_failed_answers(
         service = view.service(service_id)
         if service and not service.is_stopped and view.scaled_spec(service).slots != 0:
             problem = of_service(view, service, _describe_outage(view, service, address, outage))
-            yield _relate(view, problem, outage, servers[problem.stack], findings)
+            finding = _relate(view, problem, outage, servers[problem.stack], findings)
+            if isinstance(finding, Problem):
+                yield from _relate_to_release(view, service, finding, outage, findings)
+            else:
+                yield finding
 
 
 def _describe_outage(view: View, service: Service, address: str, outage: Outage) -> Problem:
@@ -134,6 +138,45 @@ def _relate(
         return Undecided(problem.key)
     is_due = not is_planned and outage.failed_at - max(outage.since, returned_at) >= _NOTIFY_AFTER
     return replace(problem, follows=follows, grace=IMMEDIATE if is_due else SLOW)
+
+
+def _relate_to_release(
+    view: View, service: Service, problem: Problem, outage: Outage, findings: Mapping[str, Finding]
+) -> Sequence[Finding]:
+    """A bad release is one incident, from the first doubt until its last task is replaced."""
+    status, key = service.update_status, update_key(service.id)
+    if status is None or isinstance(findings.get(problem.follows), Problem):
+        return [problem]
+    state = view.current(service).check_state
+    # An outage that was due before the update is an incident already.
+    is_doubted = state is CheckState.DOUBTED and outage.since + _NOTIFY_AFTER > status.started_at
+    if not (is_doubted or _has_failed_release(view, service, outage)):
+        return [problem]
+    if not (status.state.is_under_way or status.state.is_paused or state is CheckState.FAILED):
+        is_over = outage.failed_at <= status.completed_at + _READING_DELAY
+        return [Undecided(problem.key) if is_over else problem]
+    effect = replace(problem, follows=key)
+    if isinstance(findings.get(key), Problem):
+        return [effect]
+    release = Problem(
+        key=key,
+        topic=Topic.DEPLOYMENT,
+        title=f"{service.name} fails requests during its update",
+        command=f"swarmd service explain {service.name}",
+        since=outage.since,
+        grace=SLOW,
+    )
+    return [of_service(view, service, release), effect]
+
+
+def _has_failed_release(view: View, service: Service, outage: Outage) -> bool:
+    """Whether a version has failed its check in this outage, or earlier and still takes part."""
+    versions = {task.spec_version for task in _list_tasks(view, service, outage.task_ids)}
+    return any(
+        stored.answers_failed_at >= outage.since or stored.version in versions
+        for stored in view.specs_of(service.id).values()
+        if stored.answers_failed_at
+    )
 
 
 def _is_planned(finding: Finding, tasks: Sequence[Task]) -> bool:

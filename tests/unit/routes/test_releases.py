@@ -9,6 +9,7 @@ import pytest
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.model.rollout import ANSWER_CHECK
 from swarmd.model.service import CheckState
+from tests.unit.health.notify.test_loop import add, got
 from tests.unit.routes.test_swarm import do, proxies
 from tests.unit.stacks.simulated import Shop, simulated
 from tests.unit.stacks.test_bad_up import list_tags, run
@@ -136,3 +137,21 @@ def test_a_database_that_goes_down_with_the_update_condemns_no_release(shop: Sho
     do(shop, f"{UPDATE} -d --constraint-add {nowhere}", wait_s=25)
     do(shop, f"{UPDATE} -d --constraint-rm {nowhere}", wait_s=15)
     assert get_good_image(shop) == NEW
+
+
+@pytest.mark.parametrize("monitor", ["5s", "70s"], ids=["verdict first", "alarm first"])
+def test_a_bad_release_its_alarm_and_its_fix_are_one_incident(shop: Shop, monitor: str):
+    start(shop, web=web(OLD, replicas=2))
+    add(shop)
+    shop.meanwhile = lambda: None
+    do(shop, f"{UPDATE} -d --update-monitor {monitor} --image {BAD} shop_web", wait_s=90)
+    messages = [message.title for message in got(shop)]
+    assert messages
+    assert not any("shop.test" in title for title in messages), messages
+    fix = f"--update-monitor 5s --update-delay 25s --image {NEW}"
+    do(shop, f"{UPDATE} -d {fix} shop_web", wait_s=20)
+    status = shop("status").out
+    assert status.index("during its update") < status.index("shop.test fails")
+    shop.wait(55)
+    assert get_good_image(shop) == NEW, shop("service explain shop_web").out
+    assert {message.title for message in got(shop)} <= set(messages)
