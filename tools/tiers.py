@@ -11,7 +11,7 @@ from enum import StrEnum
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
-SHARDS = range(1, 7)
+SHARDS = range(1, 8)
 #: The mark of a long list of independent cases, such as seeds.  The shards take them in turn.
 STRIPED = "striped"
 _DURATIONS = ROOT / "tests" / "durations.json"
