@@ -34,7 +34,6 @@ class ControlLoop:
     def __init__(self, store: Store, is_silent: Callable[[NodeID], bool] = lambda _: False) -> None:
         self._store = store
         self._contact = Contact(store.now(), is_silent)
-        self._has_heard = False
         self._work_queue = WorkQueue()
         self._changed = asyncio.Event()
         self._needs_usage = asyncio.Event()
@@ -47,7 +46,7 @@ class ControlLoop:
         try:
             self._work_queue.everything(self._store.glance())
             while True:
-                while self._is_due():
+                while self._work_queue.is_due(self._store.now()):
                     await self._round()
                 await self._wait()
         finally:
@@ -55,14 +54,8 @@ class ControlLoop:
 
     def heard(self) -> None:
         """A silent node has reported: look again at the services that wait."""
-        self._has_heard = True
+        self._work_queue.release_waiting()
         self._changed.set()
-
-    def _is_due(self) -> bool:
-        if self._has_heard:  # not at once: a round that is under way may add to those that wait
-            self._has_heard = False
-            self._work_queue.release_waiting()
-        return self._work_queue.is_due(self._store.now())
 
     async def measure(self, collect: Callable[[View], Awaitable[Usage]]) -> None:
         """Collect usage when a round needs it.  Runs beside `run`, so no round waits for a node."""

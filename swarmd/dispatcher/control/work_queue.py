@@ -40,6 +40,8 @@ class WorkQueue:
         self._queue: list[tuple[Timestamp, ServiceID]] = []
         self._wakes: dict[ServiceID, Timestamp] = {}
         self._waiting: set[ServiceID] = set()
+        #: since the current round began: it may have decided before the change that ends a wait
+        self._was_released = False
         #: services with a priority that are waiting, or in the current round
         self._preemptors: set[ServiceID] = set()
         self._dependents = Dependents()
@@ -123,7 +125,8 @@ class WorkQueue:
             self.release_waiting()
 
     def release_waiting(self) -> None:
-        """Mark the services with unplaced tasks dirty."""
+        """Mark the services with unplaced tasks dirty, also those of the round that is under way."""
+        self._was_released = True
         self._dirty.update(dict.fromkeys(sorted(self._waiting)))
         self._waiting.clear()
 
@@ -138,6 +141,7 @@ class WorkQueue:
         """Take the work for the next round: oldest first, up to the limit of one round."""
         self._wake(now)
         has_nodes, self._is_due = self._is_due, False
+        self._was_released = False
         taken: list[ServiceID] = []
         size, most = 0, LOOK_NODES // max(1, len(view.nodes()))
         for service_id in self._dirty:
@@ -157,6 +161,8 @@ class WorkQueue:
         """Record the remaining work and the wake-up times of a committed plan."""
         self._dirty.update(dict.fromkeys(sorted(plan.unfinished)))
         self._waiting |= plan.waiting
+        if self._was_released:
+            self.release_waiting()
         self._preemptors = {i for i in self._preemptors if i in self._waiting or i in self._dirty}
         for service_id, at in plan.wakes.items():
             self._wakes[service_id] = at

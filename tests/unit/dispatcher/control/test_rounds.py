@@ -148,6 +148,18 @@ def test_tasks_that_wait_for_room_are_placed_in_several_rounds_when_it_comes() -
     assert len(cluster.running()) == MANY
 
 
+def test_a_task_is_placed_if_its_wait_ends_while_a_round_is_being_committed() -> None:
+    cluster = Cluster(1)
+    cluster.deploy(spec(1, placement=constraints("node.labels.zone==a")))
+    cluster.work_queue.release_waiting()
+    dirty_set = cluster.work_queue.take(cluster.tables, cluster.now)
+    plan = control(cluster.tables.view(), dirty_set, cluster.now)
+    cluster.change_node("n1", labels={"zone": "a"})  # in the same batch, after the decision
+    cluster.work_queue.planned(plan)
+    cluster.settle()
+    assert cluster.nodes_of() == ["n1"]
+
+
 def test_a_reason_that_changes_is_told_to_every_task_that_waits() -> None:
     cluster = Counting(1)
     cluster.deploy(spec(MANY, resources=reserved(memory=16 * GIB)))
