@@ -55,6 +55,9 @@ _CAUSES = {
     Ending.PROXY_ERROR: "the proxy itself answers {status}: run `swarmd doctor`",
 }
 
+#: A stack's name and a network's id.  The work of one stack never delays another's message.
+_StackNetwork = tuple[str, str]
+
 
 def find_failed_answers(
     view: View, facts: Facts, others: Sequence[Finding], now: Timestamp
@@ -65,22 +68,46 @@ def find_failed_answers(
             yield _describe_ejections(view, service, ejections, now)
     if not facts.outages:
         return
-    findings, servers = (
-        {finding.key: finding for finding in others},
-        defaultdict[str, list[Service]](list),
-    )
-    for service in view.services().values():
-        if not view.spec(service).runs_to_completion:
-            servers[stack_of(view, service)].append(service)
+    findings, servers = {finding.key: finding for finding in others}, _index_servers(view)
     for (service_id, address), outage in facts.outages.items():
         service = view.service(service_id)
         if service and not service.is_stopped and view.scaled_spec(service).slots != 0:
             problem = of_service(view, service, _describe_outage(view, service, address, outage))
-            finding = _relate(view, problem, outage, servers[problem.stack], findings)
+            backends = _find_backends(view, service, servers)
+            finding = _relate(view, problem, outage, backends, findings)
             if isinstance(finding, Problem):
                 yield from _relate_to_release(view, service, finding, outage, findings)
             else:
                 yield finding
+
+
+def _list_networks(view: View, service: Service) -> list[_StackNetwork]:
+    stack = stack_of(view, service)
+    return [(stack, network.target) for network in view.spec(service).task_template.networks]
+
+
+def _index_servers(view: View) -> Mapping[_StackNetwork, Sequence[Service]]:
+    servers = defaultdict[_StackNetwork, list[Service]](list)
+    for service in view.services().values():
+        if not view.spec(service).runs_to_completion:
+            for network in _list_networks(view, service):
+                servers[network].append(service)
+    return servers
+
+
+def _find_backends(
+    view: View, service: Service, servers: Mapping[_StackNetwork, Sequence[Service]]
+) -> list[Service]:
+    """The service, and the servers of its stack that it can reach, also through one another."""
+    found, visited = {service.id: service}, set[_StackNetwork]()
+    pending = _list_networks(view, service)
+    while pending:
+        if (network := pending.pop()) not in visited:
+            visited.add(network)
+            for server in servers.get(network, ()):
+                found[server.id] = server
+                pending += _list_networks(view, server)
+    return list(found.values())
 
 
 def _describe_outage(view: View, service: Service, address: str, outage: Outage) -> Problem:
@@ -116,12 +143,12 @@ def _relate(
     view: View,
     problem: Problem,
     outage: Outage,
-    stack: Sequence[Service],
+    backends: Sequence[Service],
     findings: Mapping[str, Finding],
 ) -> Finding:
-    """Any service of the stack may be what the route needs, such as its database."""
+    """Any of `backends` may be what the route needs, such as its database."""
     returned_at, is_planned, follows = 0, False, problem.follows
-    for service in stack:
+    for service in backends:
         tasks = view.tasks_of(service.id).values()
         finding = findings.get(service_key(service.id))
         ready = [task.running_at for task in tasks if task.is_wanted and task.is_ready]

@@ -12,7 +12,7 @@ from swarmd.ports.traffic import Ending, Tally
 from swarmd.routes.meter import MAX_FAILURES_PER_ROUTE
 from swarmd.routes.windows import MAX_REPORT_BYTES, Summary
 from tests.unit.health.notify.test_loop import add, change_leader, got
-from tests.unit.routes.test_swarm import do, proxies
+from tests.unit.routes.test_swarm import create, do, proxies
 from tests.unit.stacks.simulated import Shop, simulated
 from tests.unit.stacks.test_deployments import deploy
 
@@ -140,6 +140,16 @@ def test_no_receiver_hears_of_errors_while_the_database_is_away_for_a_drain(shop
     shop.wait(40)
     (message,) = got(shop)
     assert "shop.test fails" in message.title, "the errors have outlasted the work"
+
+
+def test_work_on_a_service_that_the_route_cannot_reach_delays_no_message(shop: Shop):
+    where = "--label com.docker.stack.namespace=shop --constraint node.hostname==h3"
+    do(shop, create("shop_mail", where), wait_s=15)
+    add(shop)
+    Visitor(shop).respond = lambda _: 503
+    do(shop, "node update --availability drain h3", wait_s=59)
+    (message,) = got(shop)
+    assert "shop.test fails" in message.title
 
 
 def test_route_logs_shows_the_last_failures_of_all_nodes(shop: Shop):
