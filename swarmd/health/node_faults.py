@@ -46,6 +46,12 @@ _OF_NODES = {
     FaultKind.PROXY: _Wording(
         Topic.PROXY, Severity.CRITICAL, "the proxy of {} fails", "swarmd node logs --tail 50 {}"
     ),
+    FaultKind.PROXY_HANGS: _Wording(
+        Topic.PROXY,
+        Severity.WARNING,
+        "the proxy of {} keeps hanging",
+        "swarmd node logs --tail 50 {}",
+    ),
     FaultKind.PROXY_PORT: _Wording(
         Topic.PROXY, Severity.WARNING, "the proxy of {} lacks a port", "swarmd route ls"
     ),

@@ -15,6 +15,8 @@ class FaultKind(StrEnum):
 
     #: none
     PROXY = "proxy"
+    #: none; the proxy works at the moment
+    PROXY_HANGS = "proxy-hangs"
     #: a port of routes that something else has taken
     PROXY_PORT = "proxy-port"
     #: the id of a service whose route the proxy refuses

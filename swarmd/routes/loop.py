@@ -154,7 +154,9 @@ class ProxyLoop:
     def list_faults(self) -> Iterator[Fault]:
         """The problems and refusals, for the leader."""
         if problem := self._describe_failure():
-            yield Fault(kind=FaultKind.PROXY, detail=problem)
+            yield Fault(
+                kind=FaultKind.PROXY if self._problem else FaultKind.PROXY_HANGS, detail=problem
+            )
         for port in self._taken:
             detail = self._describe_taken(port)
             yield Fault(kind=FaultKind.PROXY_PORT, subject=str(port), detail=detail)

@@ -98,7 +98,7 @@ def test_a_hung_proxy_is_replaced_and_reported_only_if_it_keeps_hanging(shop: Sh
         problems = shop.swarm.second.daemon.node.planes.proxy.problems
         assert ["it hung 3 times" in text for text in problems] == [True] * (hangs == 3)
         shop.wait(20)
-        assert ("it hung 3 times" in shop("status").out) == (hangs == 3)
+        assert ("it hung 3 times" in shop.ok("status")) == (hangs == 3)
 
 
 def test_a_host_belongs_to_one_stack_also_after_a_rollback(shop: Shop):
