@@ -15,7 +15,7 @@ _BACKEND, _SERVER, _ADDRESS, _ADMIN_STATE, _WEIGHT, _PORT = 1, 3, 4, 6, 7, 18
 _MAINTENANCE = 1
 _KINDS = {kind.value: kind for kind in Kind}
 #: The columns of `show stat` for a server's answers, and for attempts that got none.
-_ANSWERED = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
+FINAL_ANSWERS = ("hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
 _UNANSWERED = ("econ", "dresp", "wretr", "wredis")
 
 
@@ -106,11 +106,17 @@ class Slots:
                     service_id=service_of(name),
                     slot=f"{self._folder.rpartition('/')[2]}/{name}/{slot}",
                     address=address,
-                    requests=sum(int(row[column] or 0) for column in _ANSWERED) + lost - ignored,
+                    requests=_count_requests(row, lost) - ignored,
                     errors=int(row["hrsp_5xx"] or 0) + lost,
                     times=tuple(int(times.get(f"{slot}.{n}", 0)) for n in range(classes)),
                     client_errors=rejected - ignored,
                 )
+
+
+def _count_requests(row: Mapping[str, str], lost: int) -> int:
+    """One counter has both 101, which ends a request, and the interim 100 and 103, which do not."""
+    ended = lost + sum(int(row[column] or 0) for column in FINAL_ANSWERS)
+    return ended + min(int(row["hrsp_1xx"] or 0), max(0, int(row.get("stot") or 0) - ended))
 
 
 def _changes(name: str, backend: _Backend, tasks: Tasks, folder: str) -> Iterator[str]:

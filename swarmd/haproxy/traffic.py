@@ -11,11 +11,11 @@ from msgspec.structs import replace
 
 from swarmd.haproxy.config import FRONTEND
 from swarmd.haproxy.request_log import FAILURES_RING, SAMPLES_RING, Ring, parse_lines
+from swarmd.haproxy.slots import FINAL_ANSWERS
 from swarmd.ports.traffic import Ending, LoggedRequest, Tally, Traffic
 
-_FINAL_ANSWERS = ("hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
 _CONNECT_FAILURES = ("econ", "wretr", "wredis")
-_COLUMNS = ("stot", "scur", "req_tot", "srv_abrt", "hrsp_1xx", *_FINAL_ANSWERS, *_CONNECT_FAILURES)
+_COLUMNS = ("stot", "scur", "req_tot", "srv_abrt", "hrsp_1xx", *FINAL_ANSWERS, *_CONNECT_FAILURES)
 _UNANSWERED = (Ending.DROPPED, Ending.TIMED_OUT, Ending.INVALID)
 #: Commands in one line, which must fit into HAProxy's buffer.
 _BATCH_SIZE = 50
@@ -107,7 +107,7 @@ def _count_answers(growth: Counter[str], failures: int) -> int:
     So it counts only for the new requests that have not ended otherwise.  If none has ended, it
     counts whole: a task whose handshakes outlast a reading must not seem silent.
     """
-    final = sum(growth[name] for name in _FINAL_ANSWERS)
+    final = sum(growth[name] for name in FINAL_ANSWERS)
     if not (final or failures):
         return growth["hrsp_1xx"]
     return final + min(growth["hrsp_1xx"], max(0, growth["stot"] - final - failures))

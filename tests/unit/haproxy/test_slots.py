@@ -76,6 +76,14 @@ web.1f,s0,0,10,0,2,1,0,0,0,0,3,
     assert (sample.slot, sample.times[:3]) == ("2/web.1f/s0", (0, 13, 0))
 
 
+@pytest.mark.parametrize("row", ["10,0,0,0,0,0", "10,4,0,0,6,0"], ids=["WebSockets", "early hints"])
+def test_a_request_counts_once_whatever_its_interim_answers(row: str):
+    columns = "stot,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,hrsp_other"
+    answer = f"# pxname,svname,{columns},\nweb.1f,s0,10,{row},\n"
+    (sample,) = Slots(SPLIT, "/f/2").samples("web.1f", answer)
+    assert sample.requests == 10
+
+
 def test_a_dropped_request_and_an_answer_that_broke_off_each_count_once():
     columns = "hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,hrsp_other,dresp,eresp,srv_abrt"
     answer = f"# pxname,svname,{columns},\nweb.1f,s0,0,10,0,0,0,0,3,4,1,\n"
