@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from swarmd.errors import SwarmError, UnavailableError
+from swarmd.errors import ErrorCode, SwarmError, UnavailableError
 
 _T = TypeVar("_T")
 
@@ -38,6 +38,8 @@ class Deadline:
 
 def is_outage(error: Exception) -> bool:
     """Whether the daemon or the leader is away, as opposed to refusing the request."""
+    if isinstance(error, SwarmError) and error.code is ErrorCode.INVALID_ARGUMENT:
+        return False  # Docker's API refuses some requests with 500, too
     is_unanswered = isinstance(error, UnavailableError | ConnectionResetError | TimeoutError)
     return is_unanswered or getattr(error, "status", 0) in _OUTAGE_STATUSES
 

@@ -49,7 +49,12 @@ def test_each_outage_gets_the_whole_time(error: Exception, pauses: list[float]) 
 
 @pytest.mark.parametrize(
     "error",
-    [*(ApiError(status, "") for status in (401, 404, 501)), PreconditionError(), BrokenPipeError()],
+    [
+        *(ApiError(status, "") for status in (401, 404, 501)),
+        ApiError(500, "", "invalid-argument"),
+        PreconditionError(),
+        BrokenPipeError(),
+    ],
 )
 def test_any_other_error_ends_the_wait_at_once(error: Exception) -> None:
     with pytest.raises(type(error)):
