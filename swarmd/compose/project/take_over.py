@@ -19,7 +19,7 @@ from swarmd.compose.project.folders import SUBPATH_ENGINE
 from swarmd.compose.project.mounts import find_uses, name_anonymous_volume, name_data_directory
 from swarmd.compose.relations import name_in
 from swarmd.errors import PreconditionError
-from swarmd.lib.printable import one_line
+from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.storage.folders import FILE_SUFFIX
 from swarmd.model.storage.take_over import Copy, Installation
@@ -270,7 +270,7 @@ class Origin:
                 "file is only read, add :ro"
             )
         for other in swarm.copies(copy.volume) if copy.volume != use.mount.source else ():
-            where = f"--node {swarm.names({other['NodeID']})} {copy.volume}"
+            where = f"--node {quote_word(swarm.names({other['NodeID']}))} {copy.volume}"
             raise self.refuse(
                 f"volume {copy.volume} exists already, and may have newer data than {use.title}. To "
                 "run on it, leave out --take-over. Only if nothing in it counts, delete it with "
