@@ -97,7 +97,7 @@ class LoggedRequest(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Traffic(msgspec.Struct, frozen=True, kw_only=True):
-    """Of one route on one node.  Its tallies have no `times`, which follow from `log`."""
+    """A route's requests on one node.  The tallies have no `times`, which follow from `log`."""
 
     #: what the clients got, without the redirects and refusals that the route's own rules give
     total: Tally = Tally()

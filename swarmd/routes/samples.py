@@ -31,6 +31,8 @@ _ANSWER_S: Seconds = 2.0
 _ALL_S: Seconds = 10.0
 #: No slot gets as many requests between two readings.
 _IMPLAUSIBLE = 1 << 31
+#: A larger answer is not decoded.  The longest list of failures has under 4 KiB for each.
+_MAX_ANSWER_BYTES = {methods.TRAFFIC: MAX_REPORT_BYTES, methods.FAILED_REQUESTS: 4 << 20}
 
 _Answer = TypeVar("_Answer")
 
@@ -85,7 +87,7 @@ class ProxyCalls:
             elif node.feature_level >= TRAFFIC_LEVEL:
                 link = await self._peers.to_node(node, self._own().advertise_address)
                 answer = await link.call(method, payload, timeout_s=None)
-                if method != methods.TRAFFIC or len(answer) <= MAX_REPORT_BYTES:
+                if len(answer) <= _MAX_ANSWER_BYTES[method]:
                     answers[node.id] = unpack(answer, type_)
 
         await for_ready_nodes(view, ask_node, each_s=_ANSWER_S, all_s=_ALL_S, among=node_ids)
@@ -104,14 +106,16 @@ class Growth:
         """By the task's address.  The first reading of a counter only tells where it stands."""
         grown: dict[str, Figures] = {}
         for node_id, samples in readings.items():
-            own = (one for one in samples if one.service_id == self._service_id)
+            own = (sample for sample in samples if sample.service_id == self._service_id)
             last = self._last.get(node_id, {})
-            self._last[node_id] = {(one.slot, one.address): _figures(one) for one in own}
+            self._last[node_id] = {
+                (sample.slot, sample.address): _figures(sample) for sample in own
+            }
             for (slot, address), now in self._last[node_id].items():
                 step = plus(now, last.get((slot, address), now), -1)
                 if all(
-                    0 <= one < _IMPLAUSIBLE
-                    for one in (step.requests, step.errors, step.client_errors, *step.times)
+                    0 <= count < _IMPLAUSIBLE
+                    for count in (step.requests, step.errors, step.client_errors, *step.times)
                 ):
                     grown[address] = plus(grown.get(address, Figures()), step)
         return grown
