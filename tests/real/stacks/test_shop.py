@@ -293,6 +293,10 @@ def kill_the_leader(shop: Shop) -> None:
     shop.swarm.daemons[leader].end(signal.SIGKILL)
     shop.swarm.start(leader)
     shop.swarm.eventually("a manager leads", lambda: bool(shop.swarm.leader(1)))
+    if "SWARMD_TOKEN" in shop.environment:  # the port opens up to a second after the socket
+        listeners = ("ss", "--no-header", "--listening", "--tcp", "sport = 2376")
+        host = shop.swarm.host(leader)
+        shop.swarm.eventually("the remote API is open", lambda: shop.swarm.lab.run(host, listeners))
 
 
 def test_four_incidents_give_one_message_each_across_leaders(
