@@ -8,7 +8,14 @@ import msgspec
 
 from swarmd.defaults import TUNNEL_PORT
 from swarmd.model.features import FIRST_LEVEL
-from swarmd.model.node import EngineDescription, NodeDescription, Plugin, Resources, TLSInfo
+from swarmd.model.node import (
+    EngineDescription,
+    NodeDescription,
+    Plugin,
+    PoolState,
+    Resources,
+    TLSInfo,
+)
 from swarmd.model.spec import GenericResource, Platform, generic_resource, kind_of
 from swarmd.ports import EngineInfo
 
@@ -40,6 +47,7 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     #: the host's, but the advertised one
     other_addresses: tuple[str, ...] = ()
     swarmd_version: str = ""
+    pool: PoolState = PoolState.NONE
 
 
 def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
@@ -58,6 +66,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
             grants=facts.grants,
             other_addresses=facts.other_addresses,
             swarmd_version=facts.swarmd_version,
+            pool=facts.pool,
         )
     found = {Plugin(type=kind, name=name) for kind, name in info.plugins} | {_OVERLAY}
     return NodeDescription(
@@ -83,6 +92,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
         grants=facts.grants,
         other_addresses=facts.other_addresses,
         swarmd_version=facts.swarmd_version,
+        pool=facts.pool,
     )
 
 

@@ -8,6 +8,7 @@ deployment.  Every call has a deadline; a call that misses it has the outcome `L
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import assert_never
 
 import msgspec
@@ -64,6 +65,9 @@ _NO_PLACE = Lost(message="the engine's id is not known yet")
 #: Before the first look at a hook that was started, and between the later ones.
 _HOOK_FIRST_S, _HOOK_AGAIN_S = 0.05, 0.25
 
+#: Entered, with its id, for the start of a container.
+GuardStart = Callable[[str], AbstractAsyncContextManager[object]]
+
 
 class NodeNetworks(msgspec.Struct, frozen=True, kw_only=True):
     """What the node's data plane does for a task."""
@@ -89,7 +93,9 @@ class Executor:
         pulls: Pulls,
         place: Callable[[], ContainerHost | None],
         folders: LocalFolders | None = None,
+        guard_start: GuardStart = nullcontext,
     ) -> None:
+        self._guard_start = guard_start
         self._engine, self._config, self._folders = engine, config, folders
         self._networks, self._files, self._pulls = networks, files, pulls
         #: None until the engine's id is known
@@ -213,9 +219,10 @@ class Executor:
             case Start(container_id=container_id):
                 if obstacle := await self._check_writers(action):
                     return obstacle
-                if self._folders:
-                    await self._folders.apply(action.folders)
-                await engine.start_container(container_id)
+                async with self._guard_start(container_id):
+                    if self._folders:
+                        await self._folders.apply(action.folders)
+                    await engine.start_container(container_id)
             case Signal(container_id=container_id, signal=signal):
                 await engine.kill_container(container_id, signal)
             case Kill(container_id=container_id):

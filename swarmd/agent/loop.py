@@ -9,13 +9,14 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import nullcontext
 from functools import partial
 
 import msgspec
 
 from swarmd.agent.actions import Lost, Remove
 from swarmd.agent.description import NodeFacts, describe
-from swarmd.agent.executor import Executor, NodeNetworks
+from swarmd.agent.executor import Executor, GuardStart, NodeNetworks
 from swarmd.agent.faults import StandingFaults
 from swarmd.agent.fences import FenceKeeper
 from swarmd.agent.files import TaskFiles
@@ -109,6 +110,7 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     before_removal: Callable[[str], Awaitable[None]]
     #: what is wrong with the daemon's other parts; asked before each heartbeat
     list_faults: Callable[[], Iterable[Fault]] = tuple
+    guard_start: GuardStart = nullcontext
 
 
 class Agent:
@@ -187,7 +189,14 @@ class Agent:
                     folders = LocalFolders(ports.engine, ports.volume_files)
                     group.create_task(folders.run(worker.tasks))
                 executor = Executor(
-                    ports.engine, config, self._hooks.networks, files, pulls, self._place, folders
+                    ports.engine,
+                    config,
+                    self._hooks.networks,
+                    files,
+                    pulls,
+                    self._place,
+                    folders,
+                    self._hooks.guard_start,
                 )
                 await self._drive(worker, executor, clock, group)
         finally:

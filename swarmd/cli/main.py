@@ -320,6 +320,10 @@ volume = LazyGroup(
         "list": ("swarmd.cli.commands.volume.lists:ls", ""),
         "ls": ("swarmd.cli.commands.volume.lists:ls", "List the volumes of all nodes"),
         "move": ("swarmd.cli.commands.volume.operations:move", "Move a slot with its volumes"),
+        "pool": (
+            "swarmd.cli.commands.volume.pool:pool",
+            "Manage this host's pool for mirrored volumes",
+        ),
         "rm": ("swarmd.cli.commands.volume.remove:rm", "Delete old copies and unused volumes"),
         "ps": (
             "swarmd.cli.commands.volume.lists:ps",

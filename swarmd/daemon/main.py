@@ -64,6 +64,7 @@ from swarmd.linux.kernel import LinuxKernel
 from swarmd.linux.log_files import HostLogFiles
 from swarmd.linux.memory_files import MountedFiles, proxy_root_for, root_for
 from swarmd.linux.meters import LinuxMeters
+from swarmd.linux.pool import BtrfsPool
 from swarmd.linux.restic import Restic
 from swarmd.linux.task_probes import NamespaceProbes
 from swarmd.linux.volume_files import HostVolumeFiles
@@ -174,6 +175,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk) 
                 kernel=kernel,
                 meters=LinuxMeters(),
                 volume_files=HostVolumeFiles(),
+                pool=BtrfsPool(),
                 archive=Restic(cache_dir=_cache_dir(config), engine=engine_path),
                 signers=HTTPSigners(),
                 registries=EngineRegistries(engine_path, config.grants),

@@ -12,6 +12,7 @@ from swarmd.model.cluster import BEGINNING, Cluster
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, Role
 from swarmd.model.settings import is_sticky
+from swarmd.model.storage.mirror import Mirror
 from swarmd.ports import Peer, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Kind
@@ -54,7 +55,17 @@ def session_message(
             for _, one in sorted(view.open_operations().items())
             if one.is_under_way and node.id in (one.node_id, one.source)
         ),
+        mirrors=tuple(
+            _without_progress(mirror)
+            for _, mirror in sorted(view.mirrors().items())
+            if node.id in mirror.node_ids
+        ),
     )
+
+
+def _without_progress(mirror: Mirror) -> Mirror:
+    copy = mirror.copy and msgspec.structs.replace(mirror.copy, at=0, volumes=())
+    return msgspec.structs.replace(mirror, copy=copy, problem="", needs_move=False)
 
 
 def told_of(view: View, one: Touched) -> Iterable[NodeID]:
@@ -63,6 +74,8 @@ def told_of(view: View, one: Touched) -> Iterable[NodeID]:
         return operation.node_id, operation.source
     if one.kind is Kind.FAILOVER:
         return [node.id for node in homes_of(view, one.id)]
+    if one.kind is Kind.MIRROR:  # the record does not name the nodes that it had before
+        return [node.id for node in view.nodes().values() if node.pool]
     service = view.service(one.id) if one.kind is Kind.SERVICE else None
     if service and is_sticky(view.spec(service).labels):  # a label sets its lease
         return dict.fromkeys(task.node_id for task in view.tasks_of(service.id).values())

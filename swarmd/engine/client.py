@@ -23,6 +23,7 @@ from swarmd.engine.log_settings import sets_no_size
 from swarmd.engine.streams import Lines, LogSplitter
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
+from swarmd.linux.pool import follow_link
 from swarmd.model.names import short_image
 from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL
 from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogChunk, Volume
@@ -306,12 +307,14 @@ class DockerEngine:
 
     async def inspect_volume(self, name: str) -> Volume | None:
         """Inspect a volume; None if it does not exist."""
-        return await self._inspected(f"/volumes/{_quoted(name)}", volumes.inspected)
+        volume = await self._inspected(f"/volumes/{_quoted(name)}", volumes.inspected)
+        return volume and follow_link(volume)
 
     async def create_volume(self, name: str, labels: Mapping[str, str]) -> Volume:
         """Create a local volume, unless there is one of that name."""
         body = msgspec.json.encode({"Name": name, "Driver": "local", "Labels": labels})
-        return volumes.inspected(await self._calls.call("POST", "/volumes/create", body=body))
+        created = await self._calls.call("POST", "/volumes/create", body=body)
+        return follow_link(volumes.inspected(created))
 
     async def remove_volume(self, name: str) -> None:
         """Remove a volume if it exists.  Raises EngineError 409 while a container has it."""
@@ -321,9 +324,8 @@ class DockerEngine:
     async def list_volumes(self) -> Sequence[Volume]:
         """All volumes, with the containers that mount them."""
         listed = await self._calls.call("GET", "/volumes")
-        return volumes.listed(
-            listed, await self._calls.call("GET", "/containers/json", {"all": "1"})
-        )
+        containers = await self._calls.call("GET", "/containers/json", {"all": "1"})
+        return [follow_link(volume) for volume in volumes.listed(listed, containers)]
 
     async def list_writers(
         self, cluster_id: str, *, with_stopped: bool = False

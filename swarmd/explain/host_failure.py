@@ -22,7 +22,14 @@ from swarmd.model.storage.homes import Lease
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PutNode
-from swarmd.store.losses import Slot, find_last_backup, keeps_data, list_stranded_slots
+from swarmd.store.losses import (
+    Slot,
+    find_last_backup,
+    find_mirror_copy,
+    find_newest_copy,
+    keeps_data,
+    list_stranded_slots,
+)
 from swarmd.store.view import View
 
 
@@ -58,20 +65,26 @@ class Fate(NamedTuple):
     loss: DataLoss
     #: the age of its last backup, in nanoseconds
     backup_age: int | None
+    #: that is the age of its mirror's copy
+    is_mirrored: bool = False
 
 
 def predict_stranded_slot(view: View, slot: Slot, now: Timestamp) -> Fate:
     """The fate of a slot of `list_stranded_slots`, if its home fails now and the quorum holds."""
     service = view.service_named(slot[0])
     lease = lease_of(view, service) if service else None
-    backup = find_last_backup(view, slot)
+    backup = find_newest_copy(view, slot)
     age = max(now - backup.at, 0) if backup else None
     loss = DataLoss.SINCE_BACKUP if backup else DataLoss.ALL
     loss = loss if keeps_data(view, slot) else DataLoss.NONE
-    if fence := _find_failover_lease(view, slot):
-        return Fate(Outcome.FAILS_OVER, fence.kill_after + LEASE_MARGIN, loss, age)
+    record = view.failovers().get(home_label(*slot))
+    home = view.node(record.node_id) if record else None
+    if record and record.lease and home and record.is_confirmed_by(home):
+        copy = (find_mirror_copy if record.is_for_mirror else find_last_backup)(view, slot)
+        age, delay = max(now - copy.at, 0) if copy else None, record.lease.kill_after + LEASE_MARGIN
+        return Fate(Outcome.FAILS_OVER, delay, loss, age, record.is_for_mirror)
     if lease is None:
-        return Fate(Outcome.WAITS, None, loss, age)
+        return Fate(Outcome.WAITS, None, loss, age, backup is not None and backup.is_mirror)
     return Fate(Outcome.STARTS_EMPTY, lease.kill_after + LEASE_MARGIN, loss, age)
 
 
@@ -99,6 +112,8 @@ class Effect(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     backup_age_seconds: int | None = None
     #: the mounts whose data is on the failed host, of a service that is not sticky
     paths: tuple[str, ...] = ()
+    #: present only if the copy is a mirror's, and no backup
+    is_mirrored: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class HostFailure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -260,6 +275,7 @@ def _describe(service: Service, slot: Slot, fate: Fate) -> Effect:
         delay_seconds=None if fate.delay is None else fate.delay // SECOND,
         loss=fate.loss,
         backup_age_seconds=None if fate.backup_age is None else fate.backup_age // SECOND,
+        is_mirrored=fate.is_mirrored or msgspec.UNSET,
     )
 
 

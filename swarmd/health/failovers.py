@@ -93,8 +93,8 @@ def _describe_progress(
     else:
         title = f"fails over at {_format_time(home.status.since + outlook.delay)}"
         cause = (
-            f"once {name_of(home)} has been down for {duration_text(outlook.delay)}, the backup of "
-            f"{_format_time(outlook.backup.at)} is restored on another node"
+            f"once {name_of(home)} has been down for {duration_text(outlook.delay)}, the "
+            f"{outlook.backup.kind} of {_format_time(outlook.backup.at)} is restored on another node"
         )
     problem = _make_problem(service, slot, title, cause)
     return replace(problem, since=home.status.since, follows=node_key(home.id))

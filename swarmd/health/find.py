@@ -10,6 +10,7 @@ from swarmd.health.answers import find_failed_answers
 from swarmd.health.clocks import find_wrong_clocks
 from swarmd.health.failovers import find_failover_problems
 from swarmd.health.losses import find_doubts, find_losses
+from swarmd.health.mirrors import find_mirror_problems
 from swarmd.health.node_faults import find_node_faults, list_reported
 from swarmd.health.paths import find_blocked_paths
 from swarmd.health.problem import (
@@ -95,6 +96,7 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
     yield from find_unchecked_nodes(view, facts)
     reported = list_reported(view, facts)
     yield from find_node_faults(view, reported)
+    yield from find_mirror_problems(view, reported, now)
     yield from find_blocked_paths(view, reported)
     judge = Judge(view, now)
     examiner = Examiner(judge)

@@ -13,7 +13,7 @@ from swarmd.model.cluster import from_logical_time
 from swarmd.model.receiver import Severity
 from swarmd.model.settings import is_sticky, move_after
 from swarmd.ports import Timestamp
-from swarmd.store.losses import find_last_backup, find_returned_host, keeps_data
+from swarmd.store.losses import find_newest_copy, find_returned_host, keeps_data
 from swarmd.store.view import View
 
 
@@ -50,7 +50,7 @@ def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:
         service, slot = view.service_named(loss.service), (loss.service, loss.slot)
         if service is None or loss.is_accepted or not keeps_data(view, slot):
             continue
-        spec, has_backup = view.scaled_spec(service), find_last_backup(view, slot) is not None
+        spec, has_backup = view.scaled_spec(service), find_newest_copy(view, slot) is not None
         is_expected = move_after(spec.labels) is not None and not has_backup
         is_urgent = loss.slot <= spec.replicas and not is_expected
         needs_restore = has_backup and find_returned_host(view, loss) is None

@@ -44,6 +44,7 @@ class Topic(StrEnum):
     BACKUP = "backup"
     LOST_DATA = "lost-data"
     FAILOVER = "failover"
+    MIRROR = "mirror"
     CERTIFICATE = "certificate"
     ROUTE = "route"
     LOGIN = "login"

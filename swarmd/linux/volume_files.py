@@ -8,7 +8,6 @@ import asyncio
 import contextlib
 import functools
 import os
-import socket
 import stat
 import tempfile
 import time
@@ -20,6 +19,7 @@ from swarmd.errors import ProgramError
 from swarmd.linux import programs, tar
 from swarmd.linux.confinement import OldKernel
 from swarmd.linux.patching import patch_files
+from swarmd.linux.peer_socket import run_connected
 from swarmd.linux.trees import run_with_trees
 from swarmd.ports import Connection, Timestamp
 from swarmd.ports.volumes import Progress
@@ -58,7 +58,6 @@ _ROUNDING_S = 3
 #: A large file is patched where it differs.  In a file with hard links, that would change the others.
 _FIND_PATCHABLE = ("find", ".", "-type", "f", "-links", "1", "-size", "+4M", "-print0")
 _MARK = "swarmd-known"
-_CHUNK_BYTES = 1 << 20
 
 
 class HostVolumeFiles:
@@ -106,7 +105,7 @@ class HostVolumeFiles:
             config.write(_CONFIG)
             # Without --server, rsync 3.5.1 ignores a Unix socket, detaches and listens on port 873.
             argv = ("rsync", "--server", "--daemon", f"--config={config.name}", ".")
-            await _connected(
+            await run_connected(
                 connection,
                 lambda end: programs.run(
                     argv,
@@ -130,7 +129,7 @@ class HostVolumeFiles:
             "rsync://source/volume/",
             "./",
         )
-        ended = await _connected(
+        ended = await run_connected(
             connection,
             lambda end: programs.run(
                 argv, cwd=path, stdin=end, volumes=[path], old_kernel=OldKernel.RUN
@@ -205,51 +204,6 @@ class HostVolumeFiles:
         await asyncio.to_thread(_rename, [(Path(old), Path(new)) for old, new in renames])
 
 
-async def _connected(
-    connection: Connection,
-    run: Callable[[int], Awaitable[programs.Ended]],
-    progress: Progress = lambda _: None,
-) -> programs.Ended:
-    """Run a program on a socket that leads to the peer.  A lost connection is the end of its input."""
-    ours, theirs = socket.socketpair()
-    with ours, theirs:
-        ours.setblocking(False)
-        for end in (ours, theirs):
-            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _CHUNK_BYTES)
-        async with asyncio.TaskGroup() as group:
-            sending = group.create_task(_to_peer(ours, connection))
-            receiving = group.create_task(_from_peer(connection, ours, progress))
-            try:
-                ended = await run(theirs.fileno())
-            except (ProgramError, OSError) as error:
-                ended = programs.Ended(1, [str(error)])
-            with contextlib.suppress(OSError):
-                theirs.shutdown(socket.SHUT_RDWR)
-            await sending
-            receiving.cancel()
-    return ended
-
-
-async def _to_peer(end: socket.socket, connection: Connection) -> None:
-    with contextlib.suppress(ConnectionError):
-        while data := await asyncio.get_running_loop().sock_recv(end, _CHUNK_BYTES):
-            connection.send(data)
-            await connection.drain()
-            await asyncio.sleep(0)  # neither call waits while both ends keep up
-    connection.close()
-    end.shutdown(socket.SHUT_RD)
-
-
-async def _from_peer(connection: Connection, end: socket.socket, progress: Progress) -> None:
-    done = 0
-    with contextlib.suppress(ConnectionError):
-        while True:
-            frame = await connection.receive()
-            await asyncio.get_running_loop().sock_sendall(end, frame)
-            progress(done := done + len(frame))
-    end.shutdown(socket.SHUT_RDWR)
-
-
 async def _run(path: str, *argv: str) -> None:
     ended = await programs.run(argv, cwd=path, volumes=[path], old_kernel=OldKernel.RUN)
     if ended.status:
@@ -283,6 +237,8 @@ def _rename(renames: Sequence[tuple[Path, Path]]) -> None:
         for old, new in renames:
             if new.is_dir():
                 undo.callback(new.mkdir, exist_ok=True)
+                if old.is_symlink():  # into the pool; only a directory replaces a directory
+                    new.rmdir()
             old.rename(new)
             undo.callback(new.rename, old)
         for folder in {path.parent for pair in renames for path in pair}:

@@ -18,6 +18,7 @@ from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import Availability, NodeDescription, Role
 from swarmd.model.service import StoredSpec
 from swarmd.model.storage.homes import NO_CHANGES, NO_LEASES, HomeChanges, Leases
+from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
 from swarmd.model.task import Task, TaskStatus
 from swarmd.ports import Timestamp
@@ -78,6 +79,8 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     rotates_logs: bool = False
     #: the leader takes a `PlaneRequest`; an older one does not
     resumes_planes: bool = False
+    #: those in which it takes part, without what changes with each round
+    mirrors: tuple[Mirror, ...] = ()
 
     def __repr__(self) -> str:
         return redacted(self, "gossip_keys")

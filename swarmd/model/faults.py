@@ -36,6 +36,8 @@ class FaultKind(StrEnum):
     FAILED_REVERT = "failed-revert"
     #: `TASK/CONTAINER`, by their ids; see `health.writers`
     FOREIGN_WRITER = "foreign-writer"
+    #: none; the count is how full the pool is, in percent, or 0 if it cannot be used
+    POOL = "pool"
 
 
 class Fault(Record, frozen=True, kw_only=True):

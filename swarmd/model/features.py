@@ -161,3 +161,5 @@ TRAFFIC_LEVEL = 9
 ANSWER_CHECK_LEVEL = 9
 #: Adds fail-overs.  A node fences the tasks of such a slot in the kernel.
 FAILOVER_LEVEL = 9
+#: Adds mirrors.  A node keeps volumes in a pool, and sends and receives snapshots.
+MIRROR_LEVEL = 9

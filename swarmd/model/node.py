@@ -89,6 +89,15 @@ class TLSInfo(Record, frozen=True, kw_only=True):
 MOST_OTHER_ADDRESSES = 32
 
 
+class PoolState(StrEnum):
+    """Whether a node can hold mirrored data."""
+
+    NONE = ""
+    READY = "ready"
+    #: it is not mounted, or is full
+    UNUSABLE = "unusable"
+
+
 class NodeDescription(Record, frozen=True, kw_only=True):
     """What a node says of itself; refreshed every 20 s."""
 
@@ -119,6 +128,8 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     homes: HomeChanges = NO_CHANGES
     #: of the leases that it enforces in the kernel; from `FAILOVER_LEVEL` on
     fence_ids: tuple[str, ...] = ()
+    #: from `MIRROR_LEVEL` on
+    pool: PoolState = PoolState.NONE
 
 
 class NodeStatus(Record, frozen=True, kw_only=True):
@@ -185,6 +196,11 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
     def feature_level(self) -> int:
         """The feature level that the node's swarmd supports for tasks."""
         return self.description.feature_level if self.description else FIRST_LEVEL
+
+    @property
+    def pool(self) -> PoolState:
+        """Whether it can hold mirrored data."""
+        return self.description.pool if self.description else PoolState.NONE
 
     @property
     def grants(self) -> tuple[str, ...]:

@@ -362,14 +362,10 @@ def check_settings(labels: Mapping[str, str], of: str = "service") -> None:
     """Raise InvalidArgumentError if a setting of a service, a node or the swarm is invalid."""
     for setting in _given(labels, of):
         setting.type.parse(setting.label, labels[setting.label])
-    for label in (MOVE_AFTER, BACKUP) if of == "service" and not is_sticky(labels) else ():
+    needs_home = (MOVE_AFTER, BACKUP, volumes.MIRROR)
+    for label in needs_home if of == "service" and not is_sticky(labels) else ():
         if labels.get(label):
             raise InvalidArgumentError(f"label {label} needs {STICKY}=yes: add it, or omit both")
-    if of == "service" and failover_max_loss(labels) and not labels.get(BACKUP):
-        raise InvalidArgumentError(
-            f"label {volumes.FAILOVER_MAX_LOSS} needs a copy to go on from: add a schedule with "
-            f"{BACKUP} (--backup), or omit both"
-        )
 
 
 def turned_on(labels: Mapping[str, str]) -> Iterator[Setting]:
@@ -421,6 +417,11 @@ def move_after(labels: Mapping[str, str]) -> int | None:
 def failover_max_loss(labels: Mapping[str, str]) -> int | None:
     """Nanoseconds of writes that a fail-over may lose; None: the slots do not fail over."""
     return value(labels, volumes.FAILOVER_MAX_LOSS) or None
+
+
+def mirror_interval(labels: Mapping[str, str]) -> int | None:
+    """Nanoseconds between two copies of each slot to a second node; None: there are none."""
+    return value(labels, volumes.MIRROR) or None
 
 
 def min_running(labels: Mapping[str, str], replicas: int) -> int | None:

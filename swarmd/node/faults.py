@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from swarmd.agent.local import Local
 from swarmd.dataplane.loop import DataPlanes
@@ -21,10 +21,16 @@ class NodeFaults:
     """What is wrong on one node."""
 
     def __init__(
-        self, ports: Ports, cluster_id: str, planes: DataPlanes, take_overs: TakeOvers
+        self,
+        ports: Ports,
+        cluster_id: str,
+        planes: DataPlanes,
+        take_overs: TakeOvers,
+        list_pool_faults: Callable[[], Iterable[Fault]] = tuple,
     ) -> None:
         self._ports, self._cluster_id = ports, cluster_id
         self._planes, self._take_overs = planes, take_overs
+        self._list_pool_faults = list_pool_faults
         self._of_writers: Sequence[Fault] = ()
 
     def list_faults(self) -> Iterator[Fault]:
@@ -34,6 +40,7 @@ class NodeFaults:
         yield from self._planes.list_faults()
         yield from self._planes.proxy.list_faults()
         yield from self._take_overs.list_faults()
+        yield from self._list_pool_faults()
         yield from self._of_writers
 
     async def watch_writers(self, list_tasks: Callable[[], Sequence[Local]]) -> None:

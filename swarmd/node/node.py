@@ -106,10 +106,13 @@ class Node:
         self.collector = Collector(own, self.peers, self.sampler)
         self.volumes = VolumeReports(ports.engine, own, self.peers, ports.volume_files)
         self.take_overs = TakeOverCalls(ports, own, self.peers)
-        self._faults = NodeFaults(ports, identity.cluster_id, self.planes, self.take_overs.own)
         self.images = Images(ports, own, self.links, self.peers, self._ask_leader)
         node_id, pre_pull = identity.node_id, self.images.pre_pull
         self._runner = Runner(ports, node_id, self.peers, self._ask_leader, self._export, pre_pull)
+        self._mirrors = self._runner.mirrors
+        self._faults = NodeFaults(
+            ports, identity.cluster_id, self.planes, self.take_overs.own, self._mirrors.list_faults
+        )
         self._listing = InventorySource(ports.engine)
         self.inventory = InventoryCache(own, self._records, self.peers)
         self.checker = Checker(
@@ -154,6 +157,7 @@ class Node:
                 on_standalone=self._on_standalone,
                 before_removal=self._before_removal,
                 list_faults=self._faults.list_faults,
+                guard_start=partial(self._mirrors.guard_start, self._tasks),
             ),
             settings.agent,
             node_id=identity.node_id,
@@ -221,6 +225,7 @@ class Node:
                     ("inventory", self.inventory.run),
                     ("image pruning", self.images.prune),
                     ("volumes", self._runner.run),
+                    ("mirrors", partial(self._mirrors.run, self._describe_anew)),
                     ("take-overs", self.take_overs.own.run),
                     ("writers", partial(self._faults.watch_writers, self._tasks)),
                     ("kept logs", self.keeper.run),
@@ -259,7 +264,8 @@ class Node:
 
     def _facts(self) -> NodeFacts:
         written, crypto = self._writer.written, self._ports.crypto
-        return current_facts(self._settings.facts, self.identity, written, self.planes, crypto)
+        fixed = msgspec.structs.replace(self._settings.facts, pool=self._mirrors.pool_state)
+        return current_facts(fixed, self.identity, written, self.planes, crypto)
 
     def keep(self, identity: Identity) -> None:
         """Switch to this identity now, and save it in the background.
@@ -334,12 +340,10 @@ class Node:
             await self.manager.attach(connection, claimed)
         elif purpose == methods.API:
             await api_tunnel.admit(connection, self._settings.api_socket, self.trust.permit)
-        elif purpose == methods.VOLUME:
-            self.trust.permit(methods.COPY_VOLUME, connection.peer)
-            await self._runner.transfers.serve(connection)
-        elif purpose == methods.ARCHIVE:
-            self.trust.permit(methods.COPY_ARCHIVE, connection.peer)
-            await self._runner.transfers.archives.serve(connection)
+        elif purpose in self._runner.streams:
+            permission, serve_stream = self._runner.streams[purpose]
+            self.trust.permit(permission, connection.peer)
+            await serve_stream(connection)
 
     def _handler(self, method: str) -> Handler | None:
         own: dict[str, Handler] = {
@@ -442,6 +446,7 @@ class Node:
             self._follow(LeaderAnnouncement(begun_at=message.begun_at, managers=message.managers))
         self.session = message
         self._runner.on_session(message.operations)
+        self._mirrors.on_session(message.mirrors, message.operations)
         self.planes.on_session(self.manager_picker.leader, message)
         identity = msgspec.structs.replace(
             self.identity,

@@ -6,7 +6,7 @@ from swarmd.ca.authorize import Access
 
 #: What a connection is for: its first frame.
 RPC, RAFT, API, VOLUME = b"rpc", b"raft", b"api", b"volume"
-ARCHIVE = b"archive"
+ARCHIVE, SNAPSHOT = b"archive", b"snapshot"
 
 ROOT = "ca.root"
 JOIN = "ca.join"
@@ -43,6 +43,7 @@ KEEP_BUILT = "images.keep"
 SEND_LAYERS = "images.layers"
 ORDER = "volumes.order"
 REPORT_OPERATION = "volumes.report"
+REPORT_ROUND = "volumes.round"
 ROUTES = "routes.table"
 PROXY = "node.proxy"
 SAMPLES = "node.proxy_samples"
@@ -72,7 +73,7 @@ DISCOVER = "api.discover"
 STEP = "raft.step"
 #: not a call: the permission to connect to a node's API
 VISIT = "api.visit"
-#: not a call: the permission to ask a node for a volume; its session says for which
+#: not a call: the permission to ask a node for a volume or a snapshot; its session says for which
 COPY_VOLUME = "volumes.copy"
 #: not a call: the permission to send or fetch the archive of an import or export
 COPY_ARCHIVE = "volumes.archive"
@@ -114,6 +115,7 @@ RULES: Mapping[str, Access] = {
     SEND_LAYERS: Access.NODES,
     ORDER: Access.NODES,
     REPORT_OPERATION: Access.NODES,
+    REPORT_ROUND: Access.NODES,
     COPY_VOLUME: Access.NODES,
     COPY_ARCHIVE: Access.MANAGERS,
     ROUTES: Access.NODES,

@@ -7,6 +7,7 @@ kernel   links, routes, rules           memory_files  files kept only in memory
 signers  external CAs                  meters   CPU, memory and disk in use
 prometheus  queries for the autoscaler   resolver  the sockets of DNS
 volumes  the files of local volumes, and their backups
+pool     the btrfs file system for mirrored volumes
 compose  the engine's containers that Docker Compose has made
 trees    single files of such a volume
 log_files    the kept logs of ended tasks, and grep

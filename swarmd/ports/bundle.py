@@ -23,6 +23,7 @@ from swarmd.ports.acme import Acme
 from swarmd.ports.echo import Echo
 from swarmd.ports.log_files import LogFiles
 from swarmd.ports.notifier import Notifier
+from swarmd.ports.pool import Pool
 from swarmd.ports.proxy import Proxy
 from swarmd.ports.registries import Registries
 from swarmd.ports.resolver import Listen, Probe, StandbyResolver
@@ -61,6 +62,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     crashes: Crashes = msgspec.field(default_factory=Crashes)
     #: None means this host's own sockets
     echo: Echo | None = None
+    #: None means that this daemon mirrors nothing
+    pool: Pool | None = None
 
     async def supervise(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
         """Run a loop, and start it again whenever it crashes (`lib.tasks`)."""

@@ -164,7 +164,7 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True):
     driver: str
     options: Mapping[str, str] = {}
     labels: Mapping[str, str] = {}
-    #: its mountpoint on the host
+    #: where the host has its files: its mountpoint, or a directory of the pool
     path: str = ""
     #: names of the containers that mount it; only in a list
     running: tuple[str, ...] = ()
@@ -173,6 +173,13 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True):
     size_bytes: int | None = None
     #: where containers mount it; only in a list, and only if it is anonymous
     target: str = ""
+    #: its mountpoint, if that is a link into the pool
+    link: str = ""
+
+    @property
+    def mountpoint(self) -> str:
+        """What the engine mounts."""
+        return self.link or self.path
 
 
 class Writer(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,6 +1,6 @@
 """The files of local volumes, and the repositories that hold their backups.
 
-A `path` is a volume's mountpoint.  Every method raises ProgramError, with what to do about it, or
+A `path` is a `Volume.path`.  Every method raises ProgramError, with what to do about it, or
 OSError.
 """
 
@@ -88,7 +88,7 @@ class VolumeFiles(Protocol):
         ...
 
     async def rename(self, renames: Sequence[tuple[str, str]]) -> None:
-        """Rename directories, in order, durably, and all or none.  A target is empty or missing."""
+        """Rename directories or links, in order, durably, all or none.  A target is empty or missing."""
         ...
 
 

@@ -28,6 +28,7 @@ from swarmd.sim.fakes.memory_files import SimMemoryFiles
 from swarmd.sim.fakes.meters import IdleMeters
 from swarmd.sim.fakes.net import Fabric, SimNetwork
 from swarmd.sim.fakes.notifier import SimNotifier
+from swarmd.sim.fakes.pool import SimPool
 from swarmd.sim.fakes.probes import Probes
 from swarmd.sim.fakes.prometheus import SimPrometheus
 from swarmd.sim.fakes.proxy import SimProxy
@@ -158,6 +159,7 @@ class World:
             engine=SimEngine(machine.engine, lambda: process.is_alive),
             kernel=kernel,
             meters=IdleMeters(),
+            pool=SimPool(machine.engine, lambda: process.is_alive),
             volume_files=SimVolumeFiles(machine.engine, lambda: process.is_alive),
             archive=SimArchive(machine.engine, lambda: process.is_alive, self.storage),
             signers=self.signers,

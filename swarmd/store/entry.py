@@ -28,6 +28,7 @@ from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
+from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
@@ -64,6 +65,7 @@ class Kind(StrEnum):
     RECEIVER = "receiver"
     LOSS = "loss"
     FAILOVER = "failover"
+    MIRROR = "mirror"
 
 
 class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_field="change"):
@@ -195,6 +197,13 @@ class PutFailover(_Change, frozen=True, kw_only=True, tag="fo"):
     reason: Reason | None = None
 
 
+class PutMirror(_Change, frozen=True, kw_only=True, tag="mi"):
+    """The state of a slot's mirror.  From `model.features.MIRROR_LEVEL` on."""
+
+    record: Mirror
+    reason: Reason | None = None
+
+
 class PatchTask(_Change, frozen=True, kw_only=True, tag="x"):
     """About 100 bytes: a task's new desired state, or what was observed of it."""
 
@@ -231,6 +240,7 @@ Put = (
     | PutReceiver
     | PutLoss
     | PutFailover
+    | PutMirror
 )
 Change = Put | PatchTask | Delete
 C = TypeVar("C", bound=Change)

@@ -1,6 +1,6 @@
 """Records that a slot has lost its home, ends that record, and finds the slot's old copies.
 
-    the home is removed, and there is a backup    the slot awaits its restore
+    the home is removed, and there is a copy      the slot awaits its restore
     the home is lost in any other way             it starts empty, on a node without an old copy
 
 A restore, the return of the last home, or a user's acceptance ends the loss.
@@ -17,7 +17,7 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.loss import Loss
-from swarmd.model.storage.operation import Action, Backup, operation_id
+from swarmd.model.storage.operation import Action, Backup, Mode, operation_id
 from swarmd.model.storage.volumes import (
     SHARED_HOME,
     expand_slot,
@@ -40,6 +40,21 @@ def find_last_backup(view: View, slot: Slot) -> Backup | None:
     """The slot's last good backup, at any location: a rebuilt swarm may read a copy of it."""
     operation = view.operations().get(operation_id(*slot, Action.BACKUP))
     return operation.backup if operation else None
+
+
+def find_mirror_copy(view: View, slot: Slot) -> Backup | None:
+    """The copy that the slot's mirror has on a node of the swarm, as a backup without an id."""
+    mirror = view.mirrors().get(home_label(*slot))
+    if mirror is None or mirror.copy is None or view.node(mirror.copy.node_id) is None:
+        return None
+    at, names = mirror.copy.at, mirror.copy.volumes
+    return Backup(id="", mode=Mode.LIVE, slot=slot[1], at=at, filled=names, is_snapshot=True)
+
+
+def find_newest_copy(view: View, slot: Slot) -> Backup | None:
+    """The later one of `find_last_backup` and `find_mirror_copy`."""
+    copies = filter(None, (find_mirror_copy(view, slot), find_last_backup(view, slot)))
+    return max(copies, key=lambda copy: copy.at, default=None)
 
 
 def _parse_slots(labels: Iterable[str]) -> Iterator[Slot]:
@@ -180,7 +195,7 @@ def record_loss(
         lost_at=earlier.lost_at if earlier else to_logical_time(view.cluster, now),
         node_id=node.id,
         bound_at=binding.at if binding else 0,
-        awaits_restore=is_removed and find_last_backup(view, slot) is not None,
+        awaits_restore=is_removed and find_newest_copy(view, slot) is not None,
         has_started=earlier is not None and earlier.has_started,
     )
     return [PutLoss(record=loss)]
@@ -197,7 +212,7 @@ def record_new_home(view: View, node: Node, label: str, *, is_named: bool = Fals
     if loss is None or where.homes:
         return []
     has_data = node.id == loss.node_id or node is where.claimant
-    is_decided = is_named and find_last_backup(view, (loss.service, loss.slot)) is None
+    is_decided = is_named and find_newest_copy(view, (loss.service, loss.slot)) is None
     if loss.is_accepted or is_decided or (has_data and not loss.has_started):
         return end_loss(view, label)
     return [PutLoss(record=replace(loss, awaits_restore=False, has_started=True))]

@@ -32,6 +32,7 @@ from swarmd.store.entry import (
     PutFailover,
     PutLogin,
     PutLoss,
+    PutMirror,
     PutNetwork,
     PutNode,
     PutOperation,
@@ -243,6 +244,14 @@ ROWS: tuple[Row[Any], ...] = (
         each=lambda view: view.failovers().values(),
         write=Tables.put_failover,
         delete=Tables.delete_failover,
+    ),
+    Row(
+        kind=Kind.MIRROR,
+        put=PutMirror,
+        find=lambda view, identity: view.mirrors().get(identity),
+        each=lambda view: view.mirrors().values(),
+        write=Tables.put_mirror,
+        delete=Tables.delete_mirror,
     ),
 )
 

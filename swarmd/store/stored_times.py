@@ -23,6 +23,7 @@ from swarmd.model.receiver import Incident, Receiver
 from swarmd.model.service import AnswerCheck, JobStatus, StoredSpec, Trial, UpdateStatus
 from swarmd.model.stack import Atomic, SavedPlan, StackRevision
 from swarmd.model.storage.failover import LostWrites
+from swarmd.model.storage.mirror import MirrorCopy
 from swarmd.model.storage.operation import Backup, Operation
 from swarmd.model.task import Task, TaskStatus
 from swarmd.model.time_reset import TimeReset
@@ -49,6 +50,7 @@ _EVENTS: Mapping[type, str] = {
     Atomic: "failed_at",
     Operation: "queued_at since owed_since",
     LostWrites: "copied_at down_at fenced_at",
+    MirrorCopy: "at",
     Certificate: "issued_at unused_since",
     Login: "updated_at",
     Token: "created_at used_at",

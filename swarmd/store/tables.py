@@ -32,6 +32,7 @@ from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision, stack_in
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
+from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
 from swarmd.model.task import Task
 from swarmd.store.marks import marks_of
@@ -348,6 +349,16 @@ class Tables(View):
         """Delete the record of a slot's fail-over."""
         self._take("_failovers")
         self._failovers.pop(identity, None)
+
+    def put_mirror(self, mirror: Mirror) -> None:
+        """Add or replace."""
+        self._take("_mirrors")
+        self._mirrors[mirror.id] = mirror
+
+    def delete_mirror(self, identity: str) -> None:
+        """Delete the record of a slot's mirror."""
+        self._take("_mirrors")
+        self._mirrors.pop(identity, None)
 
     def put_container(self, container: StandaloneContainer) -> None:
         """Add or replace."""

@@ -37,6 +37,7 @@ from swarmd.model.spec import Replicated, ServiceMode, ServiceSpec
 from swarmd.model.stack import SavedPlan, StackObject, StackRevision
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
+from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
@@ -103,6 +104,7 @@ class View:
         self._open_operations: MutableMapping[str, Operation] = {}
         self._losses: MutableMapping[str, Loss] = {}
         self._failovers: MutableMapping[str, Failover] = {}
+        self._mirrors: MutableMapping[str, Mirror] = {}
         #: service → version → spec
         self._specs: MutableMapping[ServiceID, dict[Version, StoredSpec]] = {}
         #: service → id → task: the table of tasks
@@ -286,6 +288,10 @@ class View:
     def failovers(self) -> Mapping[str, Failover]:
         """The slots that ask for a fail-over, or have left writes behind in one, by home label."""
         return self._failovers
+
+    def mirrors(self) -> Mapping[str, Mirror]:
+        """The slots that a second node copies, by home label."""
+        return self._mirrors
 
     # ---- specs
 

@@ -24,6 +24,7 @@ Act:
     anonymous   gives a task's anonymous volume a name
     transfer    copies volumes from one node to another
     archives    carries an import or export between a manager and the node
+    mirrors     keeps a copy of a slot on a second node, by btrfs snapshots
     take_over   a node hands the data of Docker Compose's containers to a stack
     catalog     a manager creates the repository, and lists backups
     report      a node lists or removes its volumes, and a manager asks for that

@@ -3,13 +3,14 @@
     a fail-over is possible        the slot's record gets a lease, which the home's session carries
     the home has set its fences    its description names that lease
     the home is down, and the lease that it has named has ended
-                                   the last backup is restored, as by `volume restore --lost`
+                                   the mirror or the last backup is restored, as by `volume restore --lost`
 
 A record's lease changes only while its home is up, and each has an id.  So a slot leaves no node
 that might not know of its lease.
 """
 
 from collections.abc import Iterator
+from itertools import chain
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -30,10 +31,11 @@ from swarmd.model.settings import (
     RESTORE_COMMAND,
     failover_max_loss,
     home_label,
+    mirror_interval,
     value,
 )
 from swarmd.model.spec import SECOND
-from swarmd.model.storage.coverage import describe_unsaved_mounts
+from swarmd.model.storage.coverage import describe_unmirrored_mounts, describe_unsaved_mounts
 from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.homes import Lease
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase, operation_id
@@ -41,15 +43,18 @@ from swarmd.model.task import VACATED
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutFailover, PutOperation, level_of
 from swarmd.store.homes import homes_of
+from swarmd.store.losses import find_mirror_copy
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 from swarmd.volumes.repository import last_good
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import (
+    absence,
     best_node,
     bound_slots,
     follows_schedule,
     name_of,
+    refusal,
     sharers,
     slot_volumes,
     slots_at_home,
@@ -57,7 +62,7 @@ from swarmd.volumes.slots import (
 )
 
 _MINUTE = 60 * SECOND
-#: Without `--move-after`.  A short partition must not discard all writes since the last backup.
+#: From a backup, without `--move-after`.  A short partition must not discard all writes since the last backup.
 _DEFAULT_DELAY = 5 * _MINUTE
 #: For a host that has stopped its tasks in order, as before a reboot.
 _REBOOT_DELAY = 30 * _MINUTE
@@ -71,6 +76,7 @@ class Forecast(NamedTuple):
 
     #: why it does not fail over, and what to do; the other fields are empty then
     obstacle: str = ""
+    #: the copy from which it goes on: see `find_mirror_copy`
     backup: Backup | None = None
     #: from the moment at which the home is marked down
     delay: int = 0
@@ -137,16 +143,21 @@ def _renew_lease(
         if outlook.lacks_nodes and record.node_id == home.id and _has_just_lost_node(view, now):
             return record
         return replace(record, node_id=home.id, lease=None)
-    lease = _compute_lease(view, service, record.slot)
+    assert outlook.backup is not None
+    lease = _compute_lease(view, service, record.slot, outlook.backup)
+    record = replace(record, is_for_mirror=outlook.backup.is_mirror)
     if record.lease and record.node_id == home.id and replace(record.lease, fence_id="") == lease:
         return record
     fence_id = id_from("fence", record.id, now)
     return replace(record, node_id=home.id, lease=replace(lease, fence_id=fence_id))
 
 
-def _compute_lease(view: View, service: Service, slot: int) -> Lease:
+def _compute_lease(view: View, service: Service, slot: int, copy: Backup) -> Lease:
     grace = max(stop_grace(view.spec(member)) for member in sharers(view, service, slot))
-    return make_lease(view, value(view.spec(service).labels, MOVE_AFTER) or _DEFAULT_DELAY, grace)
+    delay = value(view.spec(service).labels, MOVE_AFTER) or (
+        0 if copy.is_mirror else _DEFAULT_DELAY
+    )
+    return make_lease(view, delay, grace)
 
 
 def _plan_restore(view: View, service: Service, slot: int, home: Node, now: Timestamp) -> Step:
@@ -167,6 +178,7 @@ def _plan_restore(view: View, service: Service, slot: int, home: Node, now: Time
         is_requested=True,
         is_for_lost_home=True,
         is_failover=True,
+        uses_snapshots=outlook.backup is not None and outlook.backup.is_mirror,
     )
     return Step(changes=(PutOperation(record=restore),))
 
@@ -179,28 +191,69 @@ def find_restore(view: View, service: Service, slot: int, home: Node) -> Operati
 
 
 def forecast(view: View, service: Service, slot: int, home: Node, now: Timestamp) -> Forecast:
-    """Whether, when and from which backup a slot of `list_failover_slots` fails over."""
-    is_down = home.status.state is NodeState.DOWN
+    """Whether, when and from which copy a slot of `list_failover_slots` fails over."""
+    labels, mirror = view.spec(service).labels, view.mirrors().get(home_label(service.name, slot))
+    has_mirror = mirror is not None or mirror_interval(labels) is not None
     saving = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
     backup = last_good(view, saving) if saving else None
-    advice = "" if is_down else f": run `swarmd volume backup {service.name}.{slot}`"
-    if backup is None:
-        return Forecast(f"it has no backup{advice}")
-    age = (home.status.since if is_down else now) - backup.at
-    if obstacle := next(_check_data(view, service, slot, backup, age), ""):
+    if backup:
+        from_backup = _forecast_copy(view, service, home, backup, now)
+    else:
+        from_backup = Forecast(f"it has no backup{_advise_backup(service, slot, home)}")
+    if not has_mirror:
+        return from_backup
+    copy = find_mirror_copy(view, (service.name, slot))
+    if mirror is None or copy is None:
+        from_mirror = Forecast("its mirror has no copy")
+    else:
+        from_mirror = _forecast_copy(view, service, home, copy, now)
+        # A backup takes far longer, which the writes of one round do not make up for.
+        is_outdated = backup is not None and mirror.is_late(backup.at)
+        if not (from_mirror.obstacle or is_outdated):
+            return from_mirror
+    return from_mirror if from_backup.obstacle else from_backup
+
+
+def _advise_backup(service: Service, slot: int, home: Node) -> str:
+    is_down = home.status.state is NodeState.DOWN
+    return "" if is_down else f": run `swarmd volume backup {service.name}.{slot}`"
+
+
+def _forecast_copy(
+    view: View, service: Service, home: Node, copy: Backup, now: Timestamp
+) -> Forecast:
+    is_down, slot = home.status.state is NodeState.DOWN, copy.slot
+    age = (home.status.since if is_down else now) - copy.at
+    if obstacle := next(_check_data(view, service, slot, copy, age), ""):
         return Forecast(obstacle)
-    if gap := _find_gap(view, service, slot, home, backup):
-        return Forecast(f"{gap}{advice}")
+    if gap := _find_gap(view, service, slot, home, copy):
+        return Forecast(gap if copy.is_mirror else gap + _advise_backup(service, slot, home))
     if home.feature_level < FAILOVER_LEVEL:
         return Forecast(f"{name_of(home)} runs an older swarmd: upgrade it")
     check = _check_dead_home if is_down else _check_other_nodes
-    if obstacle := next(check(view, service, slot, home), ""):
+    obstacles = chain(check(view, service, slot, home), _check_mirror_node(view, service, copy))
+    if obstacle := next(obstacles, ""):
         return Forecast(obstacle, lacks_nodes=not is_down)
-    lease = find_fence(view, service, slot, home) if is_down else None
-    delay = (lease or _compute_lease(view, service, slot)).kill_after + LEASE_MARGIN
+    lease = _compute_lease(view, service, slot, copy)
+    if is_down:
+        record = view.failovers()[home_label(service.name, slot)]
+        assert record.lease is not None
+        has_lost_mirror = record.is_for_mirror and not copy.is_mirror
+        if not (has_lost_mirror and lease.kill_after > record.lease.kill_after):
+            lease = record.lease
+    delay = lease.kill_after + LEASE_MARGIN
     if is_down and _has_vacated(view, service, slot, home):
         delay = max(delay, _REBOOT_DELAY)
-    return Forecast(backup=backup, delay=delay)
+    return Forecast(backup=copy, delay=delay)
+
+
+def _check_mirror_node(view: View, service: Service, copy: Backup) -> Iterator[str]:
+    """Why the slot could not start where its mirror's copy is."""
+    mirror = view.mirrors().get(home_label(service.name, copy.slot))
+    if copy.is_mirror and mirror and mirror.copy:
+        node = view.nodes()[mirror.copy.node_id]
+        if why := absence(node) or refusal(view, service, copy.slot, node):
+            yield f"{name_of(node)}, which has its mirror, {why}"
 
 
 def _check_data(view: View, service: Service, slot: int, backup: Backup, age: int) -> Iterator[str]:
@@ -209,15 +262,19 @@ def _check_data(view: View, service: Service, slot: int, backup: Backup, age: in
     if home_label(service.name, slot) in view.losses() or doubt(view, service, slot):
         yield "its data is lost or in doubt: settle that first"
     if age > (limit := failover_max_loss(labels) or 0):
+        remedy = "see why it is late" if backup.is_mirror else "back up more often"
         yield (
-            f"its last backup lacks more than the {duration_text(limit)} of --failover-max-loss: "
-            "back up more often, or raise that limit"
+            f"its {'mirror' if backup.is_mirror else 'last backup'} lacks more than the "
+            f"{duration_text(limit)} of --failover-max-loss: {remedy}, or raise that limit"
         )
     if backup.mode is Mode.DUMP and not value(labels, RESTORE_COMMAND):
         yield "nothing says how to load its dump: set --restore-command"
     for member in sharers(view, service, slot):
         spec = view.spec(member)
-        yield from describe_unsaved_mounts(spec, is_owner=member is service)
+        if backup.is_mirror:
+            yield from describe_unmirrored_mounts(spec)
+        else:
+            yield from describe_unsaved_mounts(spec, is_owner=member is service)
         is_on_host = any(network.target == "host" for network in spec.task_template.networks)
         if is_on_host or options_of(spec).network_of:
             yield f"{member.name} cannot be fenced: give it a network of its own"
@@ -225,7 +282,7 @@ def _check_data(view: View, service: Service, slot: int, backup: Backup, age: in
 
 def _find_gap(view: View, service: Service, slot: int, home: Node, backup: Backup) -> str:
     """Why the backup is not of the data that the slot has now; empty if it is."""
-    for action in (Action.RESTORE, Action.IMPORT):
+    for action in () if backup.is_mirror else (Action.RESTORE, Action.IMPORT):
         change = view.operations().get(operation_id(service.name, slot, action))
         is_later = change and change.phase is Phase.DONE and change.since > backup.at
         if change and is_later and not (change.backup and change.backup.id == backup.id):
@@ -235,7 +292,8 @@ def _find_gap(view: View, service: Service, slot: int, home: Node, backup: Backu
     except PreconditionError:
         return "no backup can save its volumes"
     missing = {volume.name for volume in volumes} - {*backup.filled, *backup.empty}
-    return f"its last backup lacks volume {', '.join(sorted(missing))}" if missing else ""
+    what = "mirror" if backup.is_mirror else "last backup"
+    return f"its {what} lacks volume {', '.join(sorted(missing))}" if missing else ""
 
 
 def _check_other_nodes(view: View, service: Service, slot: int, home: Node) -> Iterator[str]:
@@ -268,10 +326,7 @@ def _check_dead_home(view: View, service: Service, slot: int, home: Node) -> Ite
 def find_fence(view: View, service: Service, slot: int, home: Node) -> Lease | None:
     """The slot's lease, if the home has said that it enforces this very one."""
     record = view.failovers().get(home_label(service.name, slot))
-    if record is None or record.lease is None or record.node_id != home.id:
-        return None
-    is_confirmed = home.description and record.lease.fence_id in home.description.fence_ids
-    return record.lease if is_confirmed else None
+    return record.lease if record and record.is_confirmed_by(home) else None
 
 
 def _has_vacated(view: View, service: Service, slot: int, home: Node) -> bool:
@@ -294,8 +349,9 @@ def record_lost_writes(view: View, restore: Operation) -> Iterator[Change]:
         node_id=source.id,
         volumes=tuple(volume.name for volume in restore.volumes),
         copied_at=restore.backup.at,
-        down_at=source.status.since,
-        fenced_at=lease_end,
+        # A node that was cut off only from the leader may have been mirrored until later.
+        down_at=max(source.status.since, restore.backup.at),
+        fenced_at=max(lease_end, restore.backup.at),
     )
     lost_writes = (*record.lost_writes, writes)
     yield PutFailover(record=replace(record, node_id=NO_NODE, lease=None, lost_writes=lost_writes))

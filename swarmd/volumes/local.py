@@ -1,6 +1,7 @@
 """This node's volumes in an operation: checks them, makes new ones, and switches to those.
 
-The engine cannot rename a volume.  So a switch renames the directories below the volumes' names.
+The engine cannot rename a volume.  So a switch renames the directories below the volumes' names, or
+their links into the pool.
 """
 
 import time
@@ -11,11 +12,13 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, Operation
+from swarmd.model.storage.pool import POOL_NAME, Snapshot
 from swarmd.ports import Timestamp, Volume
 from swarmd.ports.bundle import Ports
+from swarmd.volumes.mirrors.pool import LocalPool, describe_missing_files
 
 #: What stays free on the disk for the node's other work.
-_SPARE_BYTES = 256 << 20
+SPARE_BYTES = 256 << 20
 
 
 class LocalVolumes:
@@ -23,6 +26,7 @@ class LocalVolumes:
 
     def __init__(self, ports: Ports) -> None:
         self._engine, self._files, self._meters = ports.engine, ports.volume_files, ports.meters
+        self._ports = ports
 
     async def _listed(self) -> Mapping[str, Volume]:
         return {one.name: one for one in await self._engine.list_volumes()}
@@ -37,6 +41,8 @@ class LocalVolumes:
             elif operation.has_archive:
                 raise PreconditionError(f"there is no volume {name}: see `swarmd volume ls`")
             if volume is None or await self._files.has_files(volume.path) is None:
+                if volume and volume.link:
+                    raise PreconditionError(describe_missing_files(volume))
                 raise PreconditionError(
                     f"volume {name} is missing: restore it from a backup with "
                     f"`swarmd volume restore {operation.subject}`"
@@ -50,25 +56,43 @@ class LocalVolumes:
         paths = [listed[one.name].path for one in operation.volumes if one.name in listed]
         return sum([await self._files.size(p) for p in paths if await self._files.has_files(p)])
 
-    async def prepare(
-        self, operation: Operation, size_bytes: int, *, may_run: tuple[str, ...] | None
-    ) -> list[str]:
-        """Make an empty volume for each of the slot's, if there is room.  Returns their paths.
+    async def check_unused(self, operation: Operation, *, may_run: tuple[str, ...] | None) -> None:
+        """Raise if a volume that has the name of one of the slot's could not be set aside."""
+        listed = await self._listed()
+        for volume in operation.volumes:
+            if volume.name in listed:
+                _check(listed[volume.name], may_run)
 
-        What an interrupted attempt has left may not have reached the disk whole, so it is removed.
+    async def prepare(
+        self,
+        operation: Operation,
+        size_bytes: int,
+        *,
+        may_run: tuple[str, ...] | None,
+        snapshot: Snapshot | None = None,
+    ) -> list[str]:
+        """Make a new volume for each of the slot's, if there is room.  Returns their paths.
+
+        They are empty, or have the files of a snapshot.  What an interrupted attempt has left may
+        not have reached the disk whole, so it is removed.
         """
-        listed, paths = await self._listed(), []
-        for one in operation.volumes:
-            if one.name in listed:
-                _check(listed[one.name], may_run)
-            name = operation.incoming(one.name)
+        await self.check_unused(operation, may_run=may_run)
+        pool = await LocalPool.find(self._ports) if operation.is_pooled else None
+        incoming = {}
+        for volume in operation.volumes:
+            name = operation.incoming(volume.name)
             await self._engine.remove_volume(name)
             made = await self._engine.create_volume(name, {OPERATION_LABEL: operation.run})
             if await self._files.has_files(made.path) is None:
                 raise PreconditionError(
                     f"swarmd does not see {made.path}: run it on the engine's host, outside any container"
                 )
-            paths.append(made.path)
+            incoming[volume.name] = made
+        paths = [made.path for made in incoming.values()]
+        if snapshot:
+            return await (await LocalPool.open(self._ports)).place(operation, incoming, snapshot)
+        if pool and paths:
+            paths = await pool.place(operation, incoming)
         if paths:
             await self.check_room(paths[0], size_bytes)
         return paths
@@ -76,10 +100,11 @@ class LocalVolumes:
     async def check_room(self, path: str, size_bytes: int) -> None:
         """Raise unless so many more bytes fit into the volume at `path`."""
         space = await self._meters.disk(path)
-        free, needed = space.total_bytes - space.used_bytes, size_bytes + _SPARE_BYTES
+        free, needed = space.total_bytes - space.used_bytes, size_bytes + SPARE_BYTES
         if free < needed:
+            place = "in the pool" if f"/{POOL_NAME}/" in path else "on the engine's disk"
             raise PreconditionError(
-                f"the data needs {size_text(size_bytes)} and a reserve of {size_text(_SPARE_BYTES)}, and on the engine's disk "
+                f"the data needs {size_text(size_bytes)} and a reserve of {size_text(SPARE_BYTES)}, and {place} "
                 f"{size_text(free)} are free: make room. `swarmd volume ls --orphans` may help"
             )
 
@@ -125,6 +150,8 @@ class LocalVolumes:
         for one, new in zip(operation.volumes, incoming, strict=True):
             before = _make_kept_name(operation, one.name)
             has_files = await self._files.has_files(new.path)
+            if has_files is None and new.link:
+                raise PreconditionError(describe_missing_files(new))
             # A dump has nothing of a volume that it left empty.  One that came as files is marked.
             is_restored = not operation.reads_dump or await self._files.is_marked(new.path)
             is_old_copy = operation.source != operation.node_id
@@ -133,12 +160,12 @@ class LocalVolumes:
                     one.name, one.labels
                 )
                 _check(live, None)
-                if await self._files.has_files(live.path):
+                if live.link or await self._files.has_files(live.path):
                     keeper = listed.get(before) or await self._engine.create_volume(before, {})
-                    renames.append((live.path, keeper.path))
+                    renames.append((live.mountpoint, keeper.mountpoint))
                     kept.append(before)
-                renames.append((new.path, live.path))
-                await self._files.mark(live.path)
+                renames.append((new.mountpoint, live.mountpoint))
+                await self._files.mark(new.path if new.link else live.mountpoint)
             kept += [before] if before in listed and before not in kept else []
         await self._files.rename(renames)
         return tuple(kept)

@@ -1,4 +1,4 @@
-"""The leader's loop around `schedule`, `failover` and `phases`, and its answers to the nodes."""
+"""The leader's loop around `schedule`, `mirrors.plan`, `failover` and `phases`, and its answers to the nodes."""
 
 import asyncio
 import logging
@@ -8,7 +8,7 @@ from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import log_bug
 from swarmd.model.ids import NodeID, RequestID
-from swarmd.model.settings import failover_max_loss
+from swarmd.model.settings import failover_max_loss, home_service, mirror_interval
 from swarmd.model.spec import SECOND
 from swarmd.ports import Crypto, Peer, Seconds, Timestamp
 from swarmd.store.apply import Touched, touches
@@ -17,6 +17,7 @@ from swarmd.store.sequencer import Write, nothing
 from swarmd.store.store import Store
 from swarmd.store.view import View
 from swarmd.volumes.failover import plan_failovers
+from swarmd.volumes.mirrors.plan import Round, accept_round, plan_mirrors
 from swarmd.volumes.orders import Report, accepted, order_for
 from swarmd.volumes.phases import advance
 from swarmd.volumes.schedule import due
@@ -63,7 +64,7 @@ class Operations:
         if (
             touches(touched, Kind.OPERATION)
             or touches(touched, Kind.CLUSTER)
-            or (touched and _concerns_failovers(self._store.glance(), touched))
+            or any(_concerns_copies(self._store.glance(), change) for change in touched or ())
         ):
             self._due_at = 0
         if not self._due_at or self._store.glance().open_operations():
@@ -78,6 +79,9 @@ class Operations:
             if due(self._store.view(), now):
                 await self._write(due)
             self._due_at = (now // _MINUTE + 1) * _MINUTE
+            if plan_mirrors(self._store.view(), now):
+                self._due_at = 0
+                await self._write(plan_mirrors)
             await self._fail_over(now)
 
     async def _fail_over(self, now: Timestamp) -> None:
@@ -117,9 +121,24 @@ class Operations:
         await self._write(decide)
         return b""
 
+    async def report_round(self, peer: Peer, payload: bytes) -> bytes:
+        """Round → empty, once committed."""
+        report, arrived_at = unpack(payload, Round), self._store.now()
+        await self._write(lambda view, _: accept_round(view, peer.node_id, report, arrived_at))
+        return b""
 
-def _concerns_failovers(view: View, touched: Sequence[Touched]) -> bool:
-    if view.failovers():
-        return any(change.kind in (Kind.NODE, Kind.SERVICE, Kind.LOSS) for change in touched)
-    services = (view.service(change.id) for change in touched if change.kind is Kind.SERVICE)
-    return any(service and failover_max_loss(view.spec(service).labels) for service in services)
+
+def _concerns_copies(view: View, change: Touched) -> bool:
+    """Whether a mirror or a fail-over may have to change.  Most rounds of a mirror change neither."""
+    if change.kind is Kind.MIRROR:
+        mirror, failover = view.mirrors().get(change.id), view.failovers().get(change.id)
+        lacks_lease = failover and not (failover.lease and failover.is_for_mirror)
+        return bool(lacks_lease or (mirror and mirror.needs_move))
+    if view.failovers() or view.mirrors():
+        return change.kind in (Kind.NODE, Kind.SERVICE, Kind.LOSS)
+    if change.kind is Kind.NODE and (node := view.node(NodeID(change.id))):
+        services = [view.service_named(home_service(label)) for label in node.spec.labels]
+    else:
+        services = [view.service(change.id) if change.kind is Kind.SERVICE else None]
+    labels = (view.spec(service).labels for service in services if service)
+    return any(failover_max_loss(own) or mirror_interval(own) for own in labels)

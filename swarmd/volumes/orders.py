@@ -103,6 +103,8 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
         raise NotPermittedError("this node has no such work")
     if operation.phase is Phase.SWITCHING or operation.has_archive:
         return Order()
+    if operation.reads_mirror or operation.is_in_place:
+        return Order()
     if operation.action is Action.MOVE:
         if (source := view.node(operation.source)) is None:
             raise PreconditionError("the slot's home was removed from the swarm")
@@ -190,6 +192,7 @@ def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequen
             filled=tuple(one.name for one in operation.volumes if one.name in made.filled),
             empty=empty if level_of(view.cluster) >= FAILOVER_LEVEL else (),
             former_names=operation.backup.former_names if operation.backup else {},
+            is_snapshot=operation.uses_snapshots,
         )
         changed = msgspec.structs.replace(changed, backup=backup)
         if operation.mode is Mode.DUMP and (why := describe_outdated_node(view, operation, node)):

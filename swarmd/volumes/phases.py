@@ -50,6 +50,7 @@ from swarmd.store.view import View
 from swarmd.volumes import scratch
 from swarmd.volumes.archive_requests import check_unmounted
 from swarmd.volumes.failover import record_lost_writes
+from swarmd.volumes.mirrors.plan import restart_mirror
 from swarmd.volumes.requests import WaitError, planned, queued, sharer_names, volumes_for
 from swarmd.volumes.slots import (
     absence,
@@ -170,7 +171,8 @@ def _begun(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
         is_alike = other.is_requested and other.action is operation.action
         is_near = {other.node_id, other.source} & {operation.node_id, operation.source} - {""}
         # A client sets the pace of an archive, so no other service waits for one.
-        if other.has_archive:
+        # A mirror's copy is restored within a second, while clients wait.
+        if other.has_archive or operation.reads_mirror:
             continue
         runs_command = other.mode is Mode.DUMP or other.phase is Phase.LOADING
         if runs_command and now - other.since >= _COMMAND_WAIT_LIMIT:
@@ -300,6 +302,7 @@ def _next(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
         yield from _stop(view, operation, find_slot(view, operation.subject)[0], now)
     elif operation.phase is Phase.SWITCHING:
         yield from record_lost_writes(view, operation)
+        yield from restart_mirror(view, operation, now)
         yield from _rehome(view, operation, now)
     replaces_backup = operation.action is Action.BACKUP and operation.allows_empty
     if phase is Phase.DONE and (operation.action is Action.RESTORE or replaces_backup):

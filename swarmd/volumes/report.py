@@ -182,11 +182,15 @@ class VolumeReports:
             for volume in await self._engine.list_volumes()
             if not (volume.target and self._files and await was_named(self._files, volume))
         ]
-        sizes: Mapping[str, int] = {}
+        sizes: dict[str, int] = {}
         if with_sizes and volumes:
-            with contextlib.suppress(EngineError, TimeoutError):  # the list shows that they lack
+            with contextlib.suppress(SwarmError, OSError):  # the list shows that they lack
                 async with asyncio.timeout(MEASURE_S), self._measuring:
-                    sizes = await self._engine.volume_sizes()
+                    sizes = dict(await self._engine.volume_sizes())
+                    for volume in volumes:  # the engine measures only the link
+                        if volume.link and self._files:
+                            sizes.pop(volume.name, None)
+                            sizes[volume.name] = await self._files.size(volume.path)
         return [
             msgspec.structs.replace(one, labels={}, size_bytes=sizes.get(one.name))
             for one in volumes

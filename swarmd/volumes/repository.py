@@ -34,7 +34,9 @@ _QUOTED = re.compile(r"""(["'])(.*)\1""")
 _MODE = "mode="
 #: The tag of a dump that has a second snapshot.
 WITH_FILES_TAG = "with-files"
-#: Tags of that snapshot: the id of its dump, and each of its volumes.
+#: The tag of a live backup that has read a snapshot of its volumes.
+SNAPSHOT_TAG = "snapshot"
+#: Tags of a dump's second snapshot: the id of its dump, and each of its volumes.
 _DUMP, _VOLUME = "dump=", "volume="
 #: The `host` of the snapshots of the swarm's state.
 _STATE_HOST = "swarm"
@@ -149,7 +151,14 @@ def backups_among(snapshots: Sequence[Snapshot], service: str) -> Iterator[Backu
         mode = next((mode for mode in Mode if f"{_MODE}{mode}" in one.tags), None)
         if mode and one.host == host_of(service, slot) and SNAPSHOT_ID.fullmatch(one.id):
             size = _read_size(one) + (_read_size(files[one.id]) if one.id in files else 0)
-            yield Backup(id=one.id, mode=mode, slot=slot, at=one.at, size_bytes=size)
+            yield Backup(
+                id=one.id,
+                mode=mode,
+                slot=slot,
+                at=one.at,
+                size_bytes=size,
+                is_snapshot=SNAPSHOT_TAG in one.tags,
+            )
 
 
 def list_backups_until(snapshots: Sequence[Snapshot], service: str, last_id: str) -> list[Backup]:

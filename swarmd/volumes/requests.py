@@ -10,9 +10,16 @@ from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
 from swarmd.model.features import DUMP_FILES_LEVEL
 from swarmd.model.ids import NO_NODE
-from swarmd.model.node import Node, NodeState
+from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.service import Service
-from swarmd.model.settings import BACKUP_COMMAND, BACKUP_MODE, RESTORE_COMMAND, home_label, value
+from swarmd.model.settings import (
+    BACKUP_COMMAND,
+    BACKUP_MODE,
+    RESTORE_COMMAND,
+    home_label,
+    mirror_interval,
+    value,
+)
 from swarmd.model.storage.coverage import describe_unloadable_dump
 from swarmd.model.storage.operation import (
     KEPT_SUFFIX,
@@ -26,6 +33,7 @@ from swarmd.model.storage.operation import (
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.find import find_node
+from swarmd.store.losses import find_mirror_copy
 from swarmd.store.view import View
 from swarmd.volumes import archive_requests, scratch
 from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
@@ -62,6 +70,7 @@ class Request(
     undeployed: bool = False
     constraints: tuple[str, ...] = ()
     after: dict[str, str] = {}
+    mirror: bool = False
 
 
 def queued(
@@ -99,7 +108,11 @@ def requested(view: View, request: Request, run: str, now: Timestamp) -> Operati
         is_for_lost_home=request.if_lost,
         node_id=find_node(view, request.node).id if request.node else NO_NODE,
     )
-    if request.backup or request.action is Action.RESTORE:
+    if request.mirror:
+        if request.backup or request.action is not Action.RESTORE:
+            raise InvalidArgumentError("only a restore takes the mirror's copy, and then no backup")
+        operation = msgspec.structs.replace(operation, uses_snapshots=True)
+    elif request.backup or request.action is Action.RESTORE:
         operation = msgspec.structs.replace(operation, backup=_backup(request, slot))
     if request.node and request.action not in (Action.MOVE, Action.RESTORE):
         raise InvalidArgumentError(f"the {operation.title} runs on the slot's home: name no node")
@@ -157,7 +170,18 @@ def _plan_archive(view: View, operation: Operation) -> Operation:
     names = (
         () if operation.is_unmounted else sharer_names(view, *find_slot(view, operation.subject))
     )
-    return msgspec.structs.replace(operation, source=home.id if home else NO_NODE, sharers=names)
+    service = None if operation.is_unmounted else view.service_named(operation.service)
+    return msgspec.structs.replace(
+        operation,
+        source=home.id if home else NO_NODE,
+        sharers=names,
+        is_pooled=service is not None and _is_pooled(view, operation, service),
+    )
+
+
+def _is_pooled(view: View, operation: Operation, service: Service) -> bool:
+    replaces_data = operation.action in (Action.MOVE, Action.RESTORE, Action.IMPORT)
+    return replaces_data and mirror_interval(view.spec(service).labels) is not None
 
 
 def _backup(request: Request, slot: int) -> Backup:
@@ -180,7 +204,9 @@ def planned(view: View, operation: Operation) -> Operation:
     if operation.has_archive:
         return _plan_archive(view, operation)
     service, slot = find_slot(view, operation.subject)
-    if operation.action is not Action.MOVE and not location_of(view):
+    if operation.reads_mirror:
+        operation = _plan_mirror_restore(view, operation)
+    elif operation.action is not Action.MOVE and not location_of(view):
         raise PreconditionError(NO_REPOSITORY)
     home = _home(view, operation, service)
     node = _node(view, operation, service, home)
@@ -191,6 +217,7 @@ def planned(view: View, operation: Operation) -> Operation:
         node_id=node.id,
         mode=mode,
         sharers=sharer_names(view, service, slot),
+        is_pooled=_is_pooled(view, operation, service),
     )
     if mode is Mode.DUMP:
         running = [t for t in tasks_in(view, service, slot) if t.is_wanted and t.is_running]
@@ -203,7 +230,42 @@ def planned(view: View, operation: Operation) -> Operation:
         raise WaitError(why)
     if operation.reads_dump and (why := describe_outdated_node(view, operation, node)):
         raise PreconditionError(why)
-    return msgspec.structs.replace(operation, volumes=volumes)
+    return _use_snapshots(view, msgspec.structs.replace(operation, volumes=volumes), service)
+
+
+def _plan_mirror_restore(view: View, operation: Operation) -> Operation:
+    slot = operation.service, operation.slot
+    mirror = view.mirrors().get(home_label(*slot))
+    node = view.node(mirror.copy.node_id) if mirror and mirror.copy else None
+    if node is None:
+        raise PreconditionError(f"no mirror has a copy of {operation.subject}: restore a backup")
+    if operation.node_id not in (NO_NODE, node.id):
+        raise PreconditionError(
+            f"the mirror's copy is on {name_of(node)}: restore it there, and then move the slot"
+        )
+    return msgspec.structs.replace(operation, node_id=node.id, backup=find_mirror_copy(view, slot))
+
+
+def _use_snapshots(view: View, operation: Operation, service: Service) -> Operation:
+    """Where the mirror has shown that the home can take a snapshot of these volumes."""
+    mirror = view.mirrors().get(home_label(operation.service, operation.slot))
+    copied = mirror.copy.volumes if mirror and mirror.copy else ()
+    missing = [volume.name for volume in operation.volumes if volume.name not in copied]
+    if operation.reads_mirror and missing:
+        raise PreconditionError(
+            f"the mirror's copy lacks volume {', '.join(missing)}: restore a backup, or unmount it"
+        )
+    if mirror is None or missing or mirror.needs_move or mirror.source != operation.source:
+        return operation
+    node = view.nodes()[operation.node_id]
+    if operation.action is Action.MOVE and not operation.is_in_place:
+        is_possible = operation.is_pooled and node.pool is PoolState.READY and bool(copied)
+        return msgspec.structs.replace(operation, uses_snapshots=is_possible)
+    if operation.mode is Mode.STOPPED and view.spec(service).labels.get(BACKUP_MODE):
+        return operation  # the user wants the files of a database that was shut down
+    if operation.mode in (Mode.STOPPED, Mode.LIVE):
+        return msgspec.structs.replace(operation, mode=Mode.LIVE, uses_snapshots=True)
+    return operation
 
 
 def describe_outdated_node(view: View, operation: Operation, node: Node) -> str:
@@ -268,7 +330,7 @@ def _node(view: View, operation: Operation, service: Service, home: Node | None)
     node = node or best_node(view, service, operation.slot, home)
     if node is None:
         raise WaitError(f"no other node can run {subject}: name one to see why")
-    if node is home and is_move:
+    if node is home and is_move and not node.pool:
         raise PreconditionError(f"{subject} is on {name_of(node)} already")
     if why := absence(node) or (
         "" if node is home else refusal(view, service, operation.slot, node)
@@ -294,7 +356,7 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
     if is_dump and (why := describe_unloadable_dump(view.spec(service))):
         raise PreconditionError(why)
     nodes = filter(None, (view.node(operation.node_id), view.node(operation.source)))
-    uses_backup = action is not Action.MOVE
+    uses_backup = action is not Action.MOVE or operation.is_in_place
     here, *there = (
         slot_volumes(view, service, slot, node, writable_only=uses_backup, skip_binds=uses_backup)
         for node in nodes

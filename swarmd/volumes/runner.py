@@ -27,6 +27,7 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.volumes.local import LocalVolumes
+from swarmd.volumes.mirrors.keeper import MirrorKeeper
 from swarmd.volumes.orders import Order
 from swarmd.volumes.steps import Step
 from swarmd.volumes.transfer import Transfers
@@ -62,6 +63,13 @@ class Runner:
         #: None before the first session
         self._told: Sequence[Operation] | None = None
         self.transfers = Transfers(ports, peers, lambda: self._told or ())
+        self.mirrors = MirrorKeeper(ports, node_id, peers, ask_leader)
+        #: by a connection's purpose: the permission that its peer needs, and what serves it
+        self.streams = {
+            methods.VOLUME: (methods.COPY_VOLUME, self.transfers.serve),
+            methods.SNAPSHOT: (methods.COPY_VOLUME, self.mirrors.serve),
+            methods.ARCHIVE: (methods.COPY_ARCHIVE, self.transfers.archives.serve),
+        }
         self._bell, self._untidy = Bell(), Bell()
         #: the operations whose first phase this process has completed
         self._prepared: set[str] = set()
@@ -137,7 +145,7 @@ class Runner:
             return _RESTARTED
         while True:
             try:
-                await convert_bugs(self._attempt(step), SwarmError, SwarmError, OSError)
+                await convert_bugs(self._attempt(operation, step), SwarmError, SwarmError, OSError)
             except (SwarmError, OSError) as error:
                 why = str(error) or type(error).__name__
             else:
@@ -147,11 +155,19 @@ class Runner:
             step.update(error=why)  # the leader shows it, and keeps holding the slot
             await asyncio.sleep(_TIDY_AGAIN_S)
 
-    async def _attempt(self, step: Step) -> None:
+    async def _attempt(self, operation: Operation, step: Step) -> None:
         order = await self._order(step)
         for pulls in order.images:
             await self._fetch_image(pulls)
-        await step.run(order)
+        if operation.phase is Phase.SWITCHING:
+            async with self.mirrors.rearranging:
+                await step.run(order)
+        elif operation.uses_snapshots and operation.action is not Action.BACKUP:
+            await self.mirrors.fill_volumes(
+                operation, order.source_address, lambda done: step.update(done_bytes=done)
+            )
+        else:
+            await step.run(order)
 
     async def _fetch_image(self, pulls: Sequence[Pull]) -> None:
         """Raises PreconditionError if none of the pulls brings it."""

@@ -15,7 +15,7 @@ from swarmd.model.autoscale import scaled
 from swarmd.model.container_options import options_of
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import TaskID
-from swarmd.model.node import Node, NodeState
+from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP_COMMAND, home_label, home_service, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
@@ -264,22 +264,32 @@ def refusal(view: View, service: Service, slot: int, node: Node) -> str:
 
 
 def best_node(view: View, service: Service, slot: int, home: Node | None) -> Node | None:
-    """A new home for the slot: the successor of a lost host; else the one with least data.
+    """The first of `list_new_homes`."""
+    return next(list_new_homes(view, service, slot, home), None)
+
+
+def list_new_homes(view: View, service: Service, slot: int, home: Node | None) -> Iterator[Node]:
+    """The nodes that could take the slot: its mirror's, a lost host's successor, those with least data.
 
     A move prefers a node with other data of the project, so that a drain keeps that together.
     """
+    mirror = view.mirrors().get(home_label(service.name, slot))
+    targets = [other.target for other in view.mirrors().values()]
     refuses = _refusals(view, service, slot, None)
     coming = [one.node_id for one in view.open_operations().values()]
     lost_name = home.hostname if home and home.status.state is NodeState.DOWN else None
     project = find_project_homes(view, service) if lost_name is None and home else set()
 
-    def rank(node: Node) -> tuple[bool, int, int, str]:
+    def rank(node: Node) -> tuple[bool, bool, bool, int, int, str]:
         slots = sum(map(bool, map(home_service, node.spec.labels))) + coming.count(node.id)
         is_preferred = node.hostname == lost_name or node.id in project
-        return not is_preferred, slots, view.usage(node.id).active, node.id
+        has_copy = bool(mirror and mirror.copy and mirror.copy.node_id == node.id)
+        lacks_pool = mirror is not None and node.pool is not PoolState.READY
+        load = slots + targets.count(node.id)
+        return not has_copy, lacks_pool, not is_preferred, load, view.usage(node.id).active, node.id
 
     others = (node for node in view.nodes().values() if node is not home and not absence(node))
-    return next((node for node in sorted(others, key=rank) if not refuses(node)), None)
+    return (node for node in sorted(others, key=rank) if not refuses(node))
 
 
 def assume_moved(view: View, targets: Mapping[str, str]) -> View:

@@ -12,8 +12,10 @@ from swarmd.model.cluster import HOUR
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase, operation_id
 from swarmd.ports import Timestamp
+from swarmd.store.losses import find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes.repository import last_good, location_of
 from swarmd.volumes.slots import bound_slots, describe_unsaved_data, follows_schedule, slot_volumes
@@ -51,6 +53,22 @@ class ShownBackup(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
     time: str
     mode: Mode
     size_bytes: int
+    #: present only for a live one that has read a snapshot
+    is_snapshot: bool | msgspec.UnsetType = msgspec.UNSET
+
+
+class ShownMirror(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
+    """A mirror as the API returns it (docs/api.md)."""
+
+    slot: str
+    #: the hostname of the node with the copy, or else of the one that is to get it
+    node: str
+    #: of the copy; empty if there is none
+    time: str
+    #: no backup is newer
+    is_newest: bool
+    #: one line on its state
+    text: str
 
 
 class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
@@ -90,6 +108,23 @@ def shown_backup(service: str, backup: Backup) -> ShownBackup:
         time=rfc3339(backup.at),
         mode=backup.mode,
         size_bytes=backup.size_bytes,
+        is_snapshot=backup.is_snapshot or msgspec.UNSET,
+    )
+
+
+def shown_mirror(view: View, mirror: Mirror, now: Timestamp) -> ShownMirror:
+    """Describe a mirror."""
+    copy, newest = mirror.copy, find_newest_copy(view, (mirror.service, mirror.slot))
+    node = view.node(copy.node_id if copy else mirror.target)
+    state = "late" if copy else "no copy yet"
+    return ShownMirror(
+        slot=mirror.subject,
+        node=node.hostname if node else "",
+        time=rfc3339(copy.at) if copy else "",
+        is_newest=newest is not None and newest.is_mirror,
+        text=f"{state}: see `swarmd service explain {mirror.service}`"
+        if mirror.is_late(now)
+        else f"copied every {duration_text(mirror.interval)}",
     )
 
 
@@ -126,6 +161,8 @@ def status_text(operation: Operation) -> str:
     if operation.problem:
         return f"{'failed' if phase is Phase.FAILED else 'waiting'}: {operation.problem}"
     text = _DOING.get((operation.action, phase)) or _PHASES.get(phase) or phase.value
+    if phase is Phase.ONLINE and operation.reads_mirror:
+        return "taking the mirror's copy"
     if phase is Phase.ONLINE and operation.mode is Mode.STOPPED and not operation.has_archive:
         return "opening the repository"
     if not (done and operation.is_under_way):
@@ -185,7 +222,8 @@ def data_lines(view: View, service: str, now: Timestamp) -> tuple[str, ...]:
             lines.setdefault(one.id, f"{one.title}: {status_text(one)}")
         elif one.action is Action.BACKUP and (backup := last_good(view, one)):
             when = f"{rfc3339(backup.at)[:19]}Z"
-            lines[f"{one.id}/good"] = f"the last good {one.title} is from {when} ({backup.mode})"
+            mode = "snapshot" if backup.is_snapshot else backup.mode
+            lines[f"{one.id}/good"] = f"the last good {one.title} is from {when} ({mode})"
         elif one.phase is Phase.DONE and one.warnings:
             lines[one.id] = f"the last {one.title} warned: {'; '.join(one.warnings)}"
     found = view.service_named(service)

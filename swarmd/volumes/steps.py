@@ -23,8 +23,10 @@ from swarmd.ports.bundle import Ports
 from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
 from swarmd.volumes import archives
 from swarmd.volumes.local import LocalVolumes
+from swarmd.volumes.mirrors.pool import LocalPool, check_move_in_place
 from swarmd.volumes.orders import Order, Report
 from swarmd.volumes.repository import (
+    SNAPSHOT_TAG,
     WITH_FILES_TAG,
     backups_among,
     find_files,
@@ -57,7 +59,7 @@ class Step:
     ) -> None:
         self._operation, self._transfers, self._export = operation, transfers, export
         self._archive, self._files, self._clock = ports.archive, ports.volume_files, ports.clock
-        self._local = LocalVolumes(ports)
+        self._ports, self._local = ports, LocalVolumes(ports)
         self.report = Report(id=operation.id, run=operation.run, phase=operation.phase)
 
     def update(self, **fields: object) -> None:
@@ -78,6 +80,8 @@ class Step:
             await self._import_archive()
         elif operation.action is Action.EXPORT:
             await self._export_archive()
+        elif operation.is_in_place:
+            await self._move_in_place()
         elif repository is None:
             await self._move(order.source_address)
         elif operation.action is Action.BACKUP:
@@ -108,6 +112,20 @@ class Step:
                 await self._transfers.receive(move, address, ask, path, self._progress())
             if is_final or self._clock.monotonic() - began < _SHORT_S:
                 return
+
+    async def _move_in_place(self) -> None:
+        """Copy the volumes into the pool of their home, or out of it."""
+        move, is_final = self._operation, self._operation.phase is Phase.OFFLINE
+        volumes = await self._local.own(move, may_run=None if is_final else move.task_prefixes)
+        if is_final:
+            paths = [volume.path for volume in await self._local.incoming(move)]
+        else:
+            await check_move_in_place(self._ports, move, volumes)
+            size = await self._local.size(move)
+            self.update(total_bytes=size)
+            paths = await self._local.prepare(move, size, may_run=move.task_prefixes)
+        for volume, path in zip(volumes, paths, strict=True):
+            await self._files.copy(volume.path, path, self._progress(), is_live=not is_final)
 
     async def _import_archive(self) -> None:
         operation = self._operation
@@ -164,7 +182,14 @@ class Step:
         tags = tags_of(backup.mode, order.stack, self.report.total_bytes or backup.total_bytes)
         others = self._select_undumped(paths, order) if backup.mode is Mode.DUMP else {}
         tags += [WITH_FILES_TAG] if others else []
-        made = await self._archive.save(repository, content, self._progress(), host=host, tags=tags)
+        async with contextlib.AsyncExitStack() as stack:
+            if backup.uses_snapshots:
+                pool = await LocalPool.open(self._ports)
+                volumes = await self._local.own(backup, may_run=("",))
+                content = await stack.enter_async_context(pool.freeze(backup.subject, volumes))
+                tags.append(SNAPSHOT_TAG)
+            progress = self._progress()
+            made = await self._archive.save(repository, content, progress, host=host, tags=tags)
         # After the dump, so that no row in it names an upload that came too late for the backup.
         size = made.size_bytes + (await self._save_files(repository, made, others) if others else 0)
         for path in paths:

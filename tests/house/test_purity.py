@@ -50,7 +50,7 @@ IO = {
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files",
     "cli.commands.swarm": "flags",
-    "cli.commands.volume": "copy",
+    "cli.commands.volume": "copy pool",
     "cli.plan": "backup_client run",
     "client": "duplex files http https managers operations planned polling progress remembered ssh",
     "console": "access assets client feed main planner server stacks terminal volumes",
@@ -78,7 +78,7 @@ IO = {
     "linux": (
         "trees background clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
         "netlink nft_batch nft_sockets nftables patching port_users programs restic rtnetlink thread "
-        "exec_guard tar task_probes volume_files"
+        "exec_guard peer_socket pool pool_setup tar task_probes volume_files"
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "
@@ -102,6 +102,7 @@ IO = {
     "store": "store",
     "usage": "collector",
     "volumes": "archives catalog local loop report runner transfer",
+    "volumes.mirrors": "keeper pool streams",
     "volumes.take_over": "installation runner",
 }
 

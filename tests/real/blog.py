@@ -110,13 +110,13 @@ class Blog:
             assert pages.list_missing_lines(shown, printed) == [], command
         self.followed.append(heading)
 
-    def run(self, command: str, *, host: int = 1, status: int = 0) -> str:
+    def run(self, command: str, *, host: int = 1, status: int | None = 0) -> str:
         """The output of a command in the project's folder.  Hosts have the page's names."""
         typed = re.sub(r"\bhost(\d)\b", lambda match: self.swarm.host(int(match[1])), command)
         typed = f"export DOCKER_CONFIG={self._folder}/docker; {typed}"
         printed, actual = pages.run_in_shell(self.swarm, host, typed, self.project, 4 * COMMAND_S)
         print(f"host{host}# {command}\n{printed}")  # noqa: T201 - for a failure
-        assert actual == status, f"{command}\n{printed}\n{self.swarm.logs()}"
+        assert status in (None, actual), f"{command}\n{printed}\n{self.swarm.logs()}"
         return printed
 
     def _push(self, image: oci.Image, name: str) -> None:

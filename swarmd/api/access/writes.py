@@ -45,6 +45,7 @@ from swarmd.model.spec import (
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Action, Operation
+from swarmd.model.storage.volumes import MIRROR
 from swarmd.model.task import Task
 from swarmd.model.user import Caller, UserRole
 from swarmd.ports import Timestamp
@@ -249,7 +250,8 @@ class _Check:
             *admission.name_needs(view, rights, spec),
             *placement.placement_needs(view, spec),
         ]
-        if spec.labels.get(BACKUP):  # the leader runs its commands where the data is
+        # The leader runs commands where the data is, or copies it from there.
+        if spec.labels.get(BACKUP) or spec.labels.get(MIRROR):
             homes = (
                 n for n in view.nodes().values() if spec.name in map(home_service, n.spec.labels)
             )

@@ -28,14 +28,14 @@ from swarmd.model.autoscale import policy_of, scaled
 from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
 from swarmd.model.networking.port_addresses import opened
-from swarmd.model.node import NodeState
+from swarmd.model.node import NodeState, PoolState
 from swarmd.model.routes import ROUTE
 from swarmd.model.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import BACKUP, autoscaled_hint
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.coverage import describe_unsaved_mounts
-from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.model.storage.coverage import describe_unmirrored_mounts, describe_unsaved_mounts
+from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
 from swarmd.model.task import TaskState
 from swarmd.model.task_api import socket_warning
 from swarmd.model.validation.pitfalls import pitfalls
@@ -127,6 +127,21 @@ def _list_limitations(view: View, old: ServiceSpec | None, new: ServiceSpec) -> 
             f"all {new.replicas} replicas of {new.name} run on the node that has its data. To spread "
             "them, keep that data on shared storage, such as an NFS volume"
         )
+
+
+def _describe_mirror(view: View, old: ServiceSpec | None, new: ServiceSpec) -> Iterator[str]:
+    if not new.labels.get(MIRROR):
+        if old and old.labels.get(MIRROR):
+            yield f"{new.name} is no longer mirrored: it has lost the label {MIRROR}"
+        return
+    yield from describe_unmirrored_mounts(new)
+    if sum(node.pool is PoolState.READY for node in view.nodes().values()) < 2:
+        yield (
+            f"{new.name} is not mirrored until two nodes have a pool: run "
+            "`swarmd volume pool create --size SIZE` on each"
+        )
+    if old and not old.labels.get(MIRROR):
+        yield f"each slot of {new.name} stops once, briefly, unless its volumes are in a pool already"
 
 
 def _backups(view: View, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
@@ -246,6 +261,7 @@ async def update(call: Call) -> Response:
     if service:
         warnings += opened(view.spec(service), before.spec if before else spec)
         warnings += _backups(view, stored, before.spec if before else spec)
+        warnings += _describe_mirror(view, stored, before.spec if before else spec)
         warnings += lock_out_warnings(view, view.spec(service), before.spec if before else spec)
         warnings += _sockets(call, stored, before.spec if before else spec)
         warnings += _list_limitations(view, stored, before.spec if before else spec)

@@ -46,7 +46,7 @@ from swarmd.volumes.slots import (
     find_slot,
     split_slot,
 )
-from swarmd.volumes.status import list_unsaved_services, problems, shown
+from swarmd.volumes.status import list_unsaved_services, problems, shown, shown_mirror
 
 
 async def list_operations(call: Call) -> Response:
@@ -69,6 +69,11 @@ async def list_operations(call: Call) -> Response:
         for service in (list_unsaved_services(view) if call.request.flag("unsaved") else ())
         if is_seen(service.name)
     ]
+    mirrors = [
+        shown_mirror(view, mirror, now)
+        for _, mirror in sorted(view.mirrors().items())
+        if is_seen(mirror.service)
+    ]
     return respond.json(
         {
             "Operations": [shown(view, one) for one in operations if is_seen(one.service)],
@@ -76,6 +81,7 @@ async def list_operations(call: Call) -> Response:
             "Losses": [loss for loss in _list_losses(view, now) if is_seen(loss["Service"])],
             "Silent": call.cluster.silent_nodes(),
             "Problems": [text for one, text in problems(view, now) if is_seen(one.service)],
+            **({"Mirrors": mirrors} if mirrors else {}),
             **({"Unsaved": unsaved} if unsaved else {}),
         }
     )

@@ -28,7 +28,7 @@ from swarmd.stacks.stopped import find_stopped_servers
 from swarmd.store.entry import PutOperation
 from swarmd.store.find import find_node
 from swarmd.store.homes import homes_of, whereabouts
-from swarmd.store.losses import find_last_backup, list_stranded_slots
+from swarmd.store.losses import find_newest_copy, list_stranded_slots
 from swarmd.store.view import View
 from swarmd.volumes import archives
 from swarmd.volumes.anonymous import NameOrder
@@ -118,7 +118,7 @@ class VolumeHandlers:
             "UndecidedSlots": [
                 loss.subject
                 for loss in lost
-                if not (loss.is_accepted or find_last_backup(view, (loss.service, loss.slot)))
+                if not (loss.is_accepted or find_newest_copy(view, (loss.service, loss.slot)))
                 if not whereabouts(view, loss.id).heir
             ],
         }

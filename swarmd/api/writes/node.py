@@ -25,7 +25,7 @@ from swarmd.store.entry import Change, Delete, Kind, PutCluster, PutNode, level_
 from swarmd.store.find import find_node
 from swarmd.store.homes import relabelled
 from swarmd.store.losses import (
-    find_last_backup,
+    find_newest_copy,
     list_stranded_slots,
     list_switched_homes,
     record_relabelling,
@@ -119,7 +119,7 @@ def remove(reference: str, *, force: bool) -> Decide:
 def _check_data(view: View, node: Node, now: Timestamp, *, force: bool) -> None:
     """Raises PreconditionError if the node's removal would give up data unasked."""
     slots = list_stranded_slots(view, node)
-    saved = [slot for slot in slots if find_last_backup(view, slot)]
+    saved = [slot for slot in slots if find_newest_copy(view, slot)]
     if saved and level_of(view.cluster) < LOSSES_LEVEL:
         raise PreconditionError(
             f"node {node.id} has data that cannot wait for its restore until all managers are "

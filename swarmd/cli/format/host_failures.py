@@ -73,6 +73,8 @@ def _describe_duration(effect: Json) -> str:
     text = _DURATIONS.get(effect["Outcome"])
     if text is None:
         return f"{effect['Outcome']} after {delay}" if seconds else str(effect["Outcome"])
+    if effect.get("IsMirrored") and effect["Outcome"] == "fails-over":
+        return f"{delay}, then it runs on its mirror"
     return text.format(delay=delay)
 
 
@@ -80,7 +82,8 @@ def _describe_loss(effect: Json) -> str:
     if effect["Paths"]:
         return f"its data in {', '.join(effect['Paths'])}"
     if effect["Loss"] == "since-backup":
-        return f"writes since its backup, {human_duration(effect['BackupAgeSeconds']).lower()} ago"
+        copy = "its mirror's copy" if effect.get("IsMirrored") else "its backup"
+        return f"writes since {copy}, {human_duration(effect['BackupAgeSeconds']).lower()} ago"
     return {"none": "nothing", "all": "all its data: it has no backup"}.get(
         effect["Loss"], str(effect["Loss"])
     )

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from swarmd.compose.convert import StackSpecs
 from swarmd.model.settings import BACKUP, BACKUP_COMMAND, BACKUP_MODE, value
 from swarmd.model.storage.operation import Mode
-from swarmd.model.storage.volumes import SHARED_HOME, Spec
+from swarmd.model.storage.volumes import MIRROR, SHARED_HOME, Spec
 
 
 def describe_backup_stops(specs: StackSpecs, deployed: Mapping[str, Spec]) -> Iterator[str]:
@@ -15,7 +15,8 @@ def describe_backup_stops(specs: StackSpecs, deployed: Mapping[str, Spec]) -> It
     for owner in sorted({owners[name] for name in specs.services} & labels.keys()):
         own = labels[owner]
         is_copied_live = value(own, BACKUP_COMMAND) or value(own, BACKUP_MODE) != Mode.STOPPED
-        if own.get(BACKUP) and not is_copied_live:
+        has_snapshots = own.get(MIRROR) and not own.get(BACKUP_MODE)
+        if own.get(BACKUP) and not (is_copied_live or has_snapshots):
             names = sorted(name for name in owners if owners[name] == owner)
             short_names = ", ".join(name.removeprefix(f"{specs.stack}_") for name in names)
             yield (

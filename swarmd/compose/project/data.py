@@ -26,6 +26,7 @@ from swarmd.model.settings import (
 )
 from swarmd.model.storage.folders import is_folder_volume, is_store
 from swarmd.model.storage.volumes import (
+    MIRROR,
     REPLICA_SUFFIX,
     SHARED_HOME,
     Spec,
@@ -270,7 +271,7 @@ class _Placing:
         is_owner = deployed["Labels"].get(SHARED_HOME) == name
         return (
             not (is_owner or name in self._chosen),  # the owner has to have the label
-            not spec["Labels"].get(BACKUP),
+            not (spec["Labels"].get(BACKUP) or spec["Labels"].get(MIRROR)),
             bool(list_partners(spec)),
             not is_owner,
             not (

@@ -77,6 +77,7 @@ class WorkQueue:
                 case (
                     Kind.CLUSTER
                     | Kind.FAILOVER
+                    | Kind.MIRROR
                     | Kind.NETWORK
                     | Kind.STACK
                     | Kind.STACK_OBJECT

@@ -12,7 +12,7 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.loss import Loss
 from swarmd.ports import Timestamp
 from swarmd.store.homes import homes_of, whereabouts
-from swarmd.store.losses import Slot, find_last_backup, find_left_copies, find_returned_host
+from swarmd.store.losses import Slot, find_left_copies, find_newest_copy, find_returned_host
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
@@ -33,21 +33,24 @@ def advise_restore(
             return "1 slot" if len(some) == 1 else f"{len(some)} slots"
         return ", ".join(f"{service}.{number}" for service, number in some)
 
-    times = {slot: backup.at for slot in slots if (backup := find_last_backup(view, slot))}
+    copies = {slot: copy for slot in slots if (copy := find_newest_copy(view, slot))}
+    times = {slot: copy.at for slot, copy in copies.items()}
     by_command: dict[str, list[Slot]] = {RESTORE_LOST: []}
     for slot in times:
         by_command.setdefault(choose_restore_command(view, slot), []).append(slot)
     parts = []
     for command, saved in by_command.items():
         if saved and (command == RESTORE_LOST or not hides_names):
-            source = "its backup" if len(saved) == 1 else "their backups, the oldest"
+            kinds = sorted({copies[slot].kind for slot in saved})
+            several = f"their {' and '.join(f'{kind}s' for kind in kinds)}, the oldest"
+            source = f"its {kinds[0]}" if len(saved) == 1 else several
             when = _format_time(min(times[slot] for slot in saved), now)
             parts.append(f"`{command}` restores {name(saved)} from {source} of {when}")
     if unsaved := [slot for slot in slots if slot not in times]:
         parts.append(f"{name(unsaved)} {'has' if len(unsaved) == 1 else 'have'} no backup")
     for slot in () if hides_names else unsaved:
-        if copies := find_left_copies(view, slot):
-            hosts = " and ".join(sorted(node.hostname for node in copies))
+        if nodes := find_left_copies(view, slot):
+            hosts = " and ".join(sorted(node.hostname for node in nodes))
             parts.append(f"an old copy of {name([slot])} was left on {hosts}")
     return "; ".join(parts)
 
@@ -73,7 +76,8 @@ def choose_restore_command(view: View, slot: Slot) -> str:
     has_gone_on = label in view.losses() and not is_lost(view, slot)
     if is_wanted and not has_gone_on:
         return RESTORE_LOST
-    return f"swarmd volume restore {slot[0]}.{slot[1]}"
+    copy = find_newest_copy(view, slot)
+    return f"swarmd volume restore {'--mirror ' * bool(copy and copy.is_mirror)}{slot[0]}.{slot[1]}"
 
 
 def is_lost(view: View, slot: Slot) -> bool:
@@ -109,7 +113,7 @@ def _advise_recovery(view: View, loss: Loss, now: Timestamp | None) -> str:
     if host := find_returned_host(view, loss):
         return f"{host.hostname} is back. To return to its data, {_advise_switch(view, loss, host)}"
     restore, copies = advise_restore(view, [slot], now), find_left_copies(view, slot)
-    if find_last_backup(view, slot) or not (copies and homes_of(view, loss.id)):
+    if find_newest_copy(view, slot) or not (copies and homes_of(view, loss.id)):
         return restore
     left_at = {node.id: left.at for node in copies if (left := node.home_changes.get(loss.id))}
     newest = max(copies, key=lambda node: left_at.get(node.id, 0))

@@ -21,7 +21,7 @@ from swarmd.model.storage.operation import Action, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.model.task import Task
 from swarmd.store.homes import homes_of, whereabouts
-from swarmd.store.losses import Slot, find_last_backup, find_old_copies, keeps_data
+from swarmd.store.losses import Slot, find_newest_copy, find_old_copies, keeps_data
 from swarmd.store.view import View
 
 _IN_USE = "waiting for the slot's previous task to stop"
@@ -67,7 +67,7 @@ def slot_of(view: View, task: Task) -> Slot:
 def is_restorable(view: View, task: Task) -> bool:
     """Whether the task's slot has lost its host, and has a backup."""
     slot = slot_of(view, task)
-    return keeps_data(view, slot) and is_lost(view, slot) and bool(find_last_backup(view, slot))
+    return keeps_data(view, slot) and is_lost(view, slot) and bool(find_newest_copy(view, slot))
 
 
 def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[TaskID, str]:

@@ -65,6 +65,14 @@ def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iter
             yield f"backups leave out {mount.target} of {spec.name}: only named local volumes are saved"
 
 
+def describe_unmirrored_mounts(spec: ServiceSpec) -> Iterator[str]:
+    """A warning for each mount that a mirror leaves out."""
+    copied = _list_copied_targets(spec)
+    for mount in list_data_mounts(spec):
+        if mount.target not in copied:
+            yield f"the mirror leaves out {mount.target} of {spec.name}: only named local volumes are copied"
+
+
 def check_dump_covers(spec: ServiceSpec) -> None:
     """Raises InvalidArgumentError if the label names a path that is no writable mount."""
     for target in _parse_targets(spec):

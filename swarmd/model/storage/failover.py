@@ -2,6 +2,7 @@
 
 from swarmd.model.base import Record
 from swarmd.model.ids import NO_NODE, NodeID
+from swarmd.model.node import Node
 from swarmd.model.settings import home_label
 from swarmd.model.storage.homes import Lease
 from swarmd.ports import Timestamp
@@ -28,6 +29,8 @@ class Failover(Record, frozen=True, kw_only=True):
     #: the home, and the lease that it is told while a fail-over is possible; both stay while it is down
     node_id: NodeID = NO_NODE
     lease: Lease | None = None
+    #: the lease was made for a fail-over to the mirror
+    is_for_mirror: bool = False
     #: oldest first; they stay until a user accepts their loss, or removes their node
     lost_writes: tuple[LostWrites, ...] = ()
 
@@ -40,3 +43,10 @@ class Failover(Record, frozen=True, kw_only=True):
     def subject(self) -> str:
         """`db.1`."""
         return f"{self.service}.{self.slot}"
+
+    def is_confirmed_by(self, node: Node) -> bool:
+        """Whether the node is the home, and has said that it enforces this very lease."""
+        fence_ids = node.description.fence_ids if node.description else ()
+        return (
+            node.id == self.node_id and self.lease is not None and self.lease.fence_id in fence_ids
+        )

@@ -8,16 +8,29 @@ from collections.abc import Mapping
 from typing import TypeAlias
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.golang import duration_text
 from swarmd.model.base import Record
 from swarmd.model.names import dns_name_problem
-from swarmd.model.settings import BACKUP, MOVE_AFTER, STICKY, failover_max_loss, is_sticky
-from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME
+from swarmd.model.settings import (
+    BACKUP,
+    MOVE_AFTER,
+    STICKY,
+    failover_max_loss,
+    is_sticky,
+    mirror_interval,
+    move_after,
+)
+from swarmd.model.spec import SECOND, ServiceSpec
+from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, REPLICA_SUFFIX, SHARED_HOME
 from swarmd.ports import Timestamp
 
 #: So many changes of one node are kept.  With `MOST_LABEL_CHARS`, they fit into its description.
 MOST_CHANGES = 1000
 MOST_LABEL_CHARS = 100
+#: Each round commits to the disks of two nodes, and to the managers' log.
+_MIN_MIRROR_INTERVAL = 2 * SECOND
+#: A copy goes on ageing until the leader, which may be elected first, has marked its home down.
+_DETECTION_TIME = 45 * SECOND
 
 
 class HomeChange(Record, frozen=True, kw_only=True):
@@ -77,9 +90,37 @@ def check_shared_home(spec: ServiceSpec) -> None:
         and not failover_max_loss(spec.labels),
         f"leaves backups to {owner}: set {BACKUP} there": owner != spec.name
         and spec.labels.get(BACKUP),
+        f"leaves the mirror to {owner}: set {MIRROR} there": owner != spec.name
+        and spec.labels.get(MIRROR),
         "conflicts with a volume for each slot": any(
             ".Task.Slot" in mount.source.removesuffix(REPLICA_SUFFIX) for mount in mounts
         ),
     }
     for problem in filter(problems.get, problems):
         raise InvalidArgumentError(f"label {SHARED_HOME} {problem}")
+
+
+def check_copies(labels: Mapping[str, str]) -> None:
+    """Raises InvalidArgumentError if a service's mirror or fail-over could not do what it says."""
+    interval, limit = mirror_interval(labels), failover_max_loss(labels)
+    if limit and not (interval or labels.get(BACKUP)):
+        raise InvalidArgumentError(
+            f"label {FAILOVER_MAX_LOSS} needs a copy to go on from: add {MIRROR} (--mirror) or a "
+            f"schedule with {BACKUP} (--backup), or omit it"
+        )
+    if interval is None:
+        return
+    if interval < _MIN_MIRROR_INTERVAL:
+        raise InvalidArgumentError(
+            f"label {MIRROR}: give at least {duration_text(_MIN_MIRROR_INTERVAL)}"
+        )
+    if limit and limit < (least := interval + _DETECTION_TIME):
+        raise InvalidArgumentError(
+            f"label {FAILOVER_MAX_LOSS}: a mirror may be {duration_text(least)} old when its host "
+            "is known to be dead: give at least that"
+        )
+    if move_after(labels):
+        raise InvalidArgumentError(
+            f"label {MOVE_AFTER} would start the slot empty beside its mirror: add "
+            f"{FAILOVER_MAX_LOSS}, or remove it"
+        )

@@ -95,6 +95,18 @@ class Backup(Record, frozen=True, kw_only=True):
     #: of a slot's last one: the services that had its volumes before, each with the id of its last
     #: backup of them; from `features.FORMER_NAMES_LEVEL` on
     former_names: Labels = NO_LABELS
+    #: a live one has read a snapshot, so its files are of one instant; from `features.MIRROR_LEVEL` on
+    is_snapshot: bool = False
+
+    @property
+    def is_mirror(self) -> bool:
+        """Whether it describes a mirror's copy, which is in no repository and has no id."""
+        return not self.id
+
+    @property
+    def kind(self) -> str:
+        """What users call it."""
+        return "mirror" if self.is_mirror else "backup"
 
 
 class Operation(Record, frozen=True, kw_only=True):
@@ -155,6 +167,20 @@ class Operation(Record, frozen=True, kw_only=True):
     retries: int = 0
     #: a restore: the leader has queued it, since the home is down; from `features.FAILOVER_LEVEL` on
     is_failover: bool = False
+    #: the new volumes are made in the node's pool, if it has one; from `features.MIRROR_LEVEL` on
+    is_pooled: bool = False
+    #: a move sends snapshots, a backup reads one, and a restore takes the mirror's; likewise
+    uses_snapshots: bool = False
+
+    @property
+    def reads_mirror(self) -> bool:
+        """Whether it restores the mirror's copy.  Its `backup` then only describes that."""
+        return self.action is Action.RESTORE and self.uses_snapshots
+
+    @property
+    def is_in_place(self) -> bool:
+        """Whether it moves the volumes into or out of the pool of their home."""
+        return self.action is Action.MOVE and bool(self.source) and self.source == self.node_id
 
     @property
     def has_archive(self) -> bool:

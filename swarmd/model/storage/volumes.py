@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
-from swarmd.model.features import DUMP_FILES_LEVEL, FAILOVER_LEVEL, OPERATIONS_LEVEL
+from swarmd.model.features import DUMP_FILES_LEVEL, FAILOVER_LEVEL, MIRROR_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.setting_types import COMMA_LIST, DURATION, TEXT, Setting
 
 Spec: TypeAlias = Mapping[str, Any]
@@ -16,6 +16,7 @@ Spec: TypeAlias = Mapping[str, Any]
 SHARED_HOME = "swarmd.shared-home"
 DUMP_COVERS = "swarmd.dump-covers"
 FAILOVER_MAX_LOSS = "swarmd.failover-max-loss"
+MIRROR = "swarmd.mirror"
 OLD_COPY = "swarmd.old-copy."
 #: Ends the source of a volume that each replica has for itself.  The first has the plain name.
 REPLICA_SUFFIX = '{{if ne .Task.Slot "1"}}..{{.Task.Slot}}{{end}}'
@@ -25,12 +26,14 @@ _SHARED_HELP = "Keep all tasks at the home of this service's slot 1, and move th
 _COVERS_HELP = (
     "Mount targets whose data is all in the dump, or none; other volumes are saved as files"
 )
-_FAILOVER_HELP = 'If a slot\'s host dies, go on from a backup of at most this age ("2h")'
+_FAILOVER_HELP = 'If a slot\'s host dies, go on from a mirror or backup of at most this age ("2h")'
+_MIRROR_HELP = 'Copy each slot\'s volumes to a second node at this interval ("10s")'
 #: Rows of `settings.SETTINGS`.
 SETTINGS = {
     SHARED_HOME: Setting(SHARED_HOME, TEXT, _SHARED_HELP, level=OPERATIONS_LEVEL),
     DUMP_COVERS: Setting(DUMP_COVERS, COMMA_LIST, _COVERS_HELP, level=DUMP_FILES_LEVEL),
     FAILOVER_MAX_LOSS: Setting(FAILOVER_MAX_LOSS, DURATION, _FAILOVER_HELP, level=FAILOVER_LEVEL),
+    MIRROR: Setting(MIRROR, DURATION, _MIRROR_HELP, level=MIRROR_LEVEL),
 }
 
 

@@ -57,7 +57,7 @@ from swarmd.model.spec import (
     kind_of,
 )
 from swarmd.model.storage.coverage import check_dump_covers
-from swarmd.model.storage.homes import check_shared_home
+from swarmd.model.storage.homes import check_copies, check_shared_home
 from swarmd.model.storage.volumes import SHARED_HOME, replicas_share_data
 from swarmd.model.validation.spec_size import size_problem
 
@@ -225,6 +225,7 @@ def _with_changed_labels(spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
 def _label_problem(spec: ServiceSpec) -> str:
     try:
         check_settings(spec.labels)
+        check_copies(spec.labels)
         _check_stateful(spec)
         check_canary(spec)
         _check_port_map(spec)

@@ -13,6 +13,7 @@ Modules:
     engine        the calls to an engine
     engine_state  its containers, and the registry
     volumes       copies and backups of their volumes
+    pool          trees and snapshots of mirrored volumes
     trees         single files in those volumes
     kernel        interfaces, entries, routes
     meters        counters of CPU and memory

@@ -333,7 +333,8 @@ class SimEngine:
 
     async def inspect_volume(self, name: str) -> Volume | None:
         """As `Engine.inspect_volume`."""
-        return (await self._call()).volumes.get(name)
+        volume = (await self._call()).volumes.get(name)
+        return volume and self._state.follow_link(volume)
 
     async def list_volumes(self) -> Sequence[Volume]:
         """As `Engine.list_volumes`."""
@@ -355,7 +356,9 @@ class SimEngine:
         ]
         running = tuple(c.name for c in users if c.status == "running")
         stopped = tuple(c.name for c in users if c.status != "running")
-        return msgspec.structs.replace(volume, running=running, stopped=stopped)
+        return msgspec.structs.replace(
+            self._state.follow_link(volume), running=running, stopped=stopped
+        )
 
     async def create_volume(self, name: str, labels: Mapping[str, str]) -> Volume:
         """As `Engine.create_volume`."""
@@ -367,7 +370,8 @@ class SimEngine:
         if any(name in sources for sources in state.sources.values()):
             raise EngineError(409, f"remove {name}: volume is in use")
         state.volumes.pop(name, None)
-        state.directories.pop(volume_path(name), None)
+        state.directories.pop(state.locate(name), None)
+        state.links.pop(volume_path(name), None)
 
     async def volume_sizes(self) -> Mapping[str, int]:
         """As `Engine.volume_sizes`: simulated volumes are empty."""

@@ -15,6 +15,7 @@ import msgspec
 
 from swarmd.engine.archive import digest_of
 from swarmd.errors import EngineError, ProgramError
+from swarmd.model.storage.pool import POOL_NAME
 from swarmd.ports import (
     Container,
     EngineEvent,
@@ -55,6 +56,9 @@ def archive_of(*blobs: bytes) -> bytes:
 def fate_of(container: Container) -> str:
     """Its image without tag and digest, which decides how it behaves."""
     return container.image.partition("@")[0].partition(":")[0]
+
+
+POOL_PATH = f"/{POOL_NAME}"
 
 
 def volume_path(name: str) -> str:
@@ -134,6 +138,11 @@ class EngineState:
         #: mountpoint → the writes that it has seen
         self.directories: dict[str, tuple[str, ...]] = {}
         self.marked: set[str] = set()
+        self.has_pool = False
+        #: mountpoint → the directory in the pool to which it leads
+        self.links: dict[str, str] = {}
+        #: for each snapshot that was sent, whether only its differences were
+        self.sent_snapshots: list[bool] = []
         #: the longest that a part of a copy takes, and whether it fails for lack of room
         self.copy_s, self.is_full = 1.0, False
         #: by container, when it got SIGKILL while it ran
@@ -175,7 +184,16 @@ class EngineState:
             )
             self.directories[volume_path(name)] = ()
             self.marked.discard(volume_path(name))
-        return self.volumes[name]
+        return self.follow_link(self.volumes[name])
+
+    def locate(self, name: str) -> str:
+        """The directory with a volume's writes."""
+        return self.links.get(volume_path(name), volume_path(name))
+
+    def follow_link(self, volume: Volume) -> Volume:
+        """As `linux.pool.follow_link`."""
+        path = self.links.get(volume.path)
+        return msgspec.structs.replace(volume, path=path, link=volume.path) if path else volume
 
     def add_anonymous_volume(self, target: str) -> str:
         """Returns its name."""
@@ -226,7 +244,7 @@ class EngineState:
 
     def _write(self, container: Container, what: str) -> None:
         """A container writes to its volumes when it starts, and at its end."""
-        for path in map(volume_path, self.volumes_of(container.id)):
+        for path in map(self.locate, self.volumes_of(container.id)):
             if path in self.directories:
                 self.directories[path] += (f"{what} {container.name}",)
 
@@ -301,7 +319,9 @@ class EngineState:
         bound = {published for c in others for _, _, published in c.ports}
         if bound & {published for _, _, published in container.ports}:
             raise EngineError(500, "Bind for 0.0.0.0 failed: port is already allocated")
-        paths = (self.volumes[name].path for name in self.volumes_of(container.id))
+        paths = (
+            self.follow_link(self.volumes[name]).path for name in self.volumes_of(container.id)
+        )
         for path in sorted(set(filter(None, paths)) - self.directories.keys()):
             raise EngineError(500, f"{path}: no such file or directory")
         self._write(container, "start")

@@ -15,7 +15,7 @@ from swarmd.errors import NotInBackupError, ProgramError
 from swarmd.model.storage.folders import STORE_SUFFIX
 from swarmd.ports import Connection, Timestamp
 from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
-from swarmd.sim.fakes.engine_state import EngineState, volume_path
+from swarmd.sim.fakes.engine_state import EngineState
 from swarmd.sim.fakes.trees import open_tree, unpack_files
 
 _T = TypeVar("_T")
@@ -34,7 +34,9 @@ class Storage:
         self.contents: dict[str, dict[str, tuple[str, ...] | bytes]] = {}
 
 
-class _Programs:
+class Programs:
+    """What the programs of one process have in common."""
+
     def __init__(self, state: EngineState, is_alive: Callable[[], bool]) -> None:
         self._state, self._is_alive = state, is_alive
 
@@ -56,7 +58,7 @@ class _Programs:
             progress(count)
 
 
-class SimVolumeFiles(_Programs):
+class SimVolumeFiles(Programs):
     """See `ports.volumes.VolumeFiles`."""
 
     def check_programs(self) -> None:
@@ -138,10 +140,14 @@ class SimVolumeFiles(_Programs):
         for old, new in renames:
             directories = await self._work(0.2)
             assert not directories.get(new), new
-            directories[new] = directories.pop(old)
+            if old in self._state.links:
+                directories.pop(new, None)
+                self._state.links[new] = self._state.links.pop(old)
+            else:
+                directories[new] = directories.pop(old)
 
 
-class SimArchive(_Programs):
+class SimArchive(Programs):
     """See `ports.volumes.Archive`.  A dump is the content of the container's first volume."""
 
     def __init__(self, state: EngineState, is_alive: Callable[[], bool], storage: Storage) -> None:
@@ -172,7 +178,7 @@ class SimArchive(_Programs):
         container = self._state.containers.get(command.container_id)
         if container is None or container.status != "running":
             raise ProgramError(f"{command.argv[0]} exited with 137")
-        return volume_path(self._state.volumes_of(container.id)[0])
+        return self._state.locate(self._state.volumes_of(container.id)[0])
 
     async def save(
         self,

@@ -1,7 +1,7 @@
 """Moves, backups and restores of the fleet's database, and their invariant.
 
 The invariant: a slot has one writer, and that starts on the newest copy.  A restore gives it a
-backup.  The loss of its home lets it start empty, but never on an old copy; if the home was removed
+backup, or its mirror's recent copy.  The loss of its home lets it start empty, but never on an old copy; if the home was removed
 and a backup exists, only after a user has accepted that.  Until then no new backup is made.
 """
 
@@ -21,10 +21,9 @@ from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import OPERATION_LABEL, Action, Operation, Phase
 from swarmd.ports import Container
 from swarmd.sim.checks.history import UnansweredError
-from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.workloads.client import API, Client, at
 from swarmd.sim.world import Machine, World
-from swarmd.store.losses import find_last_backup
+from swarmd.store.losses import find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes.repository import index_files_by_dump
 
@@ -106,7 +105,7 @@ def _list_homes(view: View, service: str) -> list[tuple[Node, str, int]]:
 
 def _has_lease(view: View, name: str) -> bool:
     service = view.service_named(name)
-    return service is None or settings.MOVE_AFTER in view.spec(service).labels
+    return service is None or settings.move_after(view.spec(service).labels) is not None
 
 
 class DataClient:
@@ -182,7 +181,7 @@ class DataClient:
         await self._client.write("node_update", "POST", node.id, body, version=version)
 
     async def _end_loss(self, view: View, loss: Loss) -> None:
-        backup = find_last_backup(view, (loss.service, loss.slot))
+        backup = find_newest_copy(view, (loss.service, loss.slot))
         if backup is None or self._chance.random() < 0.3:
             await self._client.write("loss_accept", "DELETE", loss.subject)
             return
@@ -191,6 +190,7 @@ class DataClient:
             "Slot": loss.subject,
             "Backup": backup.id,
             "Mode": backup.mode,
+            "Mirror": backup.is_mirror,
             "IfLost": loss.awaits_restore,
         }
         await self._client.write("operation_create", "POST", "", json.dumps(request).encode())
@@ -225,6 +225,8 @@ class DataClient:
                 "Backup": last.backup.id,
                 "Mode": last.backup.mode,
             }
+        if roll < 0.35 and view.mirrors():
+            return {"Action": "restore", "Slot": slot, "Mirror": True}
         return {"Action": "backup" if roll < 0.5 else "move", "Slot": slot}
 
 
@@ -242,6 +244,10 @@ class DataChecks:
         self._given_up: set[tuple[int, str]] = set()
         #: slot → whether it may start empty; from the loss of its home until its next start
         self._lost: dict[int, bool] = {}
+        #: slot → its writes when each of its mirror's last three copies was recorded
+        self._copied: dict[int, list[tuple[str, ...]]] = {}
+        #: slot → the least that it must find, from the restore of its mirror until its next start
+        self._mirrored: dict[int, tuple[str, ...]] = {}
         #: the first write of each copy on which a slot has run
         self._origins: set[str] = set()
 
@@ -249,11 +255,13 @@ class DataChecks:
         """A user has chosen the slot's data, so it may start on anything."""
         self._newest.pop(slot, None)
         self._restored.pop(slot, None)
+        self._mirrored.pop(slot, None)
 
     def follow(self, before: View, view: View) -> list[Operation]:
         """Note the restores that have ended.  Returns them, with the moves."""
         self._view, ended = view, []
         self._follow_homes(before, view)
+        self._follow_mirrors(before, view)
         for one in view.operations().values():
             old = before.operations().get(one.id)
             is_new = old is None or (old.run, old.phase) != (one.run, one.phase)
@@ -263,7 +271,13 @@ class DataChecks:
                 self._check_backup(before, one)
             if is_new and one.phase is Phase.DONE and one.action in (Action.MOVE, Action.RESTORE):
                 ended.append(one)
-                if one.backup:
+                self._check_lease(one)
+                if one.reads_mirror:
+                    self._given_up.add((one.slot, one.source))
+                    self._lost.pop(one.slot, None)
+                    self._mirrored[one.slot] = self._copied.get(one.slot, [()])[0]
+                elif one.backup:
+                    self._mirrored.pop(one.slot, None)
                     self._given_up.add((one.slot, one.source))
                     self._lost.pop(one.slot, None)
                     (saved,) = self._world.storage.contents[one.backup.id].values()
@@ -283,7 +297,7 @@ class DataChecks:
             later, loss = view.node(node.id), view.losses().get(label)
             if later is None:
                 self._world.trace("home removed", slot)
-                self._lost.setdefault(slot, not find_last_backup(before, (self._service, slot)))
+                self._lost.setdefault(slot, not find_newest_copy(before, (self._service, slot)))
             elif label not in later.spec.labels and loss and loss.node_id == node.id:
                 self._world.trace("home released", slot)
                 self._lost[slot] = True
@@ -294,12 +308,34 @@ class DataChecks:
             if loss.is_accepted and loss.service == self._service:
                 self._lost[loss.slot] = True
 
+    def _follow_mirrors(self, before: View, view: View) -> None:
+        for mirror in (m for m in view.mirrors().values() if m.service == self._service):
+            old = before.mirrors().get(mirror.id)
+            if old and old.copy and mirror.copy and mirror.copy != old.copy:
+                writes, _ = self._newest.get(mirror.slot, ((), ""))
+                self._copied[mirror.slot] = [*self._copied.get(mirror.slot, [(), ()]), writes][-3:]
+            elif old and old.copy is None:
+                self._copied.pop(mirror.slot, None)
+
+    def _check_lease(self, restore: Operation) -> None:
+        if restore.is_failover:
+            self._world.trace("failed over", restore.subject, restore.reads_mirror)
+            for machine in self._world.machines:
+                if self._should_have_stopped(machine, restore.slot):
+                    self._world.violate(
+                        f"{restore.subject} fails over while {machine.name} runs it"
+                    )
+
     def _check_backup(self, before: View, backup: Operation) -> None:
         label = settings.home_label(backup.service, backup.slot)
         if label in before.losses() and not backup.allows_empty:
             self._world.violate(f"{backup.subject} was saved without its data")
 
     def _may_start_on(self, slot: int, found: tuple[str, ...], newest: tuple[str, ...]) -> bool:
+        if (least := self._mirrored.pop(slot, None)) is not None:
+            # The former home may have gone on writing after it was given up.
+            is_own = found[: len(newest)] == newest[: len(found)]
+            return is_own and found[: len(least)] == least and (bool(found) or not newest)
         if found == newest or slot not in self._lost:
             return found == newest
         if not found:
@@ -319,7 +355,7 @@ class DataChecks:
         """A container of the service was started, or has ended."""
         slot = int(container.name.split(".")[1])
         writes = self._own(
-            machine.engine.directories.get(volume_path(f"{self._volume}-{slot}"), ())
+            machine.engine.directories.get(machine.engine.locate(f"{self._volume}-{slot}"), ())
         )
         if self._is_given_up(container, slot):
             return
@@ -350,7 +386,7 @@ class DataChecks:
         snapshots = [snapshot for listed in storage.snapshots.values() for snapshot in listed]
         files = index_files_by_dump(snapshots).get(dump_id)
         saved = storage.contents[files.id].get(name) if files else None
-        found = self._own(machine.engine.directories[volume_path(name)])[:-1]
+        found = self._own(machine.engine.directories[machine.engine.locate(name)])[:-1]
         if not isinstance(saved, tuple) or found != self._own(saved):
             self._world.violate(f"{container.name} starts without the {name} of its backup")
 

@@ -1,10 +1,7 @@
 """The shop's database loses its host three times, under writes, and nobody types a command."""
 
-import re
 import signal
-import time
 from collections.abc import Iterator
-from datetime import datetime
 
 import psutil
 import pytest
@@ -12,6 +9,7 @@ import pytest
 from tests.real.data.test_shop_data import DUMP, LOAD
 from tests.real.s3 import s3
 from tests.real.shop import Shop, opened
+from tests.real.shop_failover import await_failover, await_fence, check_ledger, run
 from tests.real.swarm import RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(1200)]
@@ -21,8 +19,6 @@ FLAGS = (
     *(f"--backup-command={DUMP}", f"--restore-command={LOAD}", "--stop-grace-period=10s"),
     *("--failover-max-loss=10m", "--move-after=45s"),
 )
-#: `status` gives whole seconds, and an order takes a moment.
-SLACK_S = 2
 
 
 @pytest.fixture(scope="module")
@@ -40,56 +36,6 @@ def shop(hosts: RealSwarm, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         run(made, "service", "update", "--with-registry-auth", *FLAGS, "shop_db")
         with made.load.running():
             yield made
-
-
-def run(shop: Shop, *argv: str) -> str:
-    done = shop.swarmd(*argv)
-    assert done.returncode == 0, done.stdout + shop.swarm.logs()
-    return done.stdout
-
-
-def await_fence(shop: Shop) -> int:
-    """Returns the database's host, once that may die."""
-    (database,) = shop.swarm.settled("shop_db", 1)
-
-    def is_ready() -> bool:
-        explanation = shop.swarmd("service", "explain", "shop_db").stdout
-        return "fails over once" in explanation and "could not fail over" not in explanation
-
-    shop.swarm.eventually("it could fail over", is_ready, 180)
-    await_orders(shop)
-    return database.place
-
-
-def await_orders(shop: Shop) -> None:
-    shop.swarm.eventually(
-        "no order fails", lambda: all(seen.order for seen in shop.load.next()), 120
-    )
-
-
-def await_failover(shop: Shop, old: int) -> None:
-    def has_moved() -> bool:
-        tasks = shop.swarm.running("shop_db", by=old % 3 + 1)
-        return [task.place != old for task in tasks] == [True]
-
-    shop.swarm.eventually("the database runs on another host", has_moved, 300)
-
-
-def check_ledger(shop: Shop, failovers: int) -> None:
-    """Each confirmed order that is missing lies in a span that `status` reports."""
-    await_orders(shop)
-    status = shop.swarmd("status").stdout
-    found = re.findall(
-        r"lacks its writes from (\S+Z) to \S+Z\s.*?until\s+(\S+Z)", status, re.DOTALL
-    )
-    spans = [[datetime.fromisoformat(text).timestamp() for text in span] for span in found]
-    assert len(spans) == failovers, status
-    lost, offset = set(shop.lost()), time.time() - time.perf_counter()  # noqa: TID251
-    assert len(lost) < len([seen for seen in shop.load.seen() if seen.order])
-    for seen in (seen for seen in shop.load.seen() if seen.row in lost):
-        assert any(
-            start - SLACK_S <= seen.ended + offset <= end + SLACK_S for start, end in spans
-        ), (seen, status)
 
 
 def test_the_kernel_fences_the_database_of_a_host_whose_swarmd_hangs(shop: Shop) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.real.blog import Blog, open_blog, read_sections
+from tests.real.pools import await_copies, boot, cleaning_pools
 from tests.real.swarm import RealSwarm
 
 pytestmark = pytest.mark.real
@@ -62,12 +63,42 @@ def drain(blog: Blog) -> None:
     assert read_versions(blog) == ("2", "Apache")
 
 
-CHAPTERS = (form_swarm, take_over, serve_by_https, update_badly, update_well, drain)
+def mirror(blog: Blog) -> None:
+    blog.write_file("compose.override.yaml", "Mirror it")
+    blog.follow("Mirror it")
+    await_fences(blog, 1)
 
 
-@pytest.mark.timeout(1200)
+def await_fences(blog: Blog, host: int) -> None:
+    def is_ready(service: str) -> bool:
+        explanation = blog.run(f"swarmd service explain blog_{service}", host=host, status=None)
+        return "fails over once" in explanation and "could not fail over" not in explanation
+
+    blog.swarm.eventually("both could fail over", lambda: is_ready("db") and is_ready("web"), 300)
+
+
+def lose_each_host(blog: Blog) -> None:
+    swarm = blog.swarm
+    for number in (2, 3, 1):
+        blog.entry_host = other = number % 3 + 1
+        await_fences(blog, other)
+        await_copies(swarm, other)
+        swarm.lab.poweroff(swarm.host(number))
+        swarm.awaited("the site answers", lambda: blog.request("/?p=1"), 300)
+        blog.check_content()
+        blog.publish(f"Without host {number}")
+        boot(swarm, number)
+
+
+CHAPTERS = (
+    *(form_swarm, take_over, serve_by_https, update_badly, update_well, drain),
+    *(mirror, lose_each_host),
+)
+
+
+@pytest.mark.timeout(2400)
 def test_wordpress_keeps_its_posts_and_uploads(hosts: RealSwarm, tmp_path: Path) -> None:
-    with open_blog(hosts, tmp_path) as blog:
+    with open_blog(hosts, tmp_path) as blog, cleaning_pools(hosts):
         blog.publish("Under Compose")
         for chapter in CHAPTERS:
             chapter(blog)

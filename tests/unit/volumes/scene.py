@@ -11,7 +11,6 @@ from swarmd.model.storage.operation import Action, Operation, Phase, operation_i
 from swarmd.model.storage.per_slot import PER, expand_per_slot
 from swarmd.ports import Container
 from swarmd.sim.checks.checkers import Checkers
-from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import DataChecks, set_up_backups
 from swarmd.sim.world import Machine
@@ -25,10 +24,11 @@ WITHIN_S = 120.0
 class Scene:
     """The slot begins on the worker `home`; `other` is a worker too.  `DataChecks` watch it."""
 
-    def __init__(self, managers: int = 1, seed: int = 1) -> None:
-        self.swarm = Swarm(seed, hosts=managers + 2)
+    def __init__(self, managers: int = 1, seed: int = 1, spares: int = 0) -> None:
+        self.swarm = Swarm(seed, hosts=managers + spares + 2)
         self.world, self.client = self.swarm.world, Client(self.swarm.world)
-        *self.managers, self.home, self.other = self.world.machines
+        self.managers = self.world.machines[:managers]
+        self.home, self.other, *self.spares = self.world.machines[managers:]
         self.checks = DataChecks(self.world, "db", "data")
         self.view = View()
         self.world.on_newer.append(self._newer)
@@ -151,4 +151,4 @@ class Scene:
 
     @staticmethod
     def writes(machine: Machine, volume: str = "data-1") -> tuple[str, ...]:
-        return machine.engine.directories[volume_path(volume)]
+        return machine.engine.directories[machine.engine.locate(volume)]

@@ -1,6 +1,5 @@
 """A slot with `--failover-max-loss` loses its host, and nobody types a command."""
 
-import json
 import re
 from collections.abc import Iterator
 from random import Random
@@ -8,87 +7,16 @@ from random import Random
 import pytest
 
 from swarmd.agent.fences import build_fence
-from swarmd.model.node import NodeState
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import Phase
-from swarmd.ports import Container
 from swarmd.sim.world import Machine
-from tests.advice import Terminal, terminal
+from tests.advice import terminal
 from tests.unit.volumes.scene import DUMPS, Scene
+from tests.unit.volumes.story import UPDATE, Story
 
 pytestmark = pytest.mark.slow
 
 LABELS = {"swarmd.backup": "@yearly", "swarmd.failover-max-loss": "2h", "swarmd.move-after": "40s"}
-UPDATE = "swarmd service update -d --no-resolve-image"
-FENCE = "add table inet swarmd_fence"
-
-
-class Story:
-    """The slot has a backup, and may run on the two workers."""
-
-    def __init__(self, scene: Scene, user: Terminal, labels: dict[str, str]) -> None:
-        self.scene, self.user, self.world = scene, user, scene.world
-        self.home, self.other = scene.home, scene.other
-        self.complete = scene.swarm.loop.run_until_complete
-        self.complete(scene._begin(labels))
-        self._check_data, self.world.on_act = self.world.on_act, self._acted
-        self.back_up()
-
-    def _acted(self, machine: Machine, what: str, container: Container) -> None:
-        self._check_data(machine, what, container)
-        if what == "start" and container.name.startswith("db.1."):
-            rivals = [
-                host.name for host in self.scene.hosts() if host is not machine and host.daemon
-            ]
-            if rivals:
-                self.world.violate(f"{container.name} starts while {rivals} run the slot")
-
-    def run(self, command: str) -> str:
-        manager = next(machine for machine in self.scene.managers if machine.daemon)
-        ran = self.user.run(manager, command)
-        assert ran.code == 0 or command.startswith("swarmd status"), ran
-        return ran.out
-
-    def back_up(self) -> None:
-        (host,) = self.await_hosts()
-        self.saved = self.scene.writes(host)
-        self.run("swarmd volume backup db")
-        self.user.wait(10)
-
-    def await_hosts(self) -> list[Machine]:
-        self.user.wait_until(lambda: bool(self.scene.hosts()), 120)
-        return self.scene.hosts()
-
-    def await_down(self, node_id: str) -> None:
-        self.user.wait_until(lambda: self.scene.view.node(node_id).status.state is NodeState.DOWN)
-
-    def lose(self, machine: Machine) -> None:
-        node_id = machine.node_id
-        self.world.kill(machine, power=True)
-        self.await_down(node_id)
-
-    def revive(self, machine: Machine) -> None:
-        self.scene.swarm.loop.call_soon(self.world.revive, machine)
-        self.user.wait(20)
-
-    def check_runs_on(self, machine: Machine) -> None:
-        self.complete(self.scene.runs_on(machine))
-        assert self.saved
-        assert set(self.saved) <= set(self.scene.writes(machine))
-
-    def check_waits(self, seconds: float, reason: str) -> None:
-        self.user.wait(seconds)
-        assert self.other not in self.scene.hosts()
-        assert reason in self.read_problems()
-
-    def read_problems(self) -> str:
-        problems = json.loads(self.run("swarmd status --json"))
-        problems = problems["Problems"] if isinstance(problems, dict) else problems
-        return "\n".join(f"{problem['Title']}: {problem['Cause']}" for problem in problems)
-
-    @staticmethod
-    def has_fence(machine: Machine) -> bool:
-        return any(FENCE in rules for rules in machine.host.kernel.tables.values())
 
 
 @pytest.fixture
@@ -97,7 +25,9 @@ def story(request: pytest.FixtureRequest) -> Iterator[Story]:
     scene = Scene(options.get("managers", 1), options.get("seed", 1))
     try:
         with terminal(scene.swarm) as user:
-            yield Story(scene, user, LABELS | options.get("labels", {}))
+            made = Story(scene, user, LABELS | options.get("labels", {}))
+            made.back_up()
+            yield made
     finally:
         scene.swarm.end()
 

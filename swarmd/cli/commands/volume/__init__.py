@@ -3,5 +3,6 @@
 lists       ls, ps and backups
 operations  moves, backups and restores, and `node drain`
 copy        import and export
+pool        the pool of this host
 remove      rm
 """

@@ -6,7 +6,7 @@ import click
 
 from swarmd.cli.command import FORMAT_HELP, Session, command, switch
 from swarmd.cli.commands.daily.target import qualify_slot
-from swarmd.cli.commands.volume.operations import explain_shared_home
+from swarmd.cli.commands.volume.operations import describe_mode, explain_shared_home
 from swarmd.cli.format.listing import Row, listed
 from swarmd.cli.format.tables import Json, age, natural_key, utc_now
 from swarmd.client.operations import OPERATIONS, local_time
@@ -68,7 +68,7 @@ def backups(session: Session, args: list[str], *, format_: str) -> None:
             "ID": one["ID"][:8],
             "Slot": one_line(one["Slot"] or _STATE),
             "Time": local_time(one["Time"]),
-            "Mode": one["Mode"],
+            "Mode": describe_mode(one),
             "Size": size_text(one["SizeBytes"]),
         }
         for one in session.client.list("/swarmd/backups", {"of": "".join(args)})
@@ -86,7 +86,8 @@ def backups(session: Session, args: list[str], *, format_: str) -> None:
 @command("ps")
 @click.option("--format", "format_", default="", help=FORMAT_HELP)
 def ps(session: Session, _args: list[str], *, format_: str) -> None:
-    """List each slot's latest move, backup, restore, trial restore and prune."""
+    """List each slot's latest move, backup, restore, trial restore and prune, and its mirror."""
+    listed = session.client.get(OPERATIONS)
     rows: list[Row] = [
         {
             "Slot": one_line(one["Slot"] or _STATE),
@@ -95,8 +96,18 @@ def ps(session: Session, _args: list[str], *, format_: str) -> None:
             "Since": age(one["Since"], utc_now()),
             "Status": one_line(one["Text"]),
         }
-        for one in session.client.get(OPERATIONS)["Operations"]
+        for one in listed["Operations"]
     ]
+    rows += (
+        {
+            "Slot": one_line(mirror["Slot"]),
+            "Action": "mirror",
+            "Node": one_line(mirror["Node"]),
+            "Since": age(mirror["Time"], utc_now()) if mirror["Time"] else "",
+            "Status": one_line(mirror["Text"]),
+        }
+        for mirror in listed.get("Mirrors", ())
+    )
     _print(rows, _OF_OPERATIONS, format_)
 
 

@@ -39,7 +39,8 @@ def move(session: Session, args: list[str], /, **how: bool) -> None:
     """Move a sticky slot, such as db.1, to another node with its volumes.
 
     The volumes are copied while the task runs.  Then it stops, the changes are copied, and it starts
-    on NODE.  The old volumes stay.  Without NODE, the leader chooses one.
+    on NODE.  The old volumes stay.  Without NODE, the leader chooses one.  With its own node, the
+    volumes enter that node's pool, or leave it if the service has no --mirror.
     """
     slot = qualify_slot(session, args[0])
     carry_out(session.client, [{"Action": "move", "Slot": slot, "Node": "".join(args[1:])}], **how)
@@ -66,6 +67,7 @@ def backup(session: Session, args: list[str], /, *, allow_empty: bool, **how: bo
 @click.option("--at", default="", help=AT_HELP)
 @click.option("--node", default="", help="Restore it on this node, which becomes its home")
 @switch("--lost", text="Restore every slot whose home is down or removed, each on another node")
+@switch("--mirror", text="Take the copy of the slot's mirror, on the node that has it")
 @switch("--trial", text="Only try the restore: the slot keeps running on its data")
 @_queuing
 def restore(session: Session, args: list[str], /, *, at: str, node: str, **how: bool) -> None:
@@ -77,10 +79,16 @@ def restore(session: Session, args: list[str], /, *, at: str, node: str, **how: 
     client, is_lost, is_trial = session.client, how.pop("lost"), how.pop("trial")
     if is_lost == bool(args) or (is_lost and is_trial):
         raise InvalidArgumentError("name one slot, such as db.1, or give --lost without --trial")
+    if (from_mirror := how.pop("mirror")) and (is_lost or is_trial or at):
+        raise InvalidArgumentError("--mirror takes one slot, and none of --lost, --trial and --at")
     if is_lost:
         restore_lost(client, at, node, **how)
         return
     args = [qualify_slot(session, args[0])]
+    if from_mirror:
+        request = {"Action": "restore", "Slot": args[0], "Node": node, "Mirror": True}
+        carry_out(client, [request], **how)
+        return
     backups = client.list("/swarmd/backups", {"of": args[0]})
     if not backups and (hint := explain_shared_home(client, args[0])):
         raise PreconditionError(one_line(hint))
@@ -103,9 +111,20 @@ def explain_shared_home(client: Client, slot: str) -> str:
     return f"{name} is backed up and restored together with {owner}: name {owner}.1 instead."
 
 
+def describe_mode(backup: Json) -> str:
+    """How a backup was made, in a word."""
+    return "snapshot" if backup.get("IsSnapshot") else str(backup["Mode"])
+
+
+def _restore_mirror(mirror: Json, node: str) -> Json:
+    copied = local_time(mirror["Time"])
+    click.echo(one_line(f"{mirror['Slot']}: the mirror's copy of {copied}, on {mirror['Node']}"))
+    return {"Action": "restore", "Slot": mirror["Slot"], "Node": node, "Mirror": True}
+
+
 def _restoring(found: Json, node: str) -> Json:
     click.echo(
-        f"{found['Slot']}: the backup of {local_time(found['Time'])} ({found['ID'][:8]}, {found['Mode']})"
+        f"{found['Slot']}: the backup of {local_time(found['Time'])} ({found['ID'][:8]}, {describe_mode(found)})"
     )
     return {
         "Action": "restore",
@@ -131,9 +150,14 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
     for warning in warnings:
         click.echo(one_line(f"WARNING: {warning}"), err=True)
     requests, problems = [], []
+    mirrors = {m["Slot"]: m for m in listed.get("Mirrors", ()) if m["IsNewest"] and not at}
     for slot in sorted(down | {loss["Slot"] for loss in losses if loss["IsWaiting"]}):
         try:
-            request = _restoring(_choose_lost_backup(client, slot, at), node) | {"IfLost": True}
+            if slot in mirrors:
+                request = _restore_mirror(mirrors[slot], node)
+            else:
+                request = _restoring(_choose_lost_backup(client, slot, at), node)
+            request |= {"IfLost": True}
             client.post(OPERATIONS, request, {"dry-run": "1"})
         except SwarmError as error:
             awaited = "its node" if slot in down else "its data"
@@ -314,26 +338,35 @@ def _outcome(client: Client, one: Json, *, has_started: bool) -> Iterator[str]:
     slot, node, volumes = one["Slot"], one["Node"], " ".join(one["Volumes"])
     match one["Action"]:
         case "move":
-            yield f"{slot} is on {node} now."
-            if volumes and not has_started:
-                yield f"{one['Source']} keeps the old copy. Leave it there until {slot} runs."
-            elif volumes:
-                yield f"{one['Source']} keeps the old copy. An administrator can remove it:"
-                if containers := _list_holders(client, one):
-                    yield f"    {build_remove_command(containers, one['Source'])}"
-                yield f"    swarmd volume rm --node {quote_word(one['Source'])} {volumes}"
+            yield from _describe_move(client, one, has_started=has_started)
         case "restore":
-            yield f"{slot} has the data of the backup now, on {node}."
+            copy = "the backup" if one["Backup"]["ID"] else "its mirror"
+            yield f"{slot} has the data of {copy} now, on {node}."
         case "import":
             yield f"Volume {volumes} on {node} has the imported files now."
         case "export":
             yield f"Exported volume {volumes} of {node}."
         case "backup":
-            yield f"Saved {slot} as {one['Backup']['ID'][:8]} ({one['Backup']['Mode']})."
+            yield f"Saved {slot} as {one['Backup']['ID'][:8]} ({describe_mode(one['Backup'])})."
         case _:
             yield f"The backup of {slot} can be restored."
     if one["Kept"]:
         yield f"The data that {node} had before is in volume {', '.join(one['Kept'])}."
+
+
+def _describe_move(client: Client, move: Json, *, has_started: bool) -> Iterator[str]:
+    slot, source, volumes = move["Slot"], move["Source"], " ".join(move["Volumes"])
+    if source == move["Node"]:
+        yield f"{slot} runs on its new volumes now."
+        return
+    yield f"{slot} is on {move['Node']} now."
+    if volumes and not has_started:
+        yield f"{source} keeps the old copy. Leave it there until {slot} runs."
+    elif volumes:
+        yield f"{source} keeps the old copy. An administrator can remove it:"
+        if containers := _list_holders(client, move):
+            yield f"    {build_remove_command(containers, source)}"
+        yield f"    swarmd volume rm --node {quote_word(source)} {volumes}"
 
 
 def _list_holders(client: Client, move: Json) -> list[str]:

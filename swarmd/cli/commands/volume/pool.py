@@ -1,0 +1,112 @@
+"""`swarmd volume pool`: the btrfs file system in which this host keeps mirrored volumes."""
+
+import contextlib
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+
+from swarmd.cli.command import LazyGroup, Parsed, Session, command
+from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError
+from swarmd.lib.golang import size_bytes, size_text
+from swarmd.lib.printable import one_line
+from swarmd.linux import pool_setup
+from swarmd.linux.pool import inspect_pool
+
+pool = LazyGroup(
+    "pool",
+    {
+        "create": ("swarmd.cli.commands.volume.pool:create", "Make the pool of a device or a file"),
+        "grow": ("swarmd.cli.commands.volume.pool:grow", "Enlarge the pool"),
+        "rm": ("swarmd.cli.commands.volume.pool:rm", "Remove an empty pool"),
+        "show": ("swarmd.cli.commands.volume.pool:show", "Show the pool, and what it holds"),
+    },
+    "Manage this host's pool for mirrored volumes",
+)
+
+_FILE_COST = (
+    "The file's space is taken from the engine's disk now. In it, a database's commits take about "
+    "twice as long; a device of its own costs less."
+)
+_size_option = click.option(
+    "--size", type=Parsed("bytes", size_bytes), help='Of the pool\'s file ("20G")'
+)
+
+
+@contextlib.contextmanager
+def _open_engine_root(session: Session) -> Iterator[Path]:
+    """The data directory of the engine, which has to run on this very host."""
+    session.pin_host()
+    if not session.client.host.startswith("unix://"):
+        raise PreconditionError("a pool belongs to one host: log in there, and run this command")
+    if os.geteuid():
+        raise NotPermittedError("only root can see or change the pool: use sudo")
+    root = Path(session.client.get("/info")["DockerRootDir"])
+    if not (root / "volumes").is_dir():
+        raise PreconditionError(f"the engine's directory {root} is not here: run this on its host")
+    try:
+        yield root
+    except OSError as error:
+        raise PreconditionError(f"could not change the pool: {error}") from error
+
+
+@command("create", "[DEVICE]", count=(0, 1))
+@_size_option
+def create(session: Session, args: list[str], *, size: int | None) -> None:
+    """Give this host a pool for mirrored volumes, on an empty device or in a file of --size.
+
+    It is formatted with btrfs, mounted, and added to /etc/fstab.  An engine whose disk is btrfs needs
+    none.  No volume enters the pool until its service has --mirror.
+    """
+    if bool(args) == (size is not None):
+        raise InvalidArgumentError("name an empty device, or give --size for a file, such as 20G")
+    with _open_engine_root(session) as root:
+        if size is None:
+            pool_setup.create_on_device(root, Path(args[0]))
+        else:
+            pool_setup.create_in_file(root, size)
+        _print_state(root)
+    if size is not None:
+        click.echo(_FILE_COST)
+
+
+@command("show")
+def show(session: Session, _args: list[str]) -> None:
+    """Show this host's pool, and what it holds."""
+    with _open_engine_root(session) as root:
+        _print_state(root)
+        click.echo(one_line(f"Volumes: {', '.join(pool_setup.list_volumes(root)) or 'none'}"))
+        slots = pool_setup.list_snapshot_slots(root)
+        click.echo(one_line(f"Snapshots of: {', '.join(slots) or 'none'}"))
+
+
+@command("grow")
+@_size_option
+def grow(session: Session, _args: list[str], *, size: int | None) -> None:
+    """Enlarge this host's pool while it is in use: its file to --size, or else to its whole device."""
+    with _open_engine_root(session) as root:
+        pool_setup.grow(root, size)
+        _print_state(root)
+
+
+@command("rm")
+def rm(session: Session, _args: list[str]) -> None:
+    """Remove this host's pool, if it holds nothing."""
+    with _open_engine_root(session) as root:
+        pool_setup.remove(root)
+    click.echo("This host has no pool now.")
+
+
+def _print_state(root: Path) -> None:
+    info = inspect_pool(root)
+    if info is None:
+        pool_setup.check_programs()
+        raise PreconditionError("this host has no pool: run `swarmd volume pool create --size 20G`")
+    if info.problem:
+        raise PreconditionError(f"this host cannot mirror: {info.problem.removesuffix(' there')}")
+    used, total = info.space.used_bytes, info.space.total_bytes
+    place = info.path if info.is_separate else f"{info.path}, on the engine's own disk"
+    click.echo(
+        one_line(f"The pool is {place}: {size_text(total - used)} of {size_text(total)} are free.")
+    )

@@ -1,0 +1,126 @@
+"""Mirrors that have no recent copy, and pools that fill or cannot be used.  Pure."""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.health.hosts import node_key
+from swarmd.health.node_faults import REPORTED, Reported
+from swarmd.health.problem import BRIEF, PLANNED, SLOW, Problem, Topic, of_service
+from swarmd.lib.golang import duration_text
+from swarmd.lib.printable import quote_word
+from swarmd.model.faults import FaultKind, fault_key
+from swarmd.model.node import Node, NodeState, PoolState
+from swarmd.model.receiver import Severity
+from swarmd.model.service import Service
+from swarmd.model.settings import mirror_interval
+from swarmd.model.storage.coverage import describe_unmirrored_mounts
+from swarmd.model.storage.mirror import Mirror
+from swarmd.model.storage.operation import Phase
+from swarmd.model.storage.volumes import home_slot
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+from swarmd.volumes.mirrors.plan import find_move_into_pool
+from swarmd.volumes.slots import absence, name_of, sharers
+from swarmd.wire.times import rfc3339
+
+_CREATE_POOL = "`swarmd volume pool create --size SIZE`"
+_FULL_PERCENT = 95
+
+
+def find_mirror_problems(
+    view: View, reported: Sequence[Reported], now: Timestamp
+) -> Iterator[Problem]:
+    """A mirror whose home is away has no problem of its own: its copy is what is left."""
+    yield from (_describe_pool(item) for item in reported if item.fault.kind == FaultKind.POOL)
+    for service, mirror, home in _list_mirrors(view):
+        if mirror.is_late(now) and not absence(home) and mirror.id not in view.losses():
+            yield of_service(view, service, _describe_late_mirror(view, mirror, home))
+
+
+def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[str]:
+    """For `service explain`: where the slots of its home are copied to, and how recently."""
+    owner, _ = home_slot(view.spec(service).labels, service.name, 1)
+    for own, mirror, home in _list_mirrors(view):
+        if own.name != owner:
+            continue
+        if mirror.is_late(now) and not absence(home):
+            problem = _describe_late_mirror(view, mirror, home)
+            yield f"{problem.title}: {problem.cause}"
+        elif mirror.copy and (node := view.node(mirror.copy.node_id)):
+            yield (
+                f"{mirror.subject} is mirrored to {name_of(node)} every "
+                f"{duration_text(mirror.interval)}; its copy is from {rfc3339(mirror.copy.at)[:19]}Z"
+            )
+        for member in sharers(view, own, mirror.slot):
+            yield from describe_unmirrored_mounts(view.spec(member))
+
+
+def _list_mirrors(view: View) -> Iterator[tuple[Service, Mirror, Node]]:
+    for mirror in view.mirrors().values():
+        service, home = view.service_named(mirror.service), view.node(mirror.source)
+        if service and home and mirror_interval(view.spec(service).labels):
+            yield service, mirror, home
+
+
+def _describe_pool(item: Reported) -> Problem:
+    node, fault, since = item
+    name, percent = name_of(node), min(fault.count, 100)
+    title = f"the pool of {name} is {percent}% full" if percent else f"{name} cannot use its pool"
+    advice = ". Enlarge it with `swarmd volume pool grow`, or remove old copies" * bool(percent)
+    return Problem(
+        key=fault_key(FaultKind.POOL, node.id),
+        topic=Topic.DISK,
+        severity=Severity.WARNING if 0 < percent < _FULL_PERCENT else Severity.CRITICAL,
+        title=title,
+        cause=fault.detail + advice,
+        command=f"swarmd volume pool show    # on {quote_word(name)}",
+        since=since,
+        grace=REPORTED,
+        node_id=node.id,
+    )
+
+
+def _describe_late_mirror(view: View, mirror: Mirror, home: Node) -> Problem:
+    copy, target = mirror.copy, view.node(mirror.target)
+    problem = Problem(
+        key=f"mirror/{mirror.id}",
+        topic=Topic.MIRROR,
+        title=f"the mirror of {mirror.subject} "
+        + (f"has nothing newer than {rfc3339(copy.at)[:19]}Z" if copy else "has no copy yet"),
+        cause=_explain_delay(view, mirror, home, target),
+        command=f"swarmd service explain {mirror.service}",
+        grace=BRIEF if copy else SLOW if mirror.problem or target is None else PLANNED,
+    )
+    if target and target.status.state is NodeState.DOWN:
+        return replace(problem, follows=node_key(target.id))
+    unusable = (node for node in (home, target) if node and node.pool is PoolState.UNUSABLE)
+    return replace(problem, follows=next((fault_key(FaultKind.POOL, n.id) for n in unusable), ""))
+
+
+def _explain_delay(view: View, mirror: Mirror, home: Node, target: Node | None) -> str:
+    if not mirror.volumes:
+        return "it has no named local volume that it writes to: mount one, or remove --mirror"
+    if not home.pool:
+        return f"{name_of(home)} has no pool: run {_CREATE_POOL} there, or move the slot"
+    if target is None:
+        return f"no other node that could run it has a pool: run {_CREATE_POOL} on one"
+    if why := absence(target):
+        return f"{name_of(target)} {why}, and no other node that could run it has a pool"
+    if mirror.needs_move:
+        return _explain_move(view, mirror, home)
+    name = name_of(target)
+    return f"on {name}: {mirror.problem}" if mirror.problem else f"{name} is copying it"
+
+
+def _explain_move(view: View, mirror: Mirror, home: Node) -> str:
+    move = find_move_into_pool(view, mirror)
+    if move and not move.has_ended:
+        return "its volumes are moving into the pool"
+    command = f"`swarmd volume move {mirror.subject} {quote_word(name_of(home))}`"
+    if move and move.phase is Phase.FAILED:
+        return f"its volumes could not move into the pool ({move.problem}). Then run {command}"
+    return (
+        "its volumes will move into the pool, with one short stop, when its tasks have been ready "
+        f"for a minute. To do that now, run {command}"
+    )

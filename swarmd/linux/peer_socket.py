@@ -1,0 +1,58 @@
+"""Gives a program a socket that leads to another node, through a connection between the two."""
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import Awaitable, Callable
+
+from swarmd.errors import ProgramError
+from swarmd.linux import programs
+from swarmd.ports import Connection
+from swarmd.ports.volumes import Progress
+
+_CHUNK_BYTES = 1 << 20
+
+
+async def run_connected(
+    connection: Connection,
+    run: Callable[[int], Awaitable[programs.Ended]],
+    progress: Progress = lambda _: None,
+) -> programs.Ended:
+    """Run a program on a socket that leads to the peer.  A lost connection is the end of its input."""
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        ours.setblocking(False)
+        for end in (ours, theirs):
+            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _CHUNK_BYTES)
+        async with asyncio.TaskGroup() as group:
+            sending = group.create_task(_to_peer(ours, connection))
+            receiving = group.create_task(_from_peer(connection, ours, progress))
+            try:
+                ended = await run(theirs.fileno())
+            except (ProgramError, OSError) as error:
+                ended = programs.Ended(1, [str(error)])
+            with contextlib.suppress(OSError):
+                theirs.shutdown(socket.SHUT_RDWR)
+            await sending
+            receiving.cancel()
+    return ended
+
+
+async def _to_peer(end: socket.socket, connection: Connection) -> None:
+    with contextlib.suppress(ConnectionError):
+        while data := await asyncio.get_running_loop().sock_recv(end, _CHUNK_BYTES):
+            connection.send(data)
+            await connection.drain()
+            await asyncio.sleep(0)  # neither call waits while both ends keep up
+    connection.close()
+    end.shutdown(socket.SHUT_RD)
+
+
+async def _from_peer(connection: Connection, end: socket.socket, progress: Progress) -> None:
+    done = 0
+    with contextlib.suppress(ConnectionError):
+        while True:
+            frame = await connection.receive()
+            await asyncio.get_running_loop().sock_sendall(end, frame)
+            progress(done := done + len(frame))
+    end.shutdown(socket.SHUT_RDWR)

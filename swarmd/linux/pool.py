@@ -1,0 +1,297 @@
+"""The Pool port, by the `btrfs` command."""
+
+import asyncio
+import contextlib
+import ctypes
+import os
+import re
+import shutil
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from swarmd.errors import ProgramError
+from swarmd.lib.golang import size_text
+from swarmd.linux import programs
+from swarmd.linux.confinement import OldKernel
+from swarmd.linux.peer_socket import run_connected
+from swarmd.model.storage.pool import PARTIAL_SUFFIX, POOL_NAME, SUBVOLUME, resolve_link
+from swarmd.ports import Connection, Volume
+from swarmd.ports.meters import DiskSpace
+from swarmd.ports.pool import PoolInfo
+from swarmd.ports.volumes import Progress
+
+NO_PROGRAM = "btrfs is not installed: install the package btrfs-progs"
+_BTRFS_MAGIC = 0x9123683E
+#: The root directory of every subvolume has this inode number.
+_SUBVOLUME_INODE = 256
+#: As the engine's directory of volumes: a container of a remapped user must pass through.
+_DIRECTORY_MODE = 0o701
+_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def is_btrfs(path: Path) -> bool:
+    """Whether the path lies in a btrfs file system.  Raises OSError."""
+    fields = (ctypes.c_ulong * 32)()  # `struct statfs` begins with the type
+    if _libc.statfs(bytes(path), fields):
+        raise _make_os_error(path)
+    return bool(fields[0] & 0xFFFFFFFF == _BTRFS_MAGIC)
+
+
+def follow_link(volume: Volume) -> Volume:
+    """The engine's volume with the path of its files in the pool, if it is there."""
+    if volume.driver == "local" and not volume.options:  # any other may hang
+        with contextlib.suppress(OSError):
+            if path := resolve_link(volume.path, str(Path(volume.path).readlink())):
+                return msgspec.structs.replace(volume, path=path, link=volume.path)
+    return volume
+
+
+def inspect_pool(engine_root: Path) -> PoolInfo | None:
+    """See `Pool.inspect`."""
+    path = engine_root / POOL_NAME
+    place = path if path.is_dir() else engine_root
+    if not (place.is_dir() and is_btrfs(place)):
+        problem = f"its pool is not mounted: run `mount {path}` there"
+        return PoolInfo(path=str(path), problem=problem) if place is path else None
+    try:
+        programs.find("btrfs")
+    except ProgramError:
+        return PoolInfo(path=str(path), problem=NO_PROGRAM) if place is path else None
+    usage = shutil.disk_usage(place)
+    return PoolInfo(
+        path=str(path),
+        is_separate=path.is_mount(),
+        space=DiskSpace(used_bytes=usage.used, total_bytes=usage.used + usage.free),
+    )
+
+
+class BtrfsPool:
+    """See `ports.pool.Pool`."""
+
+    async def inspect(self, engine_root: str) -> PoolInfo | None:
+        """See `Pool`."""
+        return await asyncio.to_thread(inspect_pool, Path(engine_root))
+
+    async def list_names(self, directory: str) -> Sequence[str]:
+        """See `Pool`."""
+        return [path.name for path in await asyncio.to_thread(_list_entries, Path(directory))]
+
+    async def create_tree(self, tree: str) -> None:
+        """See `Pool`."""
+        await _create_subvolume(Path(tree))
+
+    async def clone(self, snapshot: str, tree: str, volumes: Sequence[str]) -> None:
+        """See `Pool`.  Nothing else of another node's making stays where root would use it."""
+        partial = Path(tree + PARTIAL_SUFFIX)
+        await self.delete(str(partial))
+        await asyncio.to_thread(_make_directories, partial.parent)
+        await _btrfs("subvolume", "snapshot", Path(snapshot, SUBVOLUME), partial)
+        for path in await asyncio.to_thread(_list_strays, partial, volumes):
+            await self.delete(str(path))
+        await asyncio.to_thread(partial.rename, tree)
+        await _btrfs("filesystem", "sync", tree)
+
+    async def add_volume(self, path: str) -> None:
+        """See `Pool`."""
+        if await asyncio.to_thread(_add_volume, Path(path)):
+            await _btrfs("filesystem", "sync", path)
+
+    async def link(self, mountpoint: str, path: str) -> None:
+        """See `Pool`."""
+        former = Path(mountpoint).with_name("swarmd-replaced")
+        await self.delete(str(former))
+        _exchange_for_link(Path(mountpoint), Path(path), former)  # no cancellation may overtake it
+        await self.delete(str(former))
+
+    async def take_snapshot(self, tree: str, snapshot: str) -> None:
+        """See `Pool`."""
+        if nested := await _btrfs("subvolume", "list", "-o", tree):
+            raise ProgramError(
+                f"a snapshot would leave out the subvolume {nested[0].partition(' path ')[2]}: "
+                "make it a plain directory"
+            )
+        partial = await self._begin(snapshot)
+        await _btrfs("subvolume", "snapshot", "-r", tree, partial / SUBVOLUME)
+        await asyncio.to_thread(partial.rename, snapshot)
+
+    async def _begin(self, snapshot: str) -> Path:
+        partial = Path(snapshot + PARTIAL_SUFFIX)
+        # `btrfs receive` finds a parent only below a mount of a subvolume.
+        await _create_subvolume(partial.parent)
+        await self.delete(str(partial))
+        await asyncio.to_thread(partial.mkdir, 0o700)
+        return partial
+
+    async def send(self, snapshot: str, parent: str, connection: Connection) -> None:
+        """See `Pool`."""
+        options = ("-p", f"{parent}/{SUBVOLUME}") if parent else ()
+        argv = ("btrfs", "send", "-q", *options, f"{snapshot}/{SUBVOLUME}")
+        _check(await run_connected(connection, lambda end: programs.run(argv, stdout=end)))
+
+    async def receive(
+        self,
+        snapshot: str,
+        volumes: Sequence[str],
+        connection: Connection,
+        progress: Progress,
+        *,
+        reserve_bytes: int,
+    ) -> None:
+        """See `Pool`.  The stream is applied in a chroot, and can open no device that it makes."""
+        partial, is_full = await self._begin(snapshot), False
+        directory = str(partial.parent)
+
+        def check_room(done_bytes: int) -> None:
+            nonlocal is_full
+            progress(done_bytes)
+            if is_full := is_full or shutil.disk_usage(directory).free < reserve_bytes:
+                connection.close()
+
+        argv = ("btrfs", "receive", "--chroot", "-e", "-m", directory, str(partial))
+        try:
+            ended = await run_connected(
+                connection,
+                lambda end: programs.run(
+                    argv, stdin=end, volumes=[directory], old_kernel=OldKernel.RUN
+                ),
+                check_room,
+            )
+            if is_full and ended.status:
+                why = f"less than {size_text(reserve_bytes)} are free in the pool: make room"
+                ended = programs.Ended(ended.status, [why])
+            _check(ended)
+            await _verify(partial, volumes)
+            await asyncio.to_thread(partial.rename, snapshot)
+        except (ProgramError, OSError):
+            await self.delete(str(partial))
+            raise
+        await _btrfs("filesystem", "sync", snapshot)
+
+    async def delete(self, path: str) -> None:
+        """See `Pool`."""
+        for subvolume in await asyncio.to_thread(_list_subvolumes, Path(path)):
+            await _btrfs("subvolume", "delete", subvolume)
+        if await asyncio.to_thread(os.path.lexists, path):
+            _check(await programs.run(("rm", "-rf", "--", path)), "rm")
+
+    async def delete_if_unused(self, tree: str) -> None:
+        """See `Pool`."""
+        places = await asyncio.to_thread(_list_entries, Path(tree))
+        if not any([await asyncio.to_thread((place / "_data").exists) for place in places]):
+            await self.delete(tree)
+
+
+async def _btrfs(*words: str | Path) -> list[str]:
+    lines: list[bytes] = []
+    _check(await programs.run(("btrfs", *map(str, words)), stdout=lines.append))
+    return [line.decode(errors="replace") for line in lines]
+
+
+def _check(ended: programs.Ended, name: str = "btrfs") -> None:
+    if ended.status:
+        errors = [line.removeprefix("ERROR: ") for line in ended.errors if "ERROR" in line]
+        raise ProgramError(
+            f"{name} failed: {next(iter(errors or ended.errors), f'it {ended.how}')}"
+        )
+
+
+async def _create_subvolume(path: Path) -> None:
+    if not await asyncio.to_thread(path.exists):
+        await asyncio.to_thread(_make_directories, path.parent)
+        await _btrfs("subvolume", "create", path)
+        await asyncio.to_thread(path.chmod, _DIRECTORY_MODE)  # whatever the umask
+
+
+async def _verify(partial: Path, volumes: Sequence[str]) -> None:
+    """`btrfs receive` makes a subvolume read-only once its stream has ended."""
+    subvolume = partial / SUBVOLUME
+    is_alone = await asyncio.to_thread(_list_entries, partial) == [subvolume]
+    if not (is_alone and _is_subvolume(subvolume)):
+        raise ProgramError("the other node has sent no snapshot of a tree")
+    if await _btrfs("property", "get", "-ts", subvolume, "ro") != ["ro=true"]:
+        raise ProgramError("the transfer broke off")
+    if missing := [name for name in volumes if not _has_volume(subvolume / name)]:
+        raise ProgramError(f"the snapshot lacks volume {', '.join(missing)}")
+
+
+def _is_directory(path: Path) -> bool:
+    return not path.is_symlink() and path.is_dir()
+
+
+def _is_subvolume(path: Path) -> bool:
+    return _is_directory(path) and path.lstat().st_ino == _SUBVOLUME_INODE and is_btrfs(path)
+
+
+def _has_volume(place: Path) -> bool:
+    return _is_directory(place) and _is_directory(place / "_data")
+
+
+def _list_entries(directory: Path) -> list[Path]:
+    return sorted(directory.iterdir()) if _is_directory(directory) else []
+
+
+def _list_subvolumes(path: Path) -> list[Path]:
+    """Those at the path and up to two levels below it, innermost first."""
+    entries = _list_entries(path)
+    below = [inner for entry in entries for inner in _list_entries(entry)]
+    return list(filter(_is_subvolume, (*below, *entries, path)))
+
+
+def _list_strays(tree: Path, volumes: Sequence[str]) -> list[Path]:
+    places = _list_entries(tree)
+    kept = [place for place in places if place.name in volumes and _has_volume(place)]
+    beside = (path for place in kept for path in _list_entries(place) if path.name != "_data")
+    return [*(place for place in places if place not in kept), *beside]
+
+
+def _make_directories(directory: Path) -> None:
+    """One of the pool's top level, and on the engine's own disk the pool itself."""
+    if not is_btrfs(directory.parent if directory.parent.exists() else directory.parents[1]):
+        raise ProgramError(f"the pool is not mounted: run `mount {directory.parent}`")
+    for path in (directory.parent, directory):
+        path.mkdir(exist_ok=True)
+        path.chmod(_DIRECTORY_MODE)
+
+
+def _add_volume(path: Path) -> bool:
+    """Returns whether it is new.  An engine that remaps users gives volumes to its own root."""
+    if path.exists():
+        return False
+    remapped = re.fullmatch(r"([0-9]+)\.([0-9]+)", path.parents[4].name)
+    path.parent.mkdir(exist_ok=True)
+    path.parent.chmod(_DIRECTORY_MODE)
+    path.mkdir()
+    path.chmod(0o755)
+    if remapped:
+        os.chown(path, int(remapped[1]), int(remapped[2]))
+    return True
+
+
+def _exchange_for_link(mountpoint: Path, path: Path, former: Path) -> None:
+    """The link is relative, so that it survives a move of the engine's data directory."""
+    text = os.path.relpath(path, mountpoint.parent)
+    if (
+        not resolve_link(str(mountpoint), text)
+        or (mountpoint.parent / text).resolve() != path.resolve()
+    ):
+        raise ProgramError(
+            f"a link in {mountpoint.parent} does not reach the pool: mount the engine's directory "
+            "of volumes, instead of linking to it"
+        )
+    former.symlink_to(text)
+    if _libc.renameat2(_AT_FDCWD, bytes(former), _AT_FDCWD, bytes(mountpoint), _RENAME_EXCHANGE):
+        raise _make_os_error(mountpoint)
+    descriptor = os.open(mountpoint.parent, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _make_os_error(path: Path) -> OSError:
+    number = ctypes.get_errno()
+    return OSError(number, os.strerror(number), str(path))

@@ -1,0 +1,62 @@
+"""The record of a sticky slot whose volumes a second node copies at an interval."""
+
+from swarmd.model.base import Record
+from swarmd.model.ids import NO_NODE, NodeID
+from swarmd.model.settings import home_label
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+
+#: What a round may take beyond its interval.
+_LATE_AFTER = 60 * SECOND
+
+
+class MirrorCopy(Record, frozen=True, kw_only=True):
+    """A complete snapshot on another node's disk.  That node may have a later one by now."""
+
+    node_id: NodeID
+    #: it has every write from before this time
+    at: Timestamp
+    volumes: tuple[str, ...]
+    #: see `pool.Tree`
+    lineage: str
+
+
+class Mirror(Record, frozen=True, kw_only=True):
+    """The state of one slot's mirror; from `features.MIRROR_LEVEL` on."""
+
+    service: str
+    slot: int
+    #: changes when the slot gets another home or other data; what was copied before counts no more
+    run: str
+    #: the home, and the node that copies from it; no round is made unless both are set
+    source: NodeID = NO_NODE
+    target: NodeID = NO_NODE
+    source_address: str = ""
+    #: in nanoseconds
+    interval: int = 0
+    volumes: tuple[str, ...] = ()
+    #: on the target, or on its predecessor until the target has one
+    copy: MirrorCopy | None = None
+    #: why the last round failed
+    problem: str = ""
+    #: it failed because the volumes are not together in the home's pool
+    needs_move: bool = False
+
+    @property
+    def id(self) -> str:
+        """Its key in the store: the slot's home label."""
+        return home_label(self.service, self.slot)
+
+    @property
+    def subject(self) -> str:
+        """`db.1`."""
+        return f"{self.service}.{self.slot}"
+
+    @property
+    def node_ids(self) -> tuple[NodeID, ...]:
+        """The nodes that keep snapshots of the slot."""
+        return self.source, self.target, self.copy.node_id if self.copy else NO_NODE
+
+    def is_late(self, now: Timestamp) -> bool:
+        """Whether it has no copy, or one that is older than a slow round explains."""
+        return self.copy is None or now - self.copy.at > 2 * self.interval + _LATE_AFTER

@@ -1,0 +1,83 @@
+"""The layout of a node's pool, the btrfs file system that holds mirrored data.
+
+    ROOT/volumes/NAME/_data           a link, in place of the engine's directory, to:
+    ROOT/volumes-pool/live/TREE/NAME/_data
+    ROOT/volumes-pool/snapshots/SLOT/SNAPSHOT/data/NAME/_data
+    ROOT/volumes-pool/frozen/SLOT/snapshot/data/NAME/_data    while a backup reads it
+
+A tree is one subvolume with all volumes of a home, so that one snapshot covers them.  While the
+pool is not mounted the links lead nowhere, and the engine starts no container with them.
+"""
+
+import posixpath
+import re
+from typing import NamedTuple
+
+#: The engine removes a volume with what its link leads to, if that path begins with `ROOT/volumes`.
+POOL_NAME = "volumes-pool"
+LIVE, SNAPSHOTS, FROZEN = "live", "snapshots", "frozen"
+#: The subvolume in a snapshot's directory.  Only that directory can be renamed.
+SUBVOLUME = "data"
+#: Ends the name of a tree or a snapshot until it is complete.
+PARTIAL_SUFFIX = ".partial"
+#: Of the ids of lineages and operations, as names have them.
+ID_CHARS = 8
+
+_NAME, _ID = "[a-zA-Z0-9][a-zA-Z0-9_.-]*", f"[0-9a-z]{{{ID_CHARS}}}"
+_TREE = re.compile(f"({_NAME})@({_ID})@({_ID})")
+_SNAPSHOT = re.compile(f"([0-9]{{12}})-({_ID})-({_ID})")
+_LINK = re.compile(rf"\.\./\.\./{POOL_NAME}/{LIVE}/{_TREE.pattern}/{_NAME}/_data")
+
+
+class Tree(NamedTuple):
+    """The name of a writable subvolume."""
+
+    #: `db.1`
+    subject: str
+    #: shared by the trees and snapshots that descend from one empty tree
+    lineage: str
+    #: the end of the `run` of the operation that made it, or random
+    id: str
+
+    def __str__(self) -> str:
+        return "@".join(self)
+
+
+class Snapshot(NamedTuple):
+    """The name of a read-only copy of a tree.  It is the same on both nodes."""
+
+    #: higher than that of each snapshot which either node had then
+    number: int
+    lineage: str
+    id: str
+
+    def __str__(self) -> str:
+        return f"{self.number:012}-{self.lineage}-{self.id}"
+
+
+def parse_tree(name: str) -> Tree | None:
+    """None for any other name."""
+    found = _TREE.fullmatch(name)
+    return Tree(*found.groups()) if found else None
+
+
+def parse_snapshot(name: str) -> Snapshot | None:
+    """None for any other name."""
+    found = _SNAPSHOT.fullmatch(name)
+    return Snapshot(int(found[1]), found[2], found[3]) if found else None
+
+
+def make_volume_path(tree_path: str, volume: str) -> str:
+    """Where a tree, or a snapshot's subvolume, has the files of a volume."""
+    return f"{tree_path}/{volume}/_data"
+
+
+def split_volume_path(path: str) -> tuple[str, str]:
+    """The inverse of `make_volume_path`."""
+    return posixpath.split(posixpath.dirname(path))
+
+
+def resolve_link(mountpoint: str, text: str) -> str:
+    """Where a link with this text leads; empty unless that is a volume in the pool."""
+    is_own = _LINK.fullmatch(text)
+    return posixpath.normpath(f"{posixpath.dirname(mountpoint)}/{text}") if is_own else ""

@@ -1,0 +1,108 @@
+"""The simulated Pool port.  Trees and snapshots are prefixes of the engine's `directories`."""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from swarmd.errors import ProgramError
+from swarmd.model.storage.pool import PARTIAL_SUFFIX, SUBVOLUME, make_volume_path
+from swarmd.ports import Connection
+from swarmd.ports.meters import DiskSpace
+from swarmd.ports.pool import PoolInfo
+from swarmd.ports.volumes import Progress
+from swarmd.sim.fakes.engine_state import POOL_PATH
+from swarmd.sim.fakes.volumes import Programs
+
+_TOTAL_BYTES = 100 << 30
+_Files = dict[str, tuple[str, ...]]
+
+
+class SimPool(Programs):
+    """See `ports.pool.Pool`."""
+
+    async def inspect(self, engine_root: str) -> PoolInfo | None:
+        """See `Pool`."""
+        del engine_root
+        if not self._state.has_pool:
+            return None
+        used = _TOTAL_BYTES if self._state.is_full else 0
+        return PoolInfo(path=POOL_PATH, space=DiskSpace(used_bytes=used, total_bytes=_TOTAL_BYTES))
+
+    def _read(self, directory: str) -> _Files:
+        """What lies below it, by the rest of the path."""
+        prefix, items = f"{directory}/", self._state.directories.items()
+        return {
+            path.removeprefix(prefix): writes for path, writes in items if path.startswith(prefix)
+        }
+
+    async def _write(self, directory: str, files: _Files) -> None:
+        """A crash may leave a part, under another name."""
+        (await self._work())[f"{directory}{PARTIAL_SUFFIX}/part"] = ()
+        directories = await self._work(0.2)
+        directories.pop(f"{directory}{PARTIAL_SUFFIX}/part", None)
+        if self._state.is_full:
+            raise ProgramError("No space left on device")
+        directories |= {f"{directory}/{path}": writes for path, writes in files.items()}
+
+    async def list_names(self, directory: str) -> Sequence[str]:
+        """See `Pool`."""
+        return sorted({path.partition("/")[0] for path in self._read(directory)})
+
+    async def create_tree(self, tree: str) -> None:
+        """See `Pool`."""
+        del tree
+        await self._work()
+
+    async def clone(self, snapshot: str, tree: str, volumes: Sequence[str]) -> None:
+        """See `Pool`."""
+        files = self._read(f"{snapshot}/{SUBVOLUME}")
+        await self._write(tree, {k: v for k, v in files.items() if k.partition("/")[0] in volumes})
+
+    async def add_volume(self, path: str) -> None:
+        """See `Pool`."""
+        (await self._work()).setdefault(path, ())
+
+    async def link(self, mountpoint: str, path: str) -> None:
+        """See `Pool`."""
+        del (await self._work())[mountpoint]
+        self._state.links[mountpoint] = path
+
+    async def take_snapshot(self, tree: str, snapshot: str) -> None:
+        """See `Pool`."""
+        files = self._read(tree).items()
+        await self._write(snapshot, {f"{SUBVOLUME}/{path}": writes for path, writes in files})
+
+    async def send(self, snapshot: str, parent: str, connection: Connection) -> None:
+        """See `Pool`."""
+        await self._work(self._state.copy_s)
+        self._state.sent_snapshots.append(bool(parent))
+        connection.send(msgspec.json.encode((parent, self._read(snapshot))))
+
+    async def receive(
+        self,
+        snapshot: str,
+        volumes: Sequence[str],
+        connection: Connection,
+        progress: Progress,
+        *,
+        reserve_bytes: int,
+    ) -> None:
+        """See `Pool`."""
+        del reserve_bytes
+        parent, files = msgspec.json.decode(await connection.receive(), type=tuple[str, _Files])
+        if parent and not self._read(parent):
+            raise ProgramError("cannot find parent subvolume")
+        if any(make_volume_path(SUBVOLUME, name) not in files for name in volumes):
+            raise ProgramError("the snapshot lacks a volume")
+        await self._write(snapshot, files)
+        progress(sum(map(len, files.values())))
+
+    async def delete(self, path: str) -> None:
+        """See `Pool`."""
+        directories = await self._work()
+        for rest in self._read(path):
+            del directories[f"{path}/{rest}"]
+            self._state.marked.discard(f"{path}/{rest}")
+
+    async def delete_if_unused(self, tree: str) -> None:
+        """See `Pool`.  A tree without volumes leaves no trace here."""

@@ -1,0 +1,277 @@
+"""A node's part in mirrors: it watches its pool, and makes the rounds of those whose target it is.
+
+Rounds go on without a leader.  A restore takes the newest snapshot that the node has, which is never
+older than the one that the leader has recorded.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections import Counter, defaultdict
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.agent.local import Local
+from swarmd.errors import PreconditionError, ProgramError, SwarmError
+from swarmd.explain.differences import volumes_of
+from swarmd.lib.bell import Bell
+from swarmd.lib.golang import size_text
+from swarmd.model.faults import Fault, FaultKind
+from swarmd.model.ids import NodeID
+from swarmd.model.node import PoolState
+from swarmd.model.settings import mirror_interval
+from swarmd.model.spec import SECOND
+from swarmd.model.storage.folders import STORE_SUFFIX, is_folder_volume
+from swarmd.model.storage.mirror import Mirror
+from swarmd.model.storage.operation import Action, Operation, Phase
+from swarmd.model.storage.volumes import home_slot
+from swarmd.peers import methods
+from swarmd.peers.pool import ConnectionPool
+from swarmd.ports import Connection, Seconds, Volume
+from swarmd.ports.bundle import Ports
+from swarmd.ports.pool import PoolInfo
+from swarmd.ports.volumes import Progress
+from swarmd.volumes.local import SPARE_BYTES, LocalVolumes
+from swarmd.volumes.mirrors.plan import Round
+from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError
+from swarmd.volumes.mirrors.streams import SnapshotSender, Source, fetch_snapshot
+from swarmd.wire.packed import pack
+
+log = logging.getLogger(__name__)
+
+_INSPECT_INTERVAL_S: Seconds = 5.0
+_RETRY_INTERVAL_S: Seconds = 5.0
+#: From here on, a pool is a fault of its node.
+_FILLING_PERCENT = 85
+#: While a move's copy takes longer than this, another one follows before the slot stops.
+_SHORT_COPY_S: Seconds = 5.0
+_MAX_COPIES = 3
+#: After so many streams in a row that could not be applied, one is asked for whole.
+_MAX_FAILURES = 10
+
+
+class MirrorKeeper:
+    """`ask_leader` calls a method of the leader, and raises SwarmError."""
+
+    def __init__(
+        self,
+        ports: Ports,
+        node_id: NodeID,
+        peers: ConnectionPool,
+        ask_leader: Callable[[str, bytes], Awaitable[bytes]],
+    ) -> None:
+        self._ports, self._node_id = ports, node_id
+        self._peers, self._ask_leader = peers, ask_leader
+        #: None before the first session
+        self._mirrors: Sequence[Mirror] | None = None
+        self._operations: Sequence[Operation] = ()
+        self._info: PoolInfo | None = None
+        self._sender = SnapshotSender(ports, lambda: (*(self._mirrors or ()), *self._operations))
+        self._bell, self._untidy = Bell(), Bell()
+        #: by slot, held while its snapshots are received or read
+        self._receiving = defaultdict[str, asyncio.Lock](asyncio.Lock)
+        self._failures: dict[str, int] = {}
+        #: held while volumes change their places, and while the pool is tidied
+        self.rearranging = asyncio.Lock()
+        #: the ids of the tasks whose containers are about to start
+        self._starting = Counter[str]()
+
+    def on_session(self, mirrors: Sequence[Mirror], operations: Sequence[Operation]) -> None:
+        """Take the mirrors and operations of the leader's newest message."""
+        if (mirrors, operations) != (self._mirrors, self._operations):
+            self._mirrors, self._operations = mirrors, operations
+            self._bell.ring()
+            self._untidy.ring()
+
+    @property
+    def pool_state(self) -> PoolState:
+        """For the node's description."""
+        if self._info is None:
+            return PoolState.NONE
+        free = self._info.space.total_bytes - self._info.space.used_bytes
+        return PoolState.UNUSABLE if self._info.problem or free < SPARE_BYTES else PoolState.READY
+
+    def list_faults(self) -> Iterator[Fault]:
+        """The pool's.  The leader itself watches the engine's disk."""
+        if (info := self._info) is None:
+            return
+        used, total = info.space.used_bytes, info.space.total_bytes
+        is_filling = 100 * used >= _FILLING_PERCENT * total or total - used < SPARE_BYTES
+        if info.problem:
+            yield Fault(kind=FaultKind.POOL, detail=info.problem)
+        elif info.is_separate and is_filling:
+            detail = f"{size_text(total - used)} are free"
+            yield Fault(
+                kind=FaultKind.POOL, detail=detail, count=max(100 * used // (total or 1), 1)
+            )
+
+    async def serve(self, connection: Connection) -> None:
+        """Send a snapshot to the node that has opened this connection."""
+        await self._sender.serve(connection, self._node_id)
+
+    async def run(self, on_pool_change: Callable[[], None]) -> None:
+        """Run until cancelled.  The function is called when `pool_state` has changed."""
+        rounds: dict[tuple[str, str], asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._watch_pool(on_pool_change))
+            while True:
+                wanted = {(mirror.id, mirror.run) for mirror in self._list_own_mirrors()}
+                for key in [key for key in rounds if key not in wanted]:
+                    rounds.pop(key).cancel()
+                for key in sorted(wanted - rounds.keys()):
+                    rounds[key] = group.create_task(self._make_rounds(key[0]))
+                await self._bell.wait()
+
+    def _list_own_mirrors(self) -> list[Mirror]:
+        """A move or restore to this node takes the mirror's place while it lasts."""
+        own = (op for op in self._operations if op.uses_snapshots and op.node_id == self._node_id)
+        busy = {operation.subject for operation in own}
+        mirrors = (mirror for mirror in self._mirrors or () if mirror.target == self._node_id)
+        return [mirror for mirror in mirrors if mirror.source and mirror.subject not in busy]
+
+    async def _watch_pool(self, on_change: Callable[[], None]) -> None:
+        engine_root = ""
+        while self._ports.pool:
+            before = self.pool_state
+            try:
+                engine_root = engine_root or (await self._ports.engine.info()).root_dir
+                self._info = await self._ports.pool.inspect(engine_root)
+                if self._info and not self._info.problem and self._mirrors is not None:
+                    await self._tidy(LocalPool(self._ports, self._ports.pool, self._info))
+            except (SwarmError, OSError) as error:
+                log.debug("could not inspect or tidy the pool", extra={"reason": str(error)})
+            if self.pool_state is not before:
+                on_change()
+            await self._untidy.wait(_INSPECT_INTERVAL_S)
+
+    async def _tidy(self, pool: LocalPool) -> None:
+        async with self.rearranging:
+            await pool.tidy(self._is_busy, self._is_mirrored)
+
+    def _is_busy(self, subject: str) -> bool:
+        return any(operation.subject == subject for operation in self._operations)
+
+    def _is_mirrored(self, subject: str) -> bool:
+        return any(mirror.subject == subject for mirror in self._mirrors or ())
+
+    # ---- rounds
+
+    async def _make_rounds(self, identity: str) -> None:
+        clock = self._ports.clock
+        while mirror := next((m for m in self._list_own_mirrors() if m.id == identity), None):
+            began = clock.monotonic()
+            report = await self._make_round(mirror)
+            report = replace(report, age=int((clock.monotonic() - began) * SECOND))
+            is_recorded = False
+            with contextlib.suppress(SwarmError):  # the next round reports again
+                await self._ask_leader(methods.REPORT_ROUND, pack(report))
+                is_recorded = not report.problem
+            while True:
+                left_s = began + self._find_pause_s(identity, is_recorded) - clock.monotonic()
+                await asyncio.sleep(min(max(left_s, 0), _RETRY_INTERVAL_S))
+                if left_s <= _RETRY_INTERVAL_S:
+                    break
+
+    def _find_pause_s(self, identity: str, is_recorded: bool) -> Seconds:
+        """From one round's start to the next.  The interval may change meanwhile."""
+        interval_s = next((m.interval for m in self._mirrors or () if m.id == identity), 0) / SECOND
+        return interval_s if is_recorded else min(interval_s, _RETRY_INTERVAL_S)
+
+    async def _make_round(self, mirror: Mirror) -> Round:
+        copy, failures = mirror.copy, self._failures.pop(mirror.id, 0)
+        source = Source(
+            mirror.subject,
+            mirror.run,
+            mirror.source,
+            mirror.source_address,
+            lineage=copy.lineage if copy else "",
+            is_whole=failures == _MAX_FAILURES,
+            may_discard=copy is None or copy.node_id != self._node_id,
+        )
+        report = Round(id=mirror.id, run=mirror.run)
+        try:
+            async with self._receiving[mirror.subject]:
+                received = await fetch_snapshot(self._ports, self._peers, source, lambda _: None)
+        except (SwarmError, OSError) as error:
+            if isinstance(error, ProgramError) and not source.is_whole:
+                self._failures[mirror.id] = failures + 1
+            problem = str(error) or type(error).__name__
+            return replace(report, problem=problem, needs_move=isinstance(error, OutsidePoolError))
+        return replace(report, lineage=received.snapshot.lineage, volumes=received.volumes)
+
+    # ---- operations
+
+    async def fill_volumes(self, operation: Operation, address: str, progress: Progress) -> None:
+        """Do one phase of a move by snapshots, or of a restore of the mirror's copy.
+
+        Raises SwarmError or OSError.
+        """
+        clock, is_move = self._ports.clock, operation.action is Action.MOVE
+        is_final = operation.phase is Phase.OFFLINE
+        source = Source(operation.subject, operation.run, operation.source, address, "", is_final)
+        local, pool = LocalVolumes(self._ports), await LocalPool.open(self._ports)
+        may_run = None if is_move else operation.task_prefixes
+        await local.check_unused(operation, may_run=may_run)
+        async with self._receiving[operation.subject]:
+            for _ in range(_MAX_COPIES if is_move else 0):
+                began = clock.monotonic()
+                await fetch_snapshot(self._ports, self._peers, source, progress)
+                if is_final or clock.monotonic() - began < _SHORT_COPY_S:
+                    break
+            if is_move and not is_final:
+                return
+            if not (snapshots := await pool.list_snapshots(operation.subject)):
+                raise PreconditionError(f"the pool has lost its copy of {operation.subject}")
+            await local.prepare(operation, 0, may_run=may_run, snapshot=snapshots[-1])
+
+    # ---- tasks
+
+    @contextlib.asynccontextmanager
+    async def guard_start(
+        self, list_tasks: Callable[[], Sequence[Local]], container_id: str
+    ) -> AsyncIterator[None]:
+        """Around the start of a task's container: its volumes enter the pool, if they are small.
+
+        So a new service needs no move, which would stop a database in its first steps.
+        """
+        tasks = list_tasks()
+        local = next((t for t in tasks if t.container and t.container.id == container_id), None)
+        if local is None or not volumes_of(local.spec):
+            yield
+            return
+        subject = "{}.{}".format(*home_slot(local.spec.labels, local.spec.name, local.task.slot))
+        is_mirrored = mirror_interval(local.spec.labels) is not None or self._is_mirrored(subject)
+        async with self.rearranging:
+            if is_mirrored and not self._is_busy(subject):
+                await self._adopt(local, subject)
+            self._starting[local.task.id] += 1
+        try:
+            yield
+        finally:
+            self._starting -= Counter([local.task.id])
+
+    async def _adopt(self, local: Local, subject: str) -> None:
+        try:
+            if pool := await LocalPool.find(self._ports):
+                volumes = await self._ports.engine.list_volumes()
+                await pool.adopt(subject, _select_adoptable(local, volumes, self._starting))
+        except (SwarmError, OSError) as error:
+            extra = {"slot": subject, "reason": str(error) or "it took too long"}
+            log.warning("a task starts with a volume outside the pool", extra=extra)
+
+
+def _select_adoptable(
+    local: Local, volumes: Sequence[Volume], starting: Collection[str]
+) -> set[str]:
+    """The task's named volumes with data that no other container is using, and their stores."""
+    read_only = {volume.name for volume in volumes_of(local.spec) if not volume.is_writable}
+    names = set()
+    for volume in volumes:
+        task_ids = {name.rpartition(".")[2] for name in volume.stopped}
+        is_plain = volume.driver == "local" and not volume.options and not volume.target
+        is_free = not volume.running and task_ids.isdisjoint(starting)
+        has_data = volume.name not in read_only or is_folder_volume(volume.name)
+        if local.task.id in task_ids and is_plain and is_free and has_data:
+            names |= {volume.name, volume.name + STORE_SUFFIX}
+    return names

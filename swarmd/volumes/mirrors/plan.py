@@ -1,0 +1,215 @@
+"""Decides which node mirrors each slot, and what the leader accepts from it.  Pure.
+
+A recorded copy is always of the data that the slot has now.  When that ends, by a move, a restore or
+an import, the mirror begins a new `run`.  While the home is away, its record stays as it is.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.defaults import NODE_PORT
+from swarmd.dispatcher.scheduler.stateful import doubt
+from swarmd.errors import PreconditionError
+from swarmd.lib.printable import one_line
+from swarmd.model.base import Record
+from swarmd.model.features import MIRROR_LEVEL
+from swarmd.model.ids import NO_NODE, NodeID, id_from
+from swarmd.model.node import Node, NodeState, PoolState
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label, mirror_interval
+from swarmd.model.spec import SECOND
+from swarmd.model.storage.mirror import Mirror, MirrorCopy
+from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
+from swarmd.model.storage.pool import ID_CHARS
+from swarmd.peers.pool import address_of
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, Delete, Kind, PutMirror, PutOperation, level_of
+from swarmd.store.homes import homes_of
+from swarmd.store.view import View
+from swarmd.volumes.requests import queued
+from swarmd.volumes.slots import (
+    absence,
+    bound_slots,
+    list_new_homes,
+    refusal,
+    slot_volumes,
+    slots_at_home,
+    tasks_in,
+)
+
+_MINUTE = 60 * SECOND
+#: A task has run this long before it is stopped for the pool: it may be making its first files.
+_SETTLED_AFTER = _MINUTE
+_MOVE_RETRY_DELAY = 30 * _MINUTE
+_MAX_PROBLEM_CHARS = 600
+
+
+class Round(Record, frozen=True, kw_only=True):
+    """What a mirror's target reports after each round."""
+
+    id: str
+    run: str
+    #: of the snapshot that it has stored
+    lineage: str = ""
+    volumes: tuple[str, ...] = ()
+    #: the nanoseconds since it asked for that snapshot
+    age: int = 0
+    problem: str = ""
+    needs_move: bool = False
+
+
+def plan_mirrors(view: View, now: Timestamp) -> list[Change]:
+    """Bring the records in line with the services and the nodes."""
+    if level_of(view.cluster) < MIRROR_LEVEL:
+        return []
+    changes: list[Change] = []
+    wanted = set()
+    for service, slot, home in bound_slots(view):
+        if mirror_interval(view.spec(service).labels) is None:
+            continue
+        label = home_label(service.name, slot)
+        wanted.add(label)
+        is_certain = len(homes_of(view, label)) == 1 and not doubt(view, service, slot)
+        if is_certain and label not in view.losses() and not absence(home):
+            mirror = _follow_slot(view, service, slot, home, now)
+            changes += [PutMirror(record=mirror)]
+            changes += _move_into_pool(view, service, mirror, home, now)
+        elif known := view.mirrors().get(label):
+            is_same = is_certain and known.source == home.id and label not in view.losses()
+            changes += [] if is_same else [PutMirror(record=replace(known, target=NO_NODE))]
+    for label, mirror in view.mirrors().items():
+        if label not in wanted and not _has_last_copy(view, mirror):
+            changes.append(Delete(kind=Kind.MIRROR, id=label))
+        elif label not in wanted:
+            changes.append(PutMirror(record=replace(mirror, target=NO_NODE)))
+    return [
+        change
+        for change in changes
+        if not (
+            isinstance(change, PutMirror) and change.record == view.mirrors().get(change.record.id)
+        )
+    ]
+
+
+def _has_last_copy(view: View, mirror: Mirror) -> bool:
+    """Whether the slot's home is down or gone, so that nobody may delete the copy yet."""
+    homes = homes_of(view, mirror.id)
+    is_down = bool(homes) and all(node.status.state is NodeState.DOWN for node in homes)
+    return mirror.copy is not None and (is_down or mirror.id in view.losses())
+
+
+def _follow_slot(view: View, service: Service, slot: int, home: Node, now: Timestamp) -> Mirror:
+    mirror = view.mirrors().get(home_label(service.name, slot))
+    if mirror is None:
+        mirror = Mirror(service=service.name, slot=slot, run=id_from("mirror", service.name, now))
+    restored_at = view.cluster.restored_at if view.cluster else 0
+    if mirror.source != home.id or (mirror.copy and mirror.copy.at < restored_at):
+        mirror = _begin_run(mirror, home.id, now)
+    if mirror.copy and view.node(mirror.copy.node_id) is None:
+        mirror = replace(mirror, copy=None)
+    target = _choose_target(view, service, mirror, home, now) if home.pool else NO_NODE
+    return replace(
+        mirror,
+        target=target,
+        source_address=address_of(home, f"0.0.0.0:{NODE_PORT}"),
+        interval=mirror_interval(view.spec(service).labels) or 0,
+        volumes=list_mirrored_volumes(view, service, slot, home),
+        problem=mirror.problem if target == mirror.target else "",
+    )
+
+
+def list_mirrored_volumes(view: View, service: Service, slot: int, home: Node) -> tuple[str, ...]:
+    """The volumes that a backup would save too."""
+    try:
+        volumes = slot_volumes(view, service, slot, home, writable_only=True, skip_binds=True)
+    except PreconditionError:
+        return ()
+    return tuple(volume.name for volume in volumes)
+
+
+def _begin_run(mirror: Mirror, home_id: NodeID, now: Timestamp) -> Mirror:
+    """A former home has a snapshot in common with the new one, so it is the first choice."""
+    return replace(
+        mirror,
+        run=id_from("mirror", mirror.run, now),
+        source=home_id,
+        target=mirror.source if mirror.target == home_id else mirror.target,
+        copy=None,
+        problem="",
+        needs_move=False,
+    )
+
+
+def restart_mirror(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
+    """The change for the commit in which an operation has switched the slot's volumes."""
+    mirror = view.mirrors().get(home_label(operation.service, operation.slot))
+    if mirror and not operation.adds_to_store:
+        restarted = _begin_run(mirror, operation.node_id, now)
+        address = address_of(view.nodes()[operation.node_id], f"0.0.0.0:{NODE_PORT}")
+        yield PutMirror(record=replace(restarted, source_address=address))
+
+
+def _choose_target(
+    view: View, service: Service, mirror: Mirror, home: Node, now: Timestamp
+) -> NodeID:
+    """The present one stays while it is fit, its copy is recent, or no other node could take over."""
+    has_copy = mirror.copy is not None and mirror.copy.node_id == mirror.target
+    present = view.node(mirror.target or (mirror.copy.node_id if mirror.copy else NO_NODE))
+    if present and present is not home:
+        is_ready = present.pool is PoolState.READY and not absence(present)
+        if has_copy and not mirror.is_late(now):
+            is_planned = is_ready and refusal(view, service, mirror.slot, present)
+            if not is_planned:
+                return present.id
+        elif is_ready and not refusal(view, service, mirror.slot, present):
+            return present.id
+    candidates = list_new_homes(view, service, mirror.slot, home)
+    chosen = next((node for node in candidates if node.pool is PoolState.READY), present)
+    return chosen.id if chosen and chosen is not home else NO_NODE
+
+
+def _move_into_pool(
+    view: View, service: Service, mirror: Mirror, home: Node, now: Timestamp
+) -> Iterator[Change]:
+    """Queue the one short stop by which existing data enters the pool."""
+    is_busy = any(other.service == service.name for other in view.open_operations().values())
+    if not (mirror.needs_move and mirror.target) or is_busy or home.pool is not PoolState.READY:
+        return
+    earlier = find_move_into_pool(view, mirror)
+    if earlier and (earlier.phase is Phase.FAILED and earlier.has_stopped):
+        return  # each attempt is an outage
+    if earlier and now - earlier.since < _MOVE_RETRY_DELAY:
+        return
+    for member, slot in slots_at_home(view, service, mirror.slot):
+        for task in tasks_in(view, member, slot):
+            is_settled = task.is_ready and now - task.running_at >= _SETTLED_AFTER
+            if task.is_active and task.node_id and not is_settled:
+                return
+    move = queued(view, Action.MOVE, service.name, mirror.slot, id_from(mirror.run, now), now)
+    yield PutOperation(record=replace(move, node_id=home.id, is_requested=True))
+
+
+def find_move_into_pool(view: View, mirror: Mirror) -> Operation | None:
+    """The slot's latest move, if that was meant to bring its volumes into the pool of its home."""
+    move = view.operations().get(operation_id(mirror.service, mirror.slot, Action.MOVE))
+    is_in_place = move and move.node_id == mirror.source and move.source in (NO_NODE, mirror.source)
+    return move if move and is_in_place and (move.is_pooled or not move.source) else None
+
+
+def accept_round(view: View, node_id: str, report: Round, now: Timestamp) -> Sequence[Change]:
+    """The change that records a round, whose report arrived at `now`; none if its run is over."""
+    mirror = view.mirrors().get(report.id)
+    if mirror is None or (mirror.run, mirror.target) != (report.run, node_id):
+        return ()
+    problem = one_line(report.problem)[:_MAX_PROBLEM_CHARS]
+    changed = replace(mirror, problem=problem, needs_move=report.needs_move)
+    if not problem:
+        copy = MirrorCopy(
+            node_id=mirror.target,
+            at=now - min(max(report.age, 0), now),
+            volumes=tuple(name for name in mirror.volumes if name in report.volumes),
+            lineage=one_line(report.lineage)[:ID_CHARS],
+        )
+        changed = replace(changed, copy=copy)
+    return () if changed == mirror else [PutMirror(record=changed)]

@@ -1,0 +1,206 @@
+"""This node's pool: finds it, and gives volumes their places in it."""
+
+import asyncio
+import contextlib
+import posixpath
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+
+from swarmd.errors import PreconditionError
+from swarmd.model.ids import id_of
+from swarmd.model.storage.operation import Operation
+from swarmd.model.storage.pool import (
+    FROZEN,
+    ID_CHARS,
+    LIVE,
+    PARTIAL_SUFFIX,
+    SNAPSHOTS,
+    SUBVOLUME,
+    Snapshot,
+    Tree,
+    make_volume_path,
+    parse_snapshot,
+    parse_tree,
+    split_volume_path,
+)
+from swarmd.ports import Seconds, Volume
+from swarmd.ports.bundle import Ports
+from swarmd.ports.pool import Pool, PoolInfo
+
+NO_POOL = "it has no pool: run `swarmd volume pool create` there"
+#: A volume that takes longer to measure and copy enters the pool by a move.
+_ADOPTION_TIMEOUT_S: Seconds = 10.0
+_MAX_ADOPTED_BYTES = 256 << 20
+
+
+class OutsidePoolError(PreconditionError):
+    """A slot's volumes are not together in one tree."""
+
+
+async def inspect_pool(ports: Ports) -> PoolInfo | None:
+    """The state of the node's pool; None if it has none.  Raises SwarmError or OSError."""
+    return await ports.pool.inspect((await ports.engine.info()).root_dir) if ports.pool else None
+
+
+class LocalPool:
+    """A pool that can be used.  Every method raises SwarmError or OSError."""
+
+    def __init__(self, ports: Ports, port: Pool, info: PoolInfo) -> None:
+        self.port, self.path = port, info.path
+        self._engine, self._files, self._random = ports.engine, ports.volume_files, ports.random
+
+    @classmethod
+    async def find(cls, ports: Ports) -> "LocalPool | None":
+        """None if the node has no pool."""
+        info = await inspect_pool(ports)
+        if info and info.problem:
+            raise PreconditionError(info.problem)
+        return cls(ports, ports.pool, info) if info and ports.pool else None
+
+    @classmethod
+    async def open(cls, ports: Ports) -> "LocalPool":
+        """Like `find`, for work that needs one."""
+        if pool := await cls.find(ports):
+            return pool
+        raise PreconditionError(NO_POOL)
+
+    def make_id(self) -> str:
+        """A new part of a name."""
+        return id_of(self._random.token(16))[-ID_CHARS:]
+
+    def locate_tree(self, tree: Tree) -> str:
+        """The path of a tree."""
+        return f"{self.path}/{LIVE}/{tree}"
+
+    def locate_snapshot(self, subject: str, snapshot: Snapshot | str) -> str:
+        """The path of one of a slot's snapshots."""
+        return f"{self.path}/{SNAPSHOTS}/{subject}/{snapshot}"
+
+    async def list_snapshots(self, subject: str) -> list[Snapshot]:
+        """The complete ones, oldest first."""
+        names = await self.port.list_names(f"{self.path}/{SNAPSHOTS}/{subject}")
+        return sorted(filter(None, map(parse_snapshot, names)))
+
+    async def prune_snapshots(self, subject: str, kept: Collection[Snapshot]) -> None:
+        """Delete the slot's other snapshots, and the partial ones."""
+        for name in await self.port.list_names(f"{self.path}/{SNAPSHOTS}/{subject}"):
+            if parse_snapshot(name) not in kept:
+                await self.port.delete(self.locate_snapshot(subject, name))
+
+    async def find_tree(self, volumes: Sequence[Volume]) -> Tree:
+        """The one that has all these volumes.  Raises OutsidePoolError if none does."""
+        trees = set(map(find_own_tree, volumes))
+        if len(trees) != 1 or (tree := trees.pop()) is None:
+            raise OutsidePoolError("the volumes are not together in the pool yet")
+        for volume in volumes:
+            if await self._files.has_files(volume.path) is None:
+                raise PreconditionError(describe_missing_files(volume))
+        return tree
+
+    async def place(
+        self, operation: Operation, incoming: Mapping[str, Volume], snapshot: Snapshot | None = None
+    ) -> list[str]:
+        """Put an operation's new volumes into a tree, and return their paths.
+
+        `incoming` has them by the names that they will get.
+        """
+        own_id = operation.run[-ID_CHARS:]
+        lineage = snapshot.lineage if snapshot else own_id
+        tree = self.locate_tree(Tree(operation.subject, lineage, own_id))
+        paths = [make_volume_path(tree, name) for name in incoming]
+        # The links come first, so that the engine removes whatever a crash leaves.
+        for path, volume in zip(paths, incoming.values(), strict=True):
+            await self.port.link(volume.path, path)
+        if snapshot:
+            await self.port.delete(tree)
+            source = self.locate_snapshot(operation.subject, snapshot)
+            await self.port.clone(source, tree, list(incoming))
+        else:
+            await self.port.create_tree(tree)
+        for path in paths:
+            if not snapshot:
+                await self.port.delete(posixpath.dirname(path))
+            await self.port.add_volume(path)
+        return paths
+
+    async def adopt(self, subject: str, names: Collection[str]) -> None:
+        """Bring these small volumes into the slot's tree.  No container may start with them meanwhile."""
+        listed = await self._engine.list_volumes()
+        trees = sorted(
+            (volume.name not in names, tree)
+            for volume in listed
+            if (tree := find_own_tree(volume)) and tree.subject == subject
+        )
+        own_id = self.make_id()
+        tree_path = self.locate_tree(trees[0][1] if trees else Tree(subject, own_id, own_id))
+        used_paths = {volume.path for volume in listed}
+        for volume in (volume for volume in listed if volume.name in names):
+            path = make_volume_path(tree_path, volume.name)
+            if not (volume.link or volume.running or path in used_paths):
+                await self._adopt_volume(volume, tree_path, path)
+
+    async def _adopt_volume(self, volume: Volume, tree: str, path: str) -> None:
+        is_linking = False
+        try:
+            async with asyncio.timeout(_ADOPTION_TIMEOUT_S):
+                if await self._files.size(volume.path) > _MAX_ADOPTED_BYTES:
+                    return
+                await self.port.create_tree(tree)
+                await self.port.delete(posixpath.dirname(path))
+                await self.port.add_volume(path)
+                await self._files.copy(volume.path, path, lambda _: None, is_live=False)
+            if await self._files.is_marked(volume.path):
+                await self._files.mark(path)
+            is_linking = True
+            await self.port.link(volume.path, path)
+        finally:
+            if not is_linking:
+                await self.port.delete(posixpath.dirname(path))
+
+    @contextlib.asynccontextmanager
+    async def freeze(
+        self, subject: str, volumes: Sequence[Volume]
+    ) -> AsyncIterator[tuple[str, ...]]:
+        """The paths of these volumes in a snapshot.  They are the same each time, for restic's sake."""
+        tree, frozen = await self.find_tree(volumes), f"{self.path}/{FROZEN}/{subject}"
+        await self.port.delete(frozen)
+        await self.port.take_snapshot(self.locate_tree(tree), snapshot := f"{frozen}/snapshot")
+        yield tuple(make_volume_path(f"{snapshot}/{SUBVOLUME}", volume.name) for volume in volumes)
+        await self.port.delete(frozen)
+
+    async def tidy(
+        self, is_busy: Callable[[str], bool], is_mirrored: Callable[[str], bool]
+    ) -> None:
+        """Delete what no volume needs, nor a slot with an operation or a mirror on this node."""
+        for directory in (SNAPSHOTS, FROZEN):
+            for subject in await self.port.list_names(f"{self.path}/{directory}"):
+                if not (is_busy(subject) or (directory == SNAPSHOTS and is_mirrored(subject))):
+                    await self.port.delete(f"{self.path}/{directory}/{subject}")
+        for name in await self.port.list_names(f"{self.path}/{LIVE}"):
+            path, tree = f"{self.path}/{LIVE}/{name}", parse_tree(name.removesuffix(PARTIAL_SUFFIX))
+            if tree and not is_busy(tree.subject):
+                is_partial = name.endswith(PARTIAL_SUFFIX)
+                await (self.port.delete if is_partial else self.port.delete_if_unused)(path)
+
+
+async def check_move_in_place(ports: Ports, move: Operation, volumes: Sequence[Volume]) -> None:
+    """Raise PreconditionError if the volumes are where the move would put them."""
+    if move.is_pooled:
+        with contextlib.suppress(OutsidePoolError):
+            await (await LocalPool.open(ports)).find_tree(volumes)
+            raise PreconditionError(f"{move.subject} is in the pool of this node already")
+    elif not any(volume.link for volume in volumes):
+        raise PreconditionError(f"{move.subject} is on this node already, and not in its pool")
+
+
+def find_own_tree(volume: Volume) -> Tree | None:
+    """The tree that has the volume under its own name, as it has none that is new or set aside."""
+    tree, name = split_volume_path(volume.path)
+    return parse_tree(posixpath.basename(tree)) if volume.link and name == volume.name else None
+
+
+def describe_missing_files(volume: Volume) -> str:
+    """For a volume whose link leads nowhere."""
+    return (
+        f"volume {volume.name} is in the pool, which lacks it or is not mounted: see "
+        "`swarmd volume pool show` on its host"
+    )

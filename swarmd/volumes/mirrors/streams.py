@@ -1,0 +1,249 @@
+"""Copies one snapshot of a slot's tree from its home to another node.
+
+The receiver opens a connection for each snapshot.  The home answers only if its own session names
+that node as the target of the slot's mirror, or of its move.
+"""
+
+import asyncio
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.lib.golang import size_text
+from swarmd.model.base import Record
+from swarmd.model.ids import NodeID
+from swarmd.model.storage.mirror import Mirror
+from swarmd.model.storage.operation import Action, Operation
+from swarmd.model.storage.pool import Snapshot, parse_snapshot
+from swarmd.peers import methods
+from swarmd.peers.pool import ConnectionPool
+from swarmd.ports import Connection, Seconds, Volume
+from swarmd.ports.bundle import Ports
+from swarmd.ports.volumes import Progress
+from swarmd.volumes.local import SPARE_BYTES, LocalVolumes
+from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+#: The home may learn of a mirror or a move later than the receiver.
+_SESSION_TIMEOUT_S: Seconds = 20.0
+_POLL_INTERVAL_S: Seconds = 0.1
+#: The longest silence of a home that measures its volumes, or compares two snapshots.
+_SILENCE_TIMEOUT_S: Seconds = 600.0
+
+
+class SnapshotRequest(Record, frozen=True, kw_only=True):
+    """A receiver's first frame."""
+
+    #: of the mirror or the move
+    run: str
+    #: the receiver's snapshots of the slot
+    known: tuple[str, ...] = ()
+    #: the slot has stopped for its move
+    is_final: bool = False
+    #: the receiver could not apply the differences from one of those
+    is_whole: bool = False
+
+
+class SnapshotAnswer(Record, frozen=True, kw_only=True):
+    """The home's first frame.  The stream follows, unless there is an error."""
+
+    error: str = ""
+    needs_move: bool = False
+    name: str = ""
+    #: the snapshot whose differences follow; empty if it is sent whole
+    parent: str = ""
+    #: those that the snapshot has, and those that do not exist
+    present: tuple[str, ...] = ()
+    absent: tuple[str, ...] = ()
+    #: of a snapshot that is sent whole
+    size_bytes: int = 0
+
+
+class Source(NamedTuple):
+    """What a receiver asks for."""
+
+    subject: str
+    run: str
+    node_id: NodeID
+    address: str
+    #: of the copy that the leader has recorded, which no other data may replace
+    lineage: str = ""
+    is_final: bool = False
+    is_whole: bool = False
+    #: the leader counts on no snapshot that this node has, so one of other data may make room
+    may_discard: bool = False
+
+
+class Received(NamedTuple):
+    """A stored snapshot, and the volumes whose state it has."""
+
+    snapshot: Snapshot
+    volumes: tuple[str, ...]
+
+
+class SnapshotSender:
+    """The home's end.  `list_work` returns its session's mirrors and operations."""
+
+    def __init__(self, ports: Ports, list_work: Callable[[], Sequence[Mirror | Operation]]) -> None:
+        self._ports, self._list_work, self._local = ports, list_work, LocalVolumes(ports)
+        self._locks = defaultdict[str, asyncio.Lock](asyncio.Lock)
+        #: by slot and receiver: the snapshot that it had, and the one that it was sent last
+        self._needed = defaultdict[str, dict[str, list[Snapshot]]](dict)
+
+    async def serve(self, connection: Connection, node_id: NodeID) -> None:
+        """Answer one receiver, as this node."""
+        receiver = connection.peer.node_id
+        try:
+            async with asyncio.timeout(_SESSION_TIMEOUT_S):
+                request = unpack(await connection.receive(), SnapshotRequest)
+                while not (work := self._find_work(request.run, node_id, receiver)):  # noqa: ASYNC110
+                    await asyncio.sleep(_POLL_INTERVAL_S)
+            pool = await LocalPool.open(self._ports)
+            async with self._locks[work.subject]:
+                answer = await self._take_snapshot(pool, work, request, receiver)
+        except (SwarmError, OSError) as error:
+            why = str(error) or "the leader has not told it of this copy"
+            refusal = SnapshotAnswer(error=why, needs_move=isinstance(error, OutsidePoolError))
+            connection.send(pack(refusal))
+            return
+        connection.send(pack(answer))
+        parent = answer.parent and pool.locate_snapshot(work.subject, answer.parent)
+        try:
+            await pool.port.send(
+                pool.locate_snapshot(work.subject, answer.name), parent, connection
+            )
+        except (SwarmError, OSError) as error:
+            log.warning(
+                "could not send a snapshot", extra={"slot": work.subject, "reason": str(error)}
+            )
+
+    def _find_work(self, run: str, node_id: str, receiver: str) -> Mirror | Operation | None:
+        for work in self._list_work():
+            if (work.run, work.source) == (run, node_id) and receiver == _find_receiver(work):
+                return work
+        return None
+
+    async def _list_volumes(
+        self, work: Mirror | Operation, *, is_final: bool
+    ) -> tuple[list[Volume], tuple[str, ...]]:
+        """Those that exist, and the names of the others."""
+        if isinstance(work, Operation):
+            return await self._local.own(work, may_run=None if is_final else work.task_prefixes), ()
+        listed = {volume.name: volume for volume in await self._ports.engine.list_volumes()}
+        volumes = [listed[name] for name in work.volumes if name in listed]
+        if not volumes:
+            raise PreconditionError("it has none of the volumes")
+        for volume in volumes:
+            if volume.driver != "local" or volume.options:
+                raise PreconditionError(
+                    f"volume {volume.name} has a driver or options of its own, so swarmd leaves it alone"
+                )
+        return volumes, tuple(name for name in work.volumes if name not in listed)
+
+    async def _take_snapshot(
+        self, pool: LocalPool, work: Mirror | Operation, request: SnapshotRequest, receiver: str
+    ) -> SnapshotAnswer:
+        volumes, absent = await self._list_volumes(work, is_final=request.is_final)
+        tree, own = await pool.find_tree(volumes), await pool.list_snapshots(work.subject)
+        known = list(filter(None, map(parse_snapshot, request.known)))
+        common = [old for old in own if old in known and old.lineage == tree.lineage]
+        parent = [] if request.is_whole else common[-1:]
+        number = max((old.number for old in (*own, *known)), default=0) + 1
+        snapshot = Snapshot(number, tree.lineage, pool.make_id())
+        needed, receivers = self._needed[work.subject], set(map(_find_receiver, self._list_work()))
+        needed[receiver] = [*parent, snapshot]
+        kept = {old for node, olds in needed.items() if node in receivers for old in olds}
+        # After a restart, it is not known which snapshot another receiver has.
+        await pool.prune_snapshots(work.subject, kept if parent else {*kept, *own[-1:]})
+        path = pool.locate_snapshot(work.subject, snapshot)
+        await pool.port.take_snapshot(pool.locate_tree(tree), path)
+        files = self._ports.volume_files
+        return SnapshotAnswer(
+            name=str(snapshot),
+            parent="".join(map(str, parent)),
+            present=tuple(volume.name for volume in volumes),
+            absent=absent,
+            size_bytes=0 if parent else sum([await files.size(volume.path) for volume in volumes]),
+        )
+
+
+def _find_receiver(work: Mirror | Operation) -> str:
+    if isinstance(work, Mirror):
+        return work.target
+    return work.node_id if work.action is Action.MOVE else ""
+
+
+async def fetch_snapshot(
+    ports: Ports, peers: ConnectionPool, source: Source, progress: Progress
+) -> Received:
+    """Store the home's present state in place of the last one.  Raises SwarmError or OSError."""
+    pool = await LocalPool.open(ports)
+    known = await pool.list_snapshots(source.subject)
+    request = SnapshotRequest(
+        run=source.run,
+        known=tuple(map(str, known)),
+        is_final=source.is_final,
+        is_whole=source.is_whole,
+    )
+    connection = await peers.dial(source.address, methods.SNAPSHOT, node_id=source.node_id)
+    loop = asyncio.get_running_loop()
+    try:
+        async with asyncio.timeout(_SILENCE_TIMEOUT_S) as silence:
+
+            def on_progress(done_bytes: int) -> None:
+                if not silence.expired():
+                    silence.reschedule(loop.time() + _SILENCE_TIMEOUT_S)
+                progress(done_bytes)
+
+            connection.send(pack(request))
+            answer = unpack(await connection.receive(), SnapshotAnswer)
+            snapshot = _check_answer(source, answer, known)
+            kept = [old for old in known if str(old) == answer.parent] + [
+                old
+                for old in known[-1:]
+                if old.lineage == snapshot.lineage or not source.may_discard
+            ]
+            await pool.prune_snapshots(source.subject, kept)
+            await _check_room(ports, pool, answer.size_bytes)
+            path = pool.locate_snapshot(source.subject, snapshot)
+            await pool.port.receive(
+                path, answer.present, connection, on_progress, reserve_bytes=SPARE_BYTES
+            )
+    except (ConnectionError, TimeoutError) as error:
+        why = str(error) or "it is silent"
+        raise UnavailableError(f"the connection to the slot's home broke: {why}") from error
+    finally:
+        connection.close()
+    await pool.prune_snapshots(source.subject, [snapshot])
+    return Received(snapshot, (*answer.present, *answer.absent))
+
+
+def _check_answer(source: Source, answer: SnapshotAnswer, known: Sequence[Snapshot]) -> Snapshot:
+    if answer.needs_move:
+        raise OutsidePoolError(answer.error)
+    if answer.error:
+        raise PreconditionError(f"the slot's home refuses: {answer.error}")
+    snapshot = parse_snapshot(answer.name)
+    if snapshot is None or not answer.present or any(old >= snapshot for old in known):
+        raise PreconditionError("the slot's home has offered no new snapshot")
+    if source.lineage not in ("", snapshot.lineage):
+        raise PreconditionError(
+            "its volumes were created anew, so the mirror keeps the former data. To go back to that, "
+            f"run `swarmd volume restore --mirror {source.subject}`. Only if it is no longer wanted, "
+            "remove the service's --mirror, and set it again"
+        )
+    return snapshot
+
+
+async def _check_room(ports: Ports, pool: LocalPool, size_bytes: int) -> None:
+    info = await pool.port.inspect((await ports.engine.info()).root_dir)
+    free = info.space.total_bytes - info.space.used_bytes if info else 0
+    if free < size_bytes + SPARE_BYTES:
+        raise PreconditionError(
+            f"the copy needs {size_text(size_bytes + SPARE_BYTES)} with a reserve, and in the pool "
+            f"{size_text(free)} are free: make room, or run `swarmd volume pool grow` there"
+        )

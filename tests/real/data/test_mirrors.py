@@ -1,0 +1,134 @@
+"""The shop's database gets a mirror, loses each host in turn under writes, and leaves the pool.
+
+The chapters build on each other, so they are one test.
+"""
+
+import time
+from pathlib import Path
+
+import pytest
+
+from tests.real.pools import await_copies, boot, cleaning_pools, run_on
+from tests.real.s3 import s3
+from tests.real.shop import Shop, opened
+from tests.real.shop_failover import await_failover, await_fence, await_orders, check_ledger, run
+from tests.real.swarm import RealSwarm
+
+pytestmark = [pytest.mark.real, pytest.mark.timeout(2400)]
+
+INTERVAL_S = 10
+UPDATE = ("service", "update", "--with-registry-auth")
+
+
+def find_database(shop: Shop) -> int:
+    (database,) = shop.swarm.settled("shop_db", 1)
+    return database.place
+
+
+def make_pools(shop: Shop) -> None:
+    swarm = shop.swarm
+    assert "has no pool" in run_on(swarm, 1, "swarmd volume pool show", 1)
+    assert "at least 1GiB" in run_on(swarm, 1, "swarmd volume pool create --size 10M", 1)
+    for number in swarm.numbers:
+        assert "commits take" in run_on(swarm, number, "swarmd volume pool create --size 1G")
+        assert "of 1.9" in run_on(swarm, number, "swarmd volume pool grow --size 2100M")
+        file = swarm.lab.host_folder(swarm.host(number)) / "docker/volumes-pool.img"
+        assert file.stat().st_blocks * 512 >= file.stat().st_size, "it is not sparse"
+    assert "has a pool already" in run_on(swarm, 1, "swarmd volume pool create --size 1G", 1)
+
+
+def enter_the_pool(shop: Shop) -> None:
+    flags = (f"--mirror={INTERVAL_S}s", "--failover-max-loss=3m")
+    assert "stops once" in run(shop, *UPDATE, *flags, "shop_db")
+    home = await_fence(shop)
+    assert "Volumes: shop_data-1" in run_on(shop.swarm, home, "swarmd volume pool show")
+    assert "has volume shop_data-1" in run_on(shop.swarm, home, "swarmd volume pool rm", 1)
+    listed = run(shop, "volume", "ls", "--format={{.Name}} {{.Size}}")
+    assert [
+        line for line in listed.splitlines() if line.startswith("shop_data-1 ") and "MiB" in line
+    ]
+    run(shop, "volume", "rm", "--old-copies")
+    assert shop.lost() == []
+
+
+def back_up_and_move(shop: Shop) -> None:
+    swarm = shop.swarm
+    containers = swarm.containers("shop_db")
+    assert "(snapshot)" in run(shop, "volume", "backup", "shop_db")
+    assert swarm.containers("shop_db") == containers
+    assert "can be restored" in run(shop, "volume", "restore", "--trial", "shop_db.1")
+    home = find_database(shop)
+    run(shop, "volume", "move", "shop_db.1")
+    assert find_database(shop) != home
+    await_orders(shop)
+    assert shop.lost() == []
+
+
+def lose_each_host(shop: Shop) -> None:
+    swarm, lost_hosts = shop.swarm, set()
+    for count in (1, 2, 3):
+        old = await_fence(shop)
+        lost_hosts.add(old)
+        await_copies(swarm, old)
+        known, died_at = set(shop.lost()), time.perf_counter()
+        swarm.lab.poweroff(swarm.host(old))
+        await_failover(shop, old)
+        if count == 1:
+            check_unmounted_pool(shop, old)
+        else:
+            boot(swarm, old)
+        check_ledger(shop, count)
+        lost, orders = set(shop.lost()) - known, [seen for seen in shop.load.seen() if seen.order]
+        first_lost = min((seen.ended for seen in orders if seen.row in lost), default=died_at)
+        assert died_at - first_lost < 2 * INTERVAL_S
+        back_at = min(seen.ended for seen in orders if seen.began > died_at + INTERVAL_S)
+        print(f"away {back_at - died_at:.1f} s, lost {died_at - first_lost:.1f} s")  # noqa: T201
+    assert len(lost_hosts) > 1
+
+
+def check_unmounted_pool(shop: Shop, number: int) -> None:
+    """Nothing starts on an empty directory, and the advice mends it."""
+    swarm, host = shop.swarm, shop.swarm.host(number)
+    swarm.lab.poweron(host)
+    swarm.start(number)
+    run_on(swarm, number, "! docker run --rm -v shop_data-1:/data busybox true")
+    advice = f"mount {swarm.lab.host_folder(host)}/docker/volumes-pool"
+    swarm.eventually(
+        "status names the pool", lambda: advice in " ".join(shop.swarmd("status").stdout.split())
+    )
+    swarm.lab.run(host, advice.split())
+
+
+def leave_the_pool(shop: Shop) -> None:
+    swarm, home, lost = shop.swarm, await_fence(shop), shop.lost()
+    labels = ("--label-rm=swarmd.mirror", "--label-rm=swarmd.failover-max-loss")
+    assert "no longer mirrored" in run(shop, *UPDATE, *labels, "shop_db")
+    run(shop, "volume", "move", "shop_db.1", swarm.host(home))
+    run(shop, "volume", "accept-loss", "shop_db.1")
+    run(shop, "volume", "rm", "--old-copies")
+    for number in swarm.numbers:
+        run_on(swarm, number, "swarmd volume pool rm && ! grep volumes-pool /etc/fstab")
+    await_orders(shop)
+    assert shop.lost() == lost
+
+
+def test_the_shop_outlives_each_host(hosts: RealSwarm, tmp_path: Path) -> None:
+    hosts.reset()
+    hosts.form(managers=3)
+    with cleaning_pools(hosts), opened(hosts, tmp_path) as shop, s3(hosts, tmp_path) as store:
+        shop.environment["DUMP_SCHEDULE"] = "@yearly"
+        shop.push("1")
+        deployed = shop.deploy("1")
+        assert deployed.returncode == 0, deployed.stdout
+        run(shop, "secret", "create", "store", str(store.secret_file))
+        run(shop, "swarm", "update", "--backup-to", store.location, "--backup-secret=store")
+        run(shop, *UPDATE, "--stop-grace-period=10s", "shop_db")
+        with shop.load.running():
+            for chapter in (
+                make_pools,
+                enter_the_pool,
+                back_up_and_move,
+                lose_each_host,
+                leave_the_pool,
+            ):
+                chapter(shop)

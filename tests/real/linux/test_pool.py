@@ -1,0 +1,233 @@
+"""Snapshots between two btrfs file systems, also with streams that no swarmd would send."""
+
+import asyncio
+import contextlib
+import os
+import struct
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from swarmd.errors import PreconditionError, ProgramError
+from swarmd.linux import pool_setup
+from swarmd.linux.pool import BtrfsPool, follow_link, inspect_pool
+from swarmd.ports import Volume
+from tests.real.linux.test_volume_files import End
+from tests.real.pools import require_btrfs
+
+pytestmark = pytest.mark.real
+
+POOL = BtrfsPool()
+TREE = "db.1@aaaaaaaa@aaaaaaaa"
+
+
+class Host:
+    """An engine's directory with a pool in a file."""
+
+    def __init__(self, root: Path) -> None:
+        self.root, self.pool = root, root / "volumes-pool"
+        (root / "volumes").mkdir(parents=True)
+        self.tree = self.pool / "live" / TREE
+        self.data = self.tree / "data/_data"
+
+    def locate(self, name: str) -> str:
+        return f"{self.pool}/snapshots/db.1/{name}"
+
+    def list_snapshots(self) -> list[str]:
+        return sorted(path.name for path in (self.pool / "snapshots/db.1").iterdir())
+
+
+@pytest.fixture
+def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Host, Host]]:
+    require_btrfs()
+    monkeypatch.setattr(pool_setup, "FSTAB", tmp_path / "fstab")
+    made = Host(tmp_path / "a host"), Host(tmp_path / "b")
+    try:
+        for host in made:
+            pool_setup.create_in_file(host.root, 1 << 30)
+        yield made
+    finally:
+        for host in made:
+            subprocess.run(["umount", "--lazy", host.pool], check=False, capture_output=True)
+            pool_setup.locate_file(host.root).unlink(missing_ok=True)
+
+
+async def transfer(
+    hosts: tuple[Host, Host], name: str, parent: str = "", *, most: int = 1 << 60, reserve: int = 0
+) -> int:
+    """Take a snapshot and copy it.  Returns the bytes that were sent."""
+    (home, other), sender, receiver, sizes = hosts, End(), End(most), [0]
+    sender.other, receiver.other = receiver, sender
+    await POOL.take_snapshot(str(home.tree), home.locate(name))
+
+    async def send() -> None:
+        with contextlib.suppress(ProgramError):  # the receiver may hang up
+            await POOL.send(home.locate(name), parent and home.locate(parent), sender)
+
+    async with asyncio.timeout(120):
+        sending = asyncio.get_running_loop().create_task(send())
+        try:
+            await POOL.receive(
+                other.locate(name), ["data"], receiver, sizes.append, reserve_bytes=reserve
+            )
+        finally:
+            await sending
+    return sizes[-1]
+
+
+async def fill(host: Host) -> None:
+    await POOL.create_tree(str(host.tree))
+    await POOL.add_volume(str(host.data))
+    (host.data / "table").write_bytes(os.urandom(32 << 20))
+
+
+async def test_only_changes_are_sent_and_a_clone_has_all(hosts: tuple[Host, Host]) -> None:
+    home, other = hosts
+    await fill(home)
+    os.chown(home.data, 999, 999)
+    (home.data / "link").symlink_to("/etc/passwd")
+    (home.data.parent / "swarmd-known").symlink_to("/etc/nologin")
+    assert await transfer(hosts, "1") > 32 << 20
+    with (home.data / "table").open("r+b") as file:
+        file.write(b"a row that was not synced")
+    assert await transfer(hosts, "2", "1") < 1 << 20
+    await POOL.clone(other.locate("2"), str(other.tree), ["data"])
+    assert (other.data / "table").read_bytes() == (home.data / "table").read_bytes()
+    assert (other.data.stat().st_uid, (other.data / "link").readlink()) == (
+        999,
+        Path("/etc/passwd"),
+    )
+    assert [path.name for path in other.data.parent.iterdir()] == ["_data"]
+    assert await transfer((other, home), "3", "2") < 1 << 20
+
+
+@pytest.mark.parametrize(
+    ("limits", "message"),
+    [({"most": 4 << 20}, "btrfs failed"), ({"reserve": 2 << 30}, "are free in the pool")],
+)
+async def test_a_failed_transfer_leaves_the_last_copy(
+    hosts: tuple[Host, Host], limits: dict[str, int], message: str
+) -> None:
+    home, other = hosts
+    await fill(home)
+    await transfer(hosts, "1")
+    (home.data / "table").write_bytes(os.urandom(32 << 20))
+    with pytest.raises(ProgramError, match=message):
+        await transfer(hosts, "2", "1", **limits)
+    assert other.list_snapshots() == ["1"]
+    await transfer(hosts, "3", "1")
+
+
+async def test_no_snapshot_leaves_out_a_containers_subvolume(hosts: tuple[Host, Host]) -> None:
+    await fill(hosts[0])
+    await POOL.create_tree(str(hosts[0].data / "nested"))
+    with pytest.raises(ProgramError, match=r"would leave out the subvolume .*/nested"):
+        await transfer(hosts, "1")
+
+
+def crc32c(data: bytes) -> int:
+    value = 0
+    for byte in data:
+        value ^= byte
+        for _ in range(8):
+            value = value >> 1 ^ 0x82F63B78 * (value & 1)
+    return value
+
+
+def encode(command: int, attributes: dict[int, bytes | int]) -> bytes:
+    values = {
+        key: struct.pack("<Q", v) if isinstance(v, int) else v for key, v in attributes.items()
+    }
+    body = b"".join(struct.pack("<HH", key, len(value)) + value for key, value in values.items())
+    head = struct.pack("<IH", len(body), command)
+    return head + struct.pack("<I", crc32c(head + bytes(4) + body)) + body
+
+
+SUBVOL, MKFILE, MKDIR, MKNOD, SYMLINK, WRITE, END = 1, 3, 4, 5, 8, 15, 21
+UUID, CTRANSID, INO, MODE, RDEV, PATH, PATH_LINK, OFFSET, DATA = 1, 2, 3, 5, 8, 15, 17, 18, 19
+
+
+def make_stream(case: str, victim: bytes) -> bytes:
+    def write(path: bytes) -> bytes:
+        return encode(WRITE, {PATH: path, OFFSET: 0, DATA: b"changed"})
+
+    def link(path: bytes, target: bytes) -> bytes:
+        return encode(SYMLINK, {PATH: path, INO: 300, PATH_LINK: target})
+
+    place, data = (encode(MKDIR, {PATH: path, INO: 257}) for path in (b"data", b"data/_data"))
+    null = encode(MKNOD, {PATH: b"null", INO: 300, MODE: 0o20666, RDEV: os.makedev(1, 3)})
+    file = encode(MKFILE, {PATH: b"file", INO: 300})
+    commands = {
+        "harmless": place + data + file + write(b"file"),
+        "parent": place + data + write(b"../" * 20 + victim),
+        "link": place + data + link(b"link", victim) + write(b"link"),
+        "device": place + data + null + write(b"null"),
+        "linked volume": place + link(b"data/_data", b"/"),
+    }
+    start = encode(SUBVOL, {PATH: b"data", UUID: os.urandom(16), CTRANSID: 1})
+    return b"btrfs-stream\0" + struct.pack("<I", 1) + start + commands[case] + encode(END, {})
+
+
+async def test_a_stream_stays_inside_its_snapshot(hosts: tuple[Host, Host], tmp_path: Path) -> None:
+    other, victim = hosts[1], tmp_path / "victim"
+    victim.write_text("original")
+
+    async def receive(case: str) -> None:
+        end = End()
+        end.other = End()
+        end.frames.put_nowait(make_stream(case, bytes(victim)))
+        await POOL.receive(other.locate(case), ["data"], end, lambda _: None, reserve_bytes=0)
+
+    await receive("harmless")
+    for case in ("parent", "link", "device", "linked volume"):
+        with pytest.raises(ProgramError):
+            await receive(case)
+    assert (victim.read_text(), other.list_snapshots()) == ("original", ["harmless"])
+
+
+async def test_a_volume_is_a_link_that_leads_nowhere_without_the_pool(
+    hosts: tuple[Host, Host],
+) -> None:
+    home = hosts[0]
+    await fill(home)
+    mountpoint = home.root / "volumes/data/_data"
+    (mountpoint / "old").mkdir(parents=True)
+    await POOL.link(str(mountpoint), str(home.data))
+    volume = follow_link(Volume(name="data", driver="local", path=str(mountpoint)))
+    assert (volume.path, volume.link) == (str(home.data), str(mountpoint))
+    assert [path.name for path in mountpoint.parent.iterdir()] == ["_data"]
+    await POOL.delete_if_unused(str(home.tree))
+    assert (mountpoint / "table").exists()
+    await asyncio.to_thread(subprocess.run, ["umount", home.pool], check=True)
+    assert not mountpoint.exists()
+    assert "is not mounted" in inspect_pool(home.root).problem
+    with pytest.raises(ProgramError, match="is not mounted"):
+        await POOL.create_tree(str(home.tree))
+    with pytest.raises(PreconditionError, match="is not mounted"):
+        pool_setup.create_in_file(home.root, 1 << 30)
+    mount = ["mount", "--fstab", pool_setup.FSTAB, home.pool]
+    await asyncio.to_thread(subprocess.run, mount, check=True)
+    assert (mountpoint / "table").exists()
+
+
+def test_a_pool_takes_only_an_empty_device(hosts: tuple[Host, Host], tmp_path: Path) -> None:
+    host, disk = hosts[0], tmp_path / "disk"
+    pool_setup.remove(host.root)
+    assert inspect_pool(host.root) is None
+    assert len(pool_setup.FSTAB.read_text().splitlines()) == 1
+    disk.touch()
+    os.truncate(disk, 1 << 30)
+    device = Path(subprocess.check_output(["losetup", "--find", "--show", disk], text=True).strip())
+    try:
+        subprocess.run(["mkswap", device], check=True, capture_output=True)
+        with pytest.raises(PreconditionError, match=r"is not empty \(swap\)"):
+            pool_setup.create_on_device(host.root, device)
+        subprocess.run(["wipefs", "--all", device], check=True, capture_output=True)
+        pool_setup.create_on_device(host.root, device)
+        assert inspect_pool(host.root).is_separate
+        assert pool_setup.FSTAB.read_text().splitlines()[-1].startswith("UUID=")
+        pool_setup.remove(host.root)
+    finally:
+        subprocess.run(["losetup", "--detach", device], check=True)

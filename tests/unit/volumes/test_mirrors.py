@@ -1,0 +1,306 @@
+"""A second node has a copy of a slot with `--mirror`, and the slot goes on from it."""
+
+import re
+from collections.abc import Iterator
+from random import Random
+
+import pytest
+
+from swarmd.model.settings import home_label
+from swarmd.model.storage.mirror import Mirror
+from swarmd.model.storage.operation import Phase
+from swarmd.sim.fakes.engine_state import POOL_PATH
+from swarmd.sim.world import Machine
+from tests.advice import terminal
+from tests.unit.volumes.scene import DUMPS, Scene
+from tests.unit.volumes.story import UPDATE, Story
+
+pytestmark = pytest.mark.slow
+
+LABELS = {"swarmd.mirror": "10s", "swarmd.failover-max-loss": "1m"}
+
+
+class MirrorStory(Story):
+    """The rows are in a volume of their own, so that `DataChecks` judges the other one."""
+
+    @property
+    def mirror(self) -> Mirror:
+        return self.scene.view.mirrors()[home_label("db", 1)]
+
+    def await_copy(self, machine: Machine) -> None:
+        """Until that node has all that was written so far."""
+        since = self.scene.view.time
+
+        def is_copied() -> bool:
+            mirror = self.scene.view.mirrors().get(home_label("db", 1))
+            copy = mirror and mirror.copy
+            return bool(copy and copy.node_id == machine.node_id and copy.at > since + 10**10)
+
+        self.user.wait_until(is_copied, 300)
+        self.saved = self.scene.writes(self.await_hosts()[0])
+
+    def write(self, row: str) -> None:
+        (host,) = self.await_hosts()
+        host.engine.directories[host.engine.locate("data-1")] += (row,)
+
+    def count_starts(self) -> int:
+        (host,) = self.await_hosts()
+        return sum(write.startswith("start ") for write in self.scene.writes(host))
+
+    @staticmethod
+    def list_pool(machine: Machine, directory: str) -> set[str]:
+        paths = (p for p in machine.engine.directories if p.startswith(f"{POOL_PATH}/{directory}/"))
+        return {path.split("/")[4 if directory == "snapshots" else 3] for path in paths}
+
+
+@pytest.fixture
+def story(request: pytest.FixtureRequest) -> Iterator[MirrorStory]:
+    options = getattr(request, "param", {})
+    scene = Scene(options.get("managers", 1), options.get("seed", 1), options.get("spares", 0))
+    for machine in scene.world.machines:
+        machine.engine.has_pool = machine.name not in options.get("without_pool", ())
+    try:
+        with terminal(scene.swarm) as user:
+            yield MirrorStory(scene, user, options.get("labels", LABELS))
+    finally:
+        scene.swarm.end()
+    assert not scene.world.violations
+
+
+def given(**options: object) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("story", [options], indirect=True, ids=["given"])
+
+
+def test_each_host_dies_in_turn_and_the_slot_goes_on_from_its_mirror(story: MirrorStory) -> None:
+    story.await_copy(story.other)
+    assert story.count_starts() == 1, "a new volume is made in the pool"
+    assert story.read_problems() == ""
+    explained = story.run("swarmd service explain db")
+    assert "db.1 is mirrored to h3 every 10s" in explained
+    assert "db.1 fails over once h2 has been down for 35s" in explained
+    assert re.search(r"db.1 +mirror +h3 .* copied every 10s", story.run("swarmd volume ps"))
+    forecast = story.run("swarmd whatif --any-down")
+    assert re.search(
+        r"h2 +db.1 +35s, then it runs on its mirror +writes since its mirror", forecast
+    )
+    for home, other in ((story.home, story.other), (story.other, story.home)):
+        story.write(f"row on {home.name}")
+        story.await_copy(other)
+        story.write("lost row")
+        died_at = story.world.loop.now
+        story.lose(home)
+        story.check_runs_on(other)
+        assert story.world.loop.now - died_at < 45
+        assert "db.1 has failed over, and lacks its writes from" in story.read_problems()
+        story.revive(home)
+        assert "lost row" in story.scene.writes(home)
+        story.await_copy(home)
+        assert all(other.engine.sent_snapshots[-2:]), "the way back sends only differences"
+        assert len(story.list_pool(home, "snapshots")) <= 2
+    assert story.home.engine.sent_snapshots.count(False) == 1
+
+
+@given(labels={})
+@pytest.mark.parametrize("is_patient", [True, False])
+def test_existing_data_enters_the_pool_by_one_stop_and_leaves_it_again(
+    story: MirrorStory, is_patient: bool
+) -> None:
+    story.run(f"{UPDATE} --force db")  # or the next update would add the command's defaults
+    story.user.wait(20)
+    story.write("row")
+    starts = story.count_starts()
+    assert "stops once" in story.user.run(story.scene.managers[0], f"{UPDATE} --mirror 10s db").err
+    story.user.wait(20)
+    assert "its volumes will move into the pool" in story.read_problems()
+    if not is_patient:
+        story.user.follow(story.scene.managers[0], story.read_problems())
+    story.await_copy(story.other)
+    assert (story.count_starts(), story.read_problems()) == (starts + 1, "")
+    assert story.home.engine.locate("data-1").startswith(POOL_PATH)
+    manager = story.scene.managers[0]
+    assert "in the pool of this node already" in story.user.refused(
+        manager, "swarmd volume move db.1 h2"
+    )
+    story.run(f"{UPDATE} --label-rm swarmd.mirror db")
+    assert "db.1 runs on its new volumes now" in story.run("swarmd volume move db.1 h2")
+    assert not story.home.engine.locate("data-1").startswith(POOL_PATH)
+    assert "row" in story.scene.writes(story.home)
+    story.run("swarmd volume rm --old-copies")
+    story.user.wait(10)
+    for machine in (story.home, story.other):
+        assert not story.list_pool(machine, "live") | story.list_pool(machine, "snapshots")
+
+
+def test_a_move_sends_only_differences_and_a_backup_stops_nothing(story: MirrorStory) -> None:
+    story.write("row")
+    story.await_copy(story.other)
+    assert "(snapshot)" in story.run("swarmd volume backup db")
+    assert "snapshot" in story.run("swarmd volume backups db")
+    assert story.count_starts() == 1
+    assert not story.list_pool(story.home, "frozen")
+    story.write("later row")
+    story.run("swarmd volume move db.1")
+    assert "later row" in story.scene.writes(story.other)
+    story.await_copy(story.home)
+    assert story.home.engine.sent_snapshots.count(False) == 1
+    assert all(story.other.engine.sent_snapshots)
+    story.run(f"{UPDATE} --backup-mode stopped db")
+    assert "(stopped)" in story.run("swarmd volume backup db")
+
+
+@pytest.mark.parametrize(
+    "story", [{}, {"labels": LABELS | DUMPS}], indirect=True, ids=["files", "dump"]
+)
+def test_no_fail_over_brings_back_what_a_restore_has_replaced(story: MirrorStory) -> None:
+    story.await_copy(story.other)
+    story.run("swarmd volume backup db")
+    story.write("mistake")
+    story.await_copy(story.other)
+    story.world.fabric.cut = {
+        (story.home.name, story.other.name),
+        (story.other.name, story.home.name),
+    }
+    story.run("swarmd volume restore db.1")
+    assert story.mirror.copy is None
+    story.world.fabric.cut = set()
+    story.await_copy(story.other)
+    story.lose(story.home)
+    story.check_runs_on(story.other)
+    assert "mistake" not in story.scene.writes(story.other)
+
+
+@given(spares=1)
+def test_a_lost_mirror_is_rebuilt_elsewhere(story: MirrorStory) -> None:
+    story.user.wait(30)
+    first, second = sorted(
+        (story.other, *story.scene.spares), key=lambda m: m.node_id != story.mirror.target
+    )
+    story.await_copy(first)
+    first_id = first.node_id
+    story.lose(first)
+    story.user.wait(30)
+    assert story.mirror.target == first_id, "it may only be rebooting"
+    story.await_copy(second)
+    story.revive(first)
+    assert not story.list_pool(first, "snapshots")
+    assert (story.mirror.target, story.read_problems()) == (second.node_id, "")
+
+
+def test_a_full_pool_keeps_its_last_copy_which_is_too_old_for_a_fail_over(
+    story: MirrorStory,
+) -> None:
+    story.await_copy(story.other)
+    story.other.engine.is_full = True
+    story.user.wait(150)
+    problems = story.read_problems()
+    assert "the pool of h3 is 100% full" in problems
+    assert "the mirror of db.1 has nothing newer than" in problems
+    assert "db.1 could not fail over if h2 died: its mirror lacks more than the 1m0s" in problems
+    assert not story.has_fence(story.home)
+    story.lose(story.home)
+    story.other.engine.is_full = False
+    story.check_waits(90, "db.1 does not fail over")
+    assert "restores db.1 from its mirror" in story.read_problems()
+    assert "has the data of its mirror now, on h3" in story.run("swarmd volume restore --lost")
+    story.check_runs_on(story.other)
+
+
+@pytest.mark.parametrize(
+    ("story", "cause"),
+    [
+        ({"without_pool": ["h2"]}, "h2 has no pool: run `swarmd volume pool create"),
+        ({"without_pool": ["h3"]}, "no other node that could run it has a pool"),
+    ],
+    indirect=["story"],
+)
+def test_a_missing_pool_is_named_and_mirroring_begins_with_it(
+    story: MirrorStory, cause: str
+) -> None:
+    story.user.wait(30)
+    assert f"the mirror of db.1 has no copy yet: {cause}" in story.read_problems()
+    story.home.engine.has_pool = story.other.engine.has_pool = True
+    story.await_copy(story.other)
+    story.user.wait(10)
+    assert story.read_problems() == ""
+
+
+@given(labels={"swarmd.mirror": "10s"})
+def test_a_removed_home_leaves_a_slot_that_waits_for_its_mirror(story: MirrorStory) -> None:
+    story.await_copy(story.other)
+    story.lose(story.home)
+    story.run("swarmd node rm --force h2")
+    story.check_waits(120, "db.1 waits for its restore")
+    story.user.follow(story.scene.managers[0], "`swarmd volume restore --lost`")
+    story.check_runs_on(story.other)
+
+
+def test_new_empty_volumes_do_not_replace_the_copy(story: MirrorStory) -> None:
+    story.write("row")
+    story.await_copy(story.other)
+    story.run("swarmd service scale -d db=0")
+    story.user.wait(20)
+    engine = story.home.engine
+    for container in list(engine.containers):
+        engine.lose(container)
+    del engine.directories[engine.links.pop(engine.volumes.pop("data-1").path)]
+    story.scene.checks.forget(1)
+    story.run("swarmd service scale -d db=1")
+    story.user.wait(120)
+    assert "its volumes were created anew" in story.read_problems()
+    story.scene.checks.forget(1)
+    story.user.follow(story.scene.managers[0], story.read_problems())
+    assert "row" in story.scene.writes(story.other)
+
+
+@given(spares=1, labels=LABELS | {"swarmd.backup": "@yearly", "swarmd.failover-max-loss": "2h"})
+def test_without_its_mirror_a_slot_waits_five_minutes_for_its_backup(story: MirrorStory) -> None:
+    story.user.wait(30)
+    target, spare = sorted(
+        (story.other, *story.scene.spares), key=lambda m: m.node_id != story.mirror.target
+    )
+    story.back_up()
+    story.world.kill(target, power=True)
+    story.lose(story.home)
+    story.user.wait(240)
+    assert not story.scene.hosts()
+    story.check_runs_on(spare)
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        ("--mirror 1s", "give at least 2s"),
+        ("--mirror 30s", "a mirror may be 1m15s old when its host is known to be dead"),
+        ("--label-rm swarmd.failover-max-loss --move-after 1m", "would start the slot empty"),
+        ("--label-rm swarmd.mirror", "needs a copy to go on from"),
+    ],
+)
+def test_settings_that_could_not_work_are_refused(
+    story: MirrorStory, flags: str, message: str
+) -> None:
+    assert message in story.user.refused(story.scene.managers[0], f"{UPDATE} {flags} db")
+
+
+@pytest.mark.parametrize(
+    "story", [{"managers": 3, "seed": seed} for seed in range(8)], indirect=True, ids=str
+)
+def test_a_fail_over_survives_an_interruption_of_any_step(story: MirrorStory) -> None:
+    chance, scene = Random(story.world.seed), story.scene
+    story.write("row")
+    story.await_copy(story.other)
+    story.user.wait(chance.uniform(0, 10))
+    if chance.random() < 0.5:
+        scene.cut_off(story.home)
+    else:
+        story.world.kill(story.home, power=True)
+    phase = chance.choice((Phase.QUEUED, Phase.ONLINE, Phase.SWITCHING))
+    later = (phase, Phase.SWITCHING, Phase.DONE) if phase is not Phase.QUEUED else tuple(Phase)
+    story.complete(scene.reaches("restore", *later))
+    story.user.wait(chance.uniform(0, 0.3))
+    leader = next(m for m in scene.managers if m.manager and m.manager.leading)
+    victim = chance.choice((leader, story.other))
+    story.world.kill(victim, power=chance.random() < 0.5)
+    story.user.wait(chance.uniform(1, 20))
+    story.revive(victim)
+    story.check_runs_on(story.other)
+    story.complete(scene.settled())
