@@ -65,6 +65,7 @@ from swarmd.model.schedule import overlaps_runs
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import CANARY, PREFER, PUBLISH_ON, STRATEGY, turned_on
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
+from swarmd.model.storage.homes import check_failover_removal
 from swarmd.model.storage.operation import describe_incoming_mount
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME
 from swarmd.model.validation.needed_level import has_secret_variables
@@ -138,6 +139,7 @@ def update(
         _check_ports(view, service.id, (*service.ports, *old.ports), resolved)
         if problem := describe_blocked_route(old, resolved):
             raise InvalidArgumentError(problem)
+        check_failover_removal(old.labels, spec.labels)
         _check_label_levels(view, spec)
         if (
             service.job is None

@@ -26,6 +26,7 @@ from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
 from swarmd.model.settings import home_label, priority
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
+from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
 from swarmd.model.task import Task
 from swarmd.model.validation.needed_level import feature_level_needed
 from swarmd.store.usage import NodeUsage, reservations
@@ -78,6 +79,7 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
     made = (
         _home(view, task) or (None if brings_data else _old_copy(view, task)),
         _ready(),
+        None if brings_data else _pool(view, task, labels),
         _feature(view, spec),
         _encryption(spec),
         _grants(spec),
@@ -229,6 +231,20 @@ def _old_copy(view: View, task: Task) -> Filter | None:
         passes=lambda c: c.node.id not in node_ids,
         explain=lambda count: f"an old copy of the data of slot {task.slot} is on {_nodes(count)}",
         tell=lambda c: refusals.old_copy(home_label(*slot), c.node, restore),
+    )
+
+
+def _pool(view: View, task: Task, labels: Mapping[str, str]) -> Filter | None:
+    """The first home of a mirrored slot has a pool, unless no node has one yet."""
+    owner = view.service_named(labels[SHARED_HOME]) if labels.get(SHARED_HOME) else None
+    if not (view.spec(owner).labels if owner else labels).get(MIRROR) or homes(view, task):
+        return None
+    if not any(node.pool for node in view.nodes().values()):
+        return None
+    return Filter(
+        passes=lambda c: bool(c.node.pool),
+        explain=lambda n: f"no pool for its mirror on {_nodes(n)}",
+        tell=lambda _: refusals.NO_POOL,
     )
 
 

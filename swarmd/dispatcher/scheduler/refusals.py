@@ -141,6 +141,10 @@ def _generic_gaps(wanted: Reservations, free: Free) -> Iterator[Gap]:
             yield Gap(f"free {asked.kind}", str(asked.value), have, change, resource=asked.kind)
 
 
+NO_POOL = Refusal(
+    text="has no pool for mirrored volumes",
+    gaps=(Gap("pool", "a pool", "none", "run `swarmd volume pool create` there", 2),),
+)
 NO_ENCRYPTION = Refusal(
     text=f"it cannot encrypt: {TUNNEL_REMEDY}",
     gaps=(Gap("encryption", "WireGuard", "none", TUNNEL_REMEDY, 2),),

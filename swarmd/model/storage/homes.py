@@ -124,3 +124,12 @@ def check_copies(labels: Mapping[str, str]) -> None:
             f"label {MOVE_AFTER} would start the slot empty beside its mirror: add "
             f"{FAILOVER_MAX_LOSS}, or remove it"
         )
+
+
+def check_failover_removal(old: Mapping[str, str], new: Mapping[str, str]) -> None:
+    """Raises InvalidArgumentError if an update would turn a fail-over's delay into an empty start."""
+    if failover_max_loss(old) and move_after(new):
+        raise InvalidArgumentError(
+            f"without {FAILOVER_MAX_LOSS}, the label {MOVE_AFTER} would start the slot empty: "
+            "remove both"
+        )

@@ -167,7 +167,9 @@ def test_a_failed_failover_can_be_cancelled(story: Story) -> None:
 
 def test_a_slot_waits_while_its_failover_is_off_or_it_is_scaled_away(story: Story) -> None:
     story.lose(story.home)
-    story.run(f"{UPDATE} --label-rm swarmd.failover-max-loss db")
+    removal = f"{UPDATE} --label-rm swarmd.failover-max-loss"
+    assert "remove both" in story.user.refused(story.scene.managers[0], f"{removal} db")
+    story.run(f"{removal} --label-rm swarmd.move-after db")
     story.check_waits(60, "db.1 waits for the node with the data")
     story.run(f"{UPDATE} --replicas 0 --failover-max-loss 2h db")
     story.user.wait(5)
@@ -195,7 +197,8 @@ def test_a_backup_of_other_data_is_not_restored(story: Story) -> None:
     story.complete(story.scene.outcome("restore", Backup=first.id, Mode=first.mode))
     story.check_waits(20, "its last backup is from before the restore of db.1")
     story.user.follow(story.scene.managers[0], story.read_problems())
-    story.check_waits(20, "")
+    story.user.wait(20)
+    assert story.read_problems() == ""
     assert story.has_fence(story.home)
     story.run(f"{UPDATE} --mount-add type=volume,source=uploads,target=/uploads db")
     story.user.wait(20)

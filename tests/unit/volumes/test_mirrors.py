@@ -304,3 +304,11 @@ def test_a_fail_over_survives_an_interruption_of_any_step(story: MirrorStory) ->
     story.revive(victim)
     story.check_runs_on(story.other)
     story.complete(scene.settled())
+
+
+@given(without_pool=["h3"])
+def test_new_slots_get_homes_with_a_pool(story: MirrorStory) -> None:
+    story.run("swarmd service scale -d db=3")
+    story.user.wait(20)
+    tasks = story.scene.view.tasks_on(story.home.node_id).values()
+    assert sorted(task.slot for task in tasks if task.is_running) == [1, 2, 3]
