@@ -58,14 +58,16 @@ def session_message(
         mirrors=tuple(
             _without_progress(mirror)
             for _, mirror in sorted(view.mirrors().items())
-            if node.id in mirror.node_ids
+            if node.id in (*mirror.node_ids, *mirror.former_targets)
         ),
     )
 
 
 def _without_progress(mirror: Mirror) -> Mirror:
     copy = mirror.copy and msgspec.structs.replace(mirror.copy, at=0, volumes=())
-    return msgspec.structs.replace(mirror, copy=copy, problem="", needs_move=False)
+    return msgspec.structs.replace(
+        mirror, copy=copy, problem="", needs_move=False, is_refused=False
+    )
 
 
 def told_of(view: View, one: Touched) -> Iterable[NodeID]:

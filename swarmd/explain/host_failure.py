@@ -79,9 +79,9 @@ def predict_stranded_slot(view: View, slot: Slot, now: Timestamp) -> Fate:
     loss = loss if keeps_data(view, slot) else DataLoss.NONE
     record = view.failovers().get(home_label(*slot))
     home = view.node(record.node_id) if record else None
-    if record and record.lease and home and record.is_confirmed_by(home):
+    if record and home and (fence := record.find_enforced_lease(home)):
         copy = (find_mirror_copy if record.is_for_mirror else find_last_backup)(view, slot)
-        age, delay = max(now - copy.at, 0) if copy else None, record.lease.kill_after + LEASE_MARGIN
+        age, delay = max(now - copy.at, 0) if copy else None, fence.kill_after + LEASE_MARGIN
         return Fate(Outcome.FAILS_OVER, delay, loss, age, record.is_for_mirror)
     if lease is None:
         return Fate(Outcome.WAITS, None, loss, age, backup is not None and backup.is_mirror)

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.health.hosts import node_key
 from swarmd.health.node_faults import REPORTED, Reported
 from swarmd.health.problem import BRIEF, PLANNED, SLOW, Problem, Topic, of_service
@@ -21,7 +22,7 @@ from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.volumes.mirrors.plan import find_move_into_pool
-from swarmd.volumes.slots import absence, name_of, sharers
+from swarmd.volumes.slots import absence, list_read_only_volumes, name_of, sharers
 from swarmd.wire.times import rfc3339
 
 _CREATE_POOL = "`swarmd volume pool create --size SIZE`"
@@ -34,7 +35,8 @@ def find_mirror_problems(
     """A mirror whose home is away has no problem of its own: its copy is what is left."""
     yield from (_describe_pool(item) for item in reported if item.fault.kind == FaultKind.POOL)
     for service, mirror, home in _list_mirrors(view):
-        if mirror.is_late(now) and not absence(home) and mirror.id not in view.losses():
+        is_undecided = mirror.id in view.losses() or doubt(view, service, mirror.slot)
+        if mirror.is_late(now) and not (absence(home) or is_undecided):
             yield of_service(view, service, _describe_late_mirror(view, mirror, home))
 
 
@@ -54,6 +56,8 @@ def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[s
             )
         for member in sharers(view, own, mirror.slot):
             yield from describe_unmirrored_mounts(view.spec(member))
+        for name in list_read_only_volumes(view, own):
+            yield f"the mirror leaves out volume {name}: it is only mounted read-only"
 
 
 def _list_mirrors(view: View) -> Iterator[tuple[Service, Mirror, Node]]:
@@ -94,7 +98,11 @@ def _describe_late_mirror(view: View, mirror: Mirror, home: Node) -> Problem:
     )
     if target and target.status.state is NodeState.DOWN:
         return replace(problem, follows=node_key(target.id))
-    unusable = (node for node in (home, target) if node and node.pool is PoolState.UNUSABLE)
+    unusable = (
+        node
+        for node in (home, target)
+        if node and node.pool in (PoolState.UNUSABLE, PoolState.FULL)
+    )
     return replace(problem, follows=next((fault_key(FaultKind.POOL, n.id) for n in unusable), ""))
 
 
@@ -119,7 +127,7 @@ def _explain_move(view: View, mirror: Mirror, home: Node) -> str:
         return "its volumes are moving into the pool"
     command = f"`swarmd volume move {mirror.subject} {quote_word(name_of(home))}`"
     if move and move.phase is Phase.FAILED:
-        return f"its volumes could not move into the pool ({move.problem}). Then run {command}"
+        return f"its volumes could not move into the pool ({move.problem}). When that is mended, run {command}"
     return (
         "its volumes will move into the pool, with one short stop, when its tasks have been ready "
         f"for a minute. To do that now, run {command}"

@@ -72,7 +72,8 @@ def confine_thread(volumes: Sequence[str], old_kernel: OldKernel = OldKernel.REF
             continue
         if old_kernel is OldKernel.REFUSE:
             raise OldKernelError(f"this kernel cannot keep a copy inside its volume: {_UPGRADE}")
-        _mount_link_tree(volume)
+        if os.access(volume, os.W_OK):  # nobody can rearrange a snapshot
+            _mount_link_tree(volume)
 
 
 def remove_link_trees(volumes: Sequence[str]) -> None:

@@ -16,10 +16,18 @@ from swarmd.lib.golang import size_text
 from swarmd.linux import programs
 from swarmd.linux.confinement import OldKernel
 from swarmd.linux.peer_socket import run_connected
-from swarmd.model.storage.pool import PARTIAL_SUFFIX, POOL_NAME, SUBVOLUME, resolve_link
+from swarmd.model.storage.pool import (
+    PARTIAL_SUFFIX,
+    POOL_NAME,
+    RECEIVED,
+    SUBVOLUME,
+    UNMOUNTED_MARK,
+    VOLUME_ID,
+    resolve_link,
+)
 from swarmd.ports import Connection, Volume
 from swarmd.ports.meters import DiskSpace
-from swarmd.ports.pool import PoolInfo
+from swarmd.ports.pool import MissingParentError, PoolInfo
 from swarmd.ports.volumes import Progress
 
 NO_PROGRAM = "btrfs is not installed: install the package btrfs-progs"
@@ -28,6 +36,8 @@ _BTRFS_MAGIC = 0x9123683E
 _SUBVOLUME_INODE = 256
 #: As the engine's directory of volumes: a container of a remapped user must pass through.
 _DIRECTORY_MODE = 0o701
+#: Before 6.10.1, `btrfs receive` finds no source of a clone in a snapshot that its own host has sent.
+_MISSING_PARENT = re.compile("cannot find parent|did not find source subvol")
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -39,6 +49,19 @@ def is_btrfs(path: Path) -> bool:
     if _libc.statfs(bytes(path), fields):
         raise _make_os_error(path)
     return bool(fields[0] & 0xFFFFFFFF == _BTRFS_MAGIC)
+
+
+def locate_file(engine_root: Path) -> Path:
+    """The file of a pool that has no device."""
+    return engine_root / f"{POOL_NAME}.img"
+
+
+def allocate(file: Path, size_bytes: int) -> None:
+    """Reserve the file's blocks.  `posix_fallocate` may fall back to writes, which would damage it."""
+    with file.open("r+b") as opened:
+        if _libc.fallocate64(opened.fileno(), 0, ctypes.c_int64(0), ctypes.c_int64(size_bytes)):
+            raise _make_os_error(file)
+        os.fsync(opened.fileno())
 
 
 def follow_link(volume: Volume) -> Volume:
@@ -54,7 +77,7 @@ def inspect_pool(engine_root: Path) -> PoolInfo | None:
     """See `Pool.inspect`."""
     path = engine_root / POOL_NAME
     place = path if path.is_dir() else engine_root
-    if not (place.is_dir() and is_btrfs(place)):
+    if not _is_usable(place):
         problem = f"its pool is not mounted: run `mount {path}` there"
         return PoolInfo(path=str(path), problem=problem) if place is path else None
     try:
@@ -69,12 +92,42 @@ def inspect_pool(engine_root: Path) -> PoolInfo | None:
     )
 
 
+def _is_usable(place: Path) -> bool:
+    return place.is_dir() and is_btrfs(place) and not (place / UNMOUNTED_MARK).exists()
+
+
+def _inspect_and_refill(engine_root: Path) -> PoolInfo | None:
+    """`fstrim` makes the pool's file sparse, and before util-linux 2.38 no option keeps it off."""
+    info, file = inspect_pool(engine_root), locate_file(engine_root)
+    if info and not info.problem and file.exists():
+        status = file.stat()
+        try:
+            if status.st_blocks * 512 < status.st_size:
+                allocate(file, status.st_size)
+        except OSError as error:
+            why = (
+                f"the space of {file} is no longer reserved ({error.strerror}): make room beside it"
+            )
+            return msgspec.structs.replace(info, problem=why)
+    return info
+
+
 class BtrfsPool:
     """See `ports.pool.Pool`."""
 
     async def inspect(self, engine_root: str) -> PoolInfo | None:
         """See `Pool`."""
-        return await asyncio.to_thread(inspect_pool, Path(engine_root))
+        return await asyncio.to_thread(_inspect_and_refill, Path(engine_root))
+
+    async def mount(self, path: str) -> None:
+        """See `Pool`."""
+        if not await asyncio.to_thread(_is_usable, Path(path)):
+            _check(await programs.run(("mount", "--target", path)), "mount")
+
+    async def reclaim(self, path: str) -> None:
+        """See `Pool`."""
+        for kind in ("filesystem", "subvolume", "filesystem"):
+            await _btrfs(kind, "sync", path)
 
     async def list_names(self, directory: str) -> Sequence[str]:
         """See `Pool`."""
@@ -95,9 +148,9 @@ class BtrfsPool:
         await asyncio.to_thread(partial.rename, tree)
         await _btrfs("filesystem", "sync", tree)
 
-    async def add_volume(self, path: str) -> None:
+    async def add_volume(self, path: str, volume_id: str) -> None:
         """See `Pool`."""
-        if await asyncio.to_thread(_add_volume, Path(path)):
+        if await asyncio.to_thread(_add_volume, Path(path), volume_id):
             await _btrfs("filesystem", "sync", path)
 
     async def link(self, mountpoint: str, path: str) -> None:
@@ -106,6 +159,13 @@ class BtrfsPool:
         await self.delete(str(former))
         _exchange_for_link(Path(mountpoint), Path(path), former)  # no cancellation may overtake it
         await self.delete(str(former))
+
+    async def pass_owner(self, mountpoint: str) -> None:
+        """See `Pool`."""
+        status = await asyncio.to_thread(os.lstat, mountpoint)
+        if status.st_uid or status.st_gid:
+            os.chown(mountpoint, status.st_uid, status.st_gid)
+            os.lchown(mountpoint, 0, 0)
 
     async def take_snapshot(self, tree: str, snapshot: str) -> None:
         """See `Pool`."""
@@ -144,11 +204,14 @@ class BtrfsPool:
         """See `Pool`.  The stream is applied in a chroot, and can open no device that it makes."""
         partial, is_full = await self._begin(snapshot), False
         directory = str(partial.parent)
+        # The free space counts a write only once it has reached the disk.
+        budget = shutil.disk_usage(directory).free
 
         def check_room(done_bytes: int) -> None:
             nonlocal is_full
             progress(done_bytes)
-            if is_full := is_full or shutil.disk_usage(directory).free < reserve_bytes:
+            free = min(shutil.disk_usage(directory).free, budget - done_bytes)
+            if is_full := is_full or free < reserve_bytes:
                 connection.close()
 
         argv = ("btrfs", "receive", "--chroot", "-e", "-m", directory, str(partial))
@@ -165,6 +228,7 @@ class BtrfsPool:
                 ended = programs.Ended(ended.status, [why])
             _check(ended)
             await _verify(partial, volumes)
+            await asyncio.to_thread(_note_volumes, partial / RECEIVED, volumes)
             await asyncio.to_thread(partial.rename, snapshot)
         except (ProgramError, OSError):
             await self.delete(str(partial))
@@ -194,9 +258,9 @@ async def _btrfs(*words: str | Path) -> list[str]:
 def _check(ended: programs.Ended, name: str = "btrfs") -> None:
     if ended.status:
         errors = [line.removeprefix("ERROR: ") for line in ended.errors if "ERROR" in line]
-        raise ProgramError(
-            f"{name} failed: {next(iter(errors or ended.errors), f'it {ended.how}')}"
-        )
+        why = next(iter(errors or ended.errors), f"it {ended.how}")
+        kind = MissingParentError if _MISSING_PARENT.search(why) else ProgramError
+        raise kind(f"{name} failed: {why}")
 
 
 async def _create_subvolume(path: Path) -> None:
@@ -216,6 +280,12 @@ async def _verify(partial: Path, volumes: Sequence[str]) -> None:
         raise ProgramError("the transfer broke off")
     if missing := [name for name in volumes if not _has_volume(subvolume / name)]:
         raise ProgramError(f"the snapshot lacks volume {', '.join(missing)}")
+
+
+def _note_volumes(directory: Path, volumes: Sequence[str]) -> None:
+    directory.mkdir()
+    for name in volumes:
+        (directory / name).touch()
 
 
 def _is_directory(path: Path) -> bool:
@@ -244,26 +314,32 @@ def _list_subvolumes(path: Path) -> list[Path]:
 def _list_strays(tree: Path, volumes: Sequence[str]) -> list[Path]:
     places = _list_entries(tree)
     kept = [place for place in places if place.name in volumes and _has_volume(place)]
-    beside = (path for place in kept for path in _list_entries(place) if path.name != "_data")
+    beside = (
+        path
+        for place in kept
+        for path in _list_entries(place)
+        if path.name != "_data" and not VOLUME_ID.fullmatch(path.name)
+    )
     return [*(place for place in places if place not in kept), *beside]
 
 
 def _make_directories(directory: Path) -> None:
     """One of the pool's top level, and on the engine's own disk the pool itself."""
-    if not is_btrfs(directory.parent if directory.parent.exists() else directory.parents[1]):
+    if not _is_usable(directory.parent if directory.parent.exists() else directory.parents[1]):
         raise ProgramError(f"the pool is not mounted: run `mount {directory.parent}`")
     for path in (directory.parent, directory):
         path.mkdir(exist_ok=True)
         path.chmod(_DIRECTORY_MODE)
 
 
-def _add_volume(path: Path) -> bool:
+def _add_volume(path: Path, volume_id: str) -> bool:
     """Returns whether it is new.  An engine that remaps users gives volumes to its own root."""
     if path.exists():
         return False
     remapped = re.fullmatch(r"([0-9]+)\.([0-9]+)", path.parents[4].name)
     path.parent.mkdir(exist_ok=True)
     path.parent.chmod(_DIRECTORY_MODE)
+    path.with_name(volume_id).touch()
     path.mkdir()
     path.chmod(0o755)
     if remapped:

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from swarmd.errors import InvalidArgumentError, PreconditionError, ProgramError
 from swarmd.lib.golang import size_text
-from swarmd.linux.pool import NO_PROGRAM, is_btrfs
-from swarmd.model.storage.pool import LIVE, POOL_NAME, SNAPSHOTS
+from swarmd.linux.pool import NO_PROGRAM, allocate, is_btrfs, locate_file
+from swarmd.model.storage.pool import LIVE, POOL_NAME, SNAPSHOTS, UNMOUNTED_MARK, resolve_link
 
 FSTAB = Path("/etc/fstab")
 MIN_BYTES = 1 << 30
@@ -24,12 +24,8 @@ _RESERVE_BYTES = 1 << 30
 _OPTIONS = "noatime,nofail,x-systemd.before=docker.service"
 #: A discard would make the file sparse, and a pool whose disk is full then stops.
 _FILE_OPTIONS = f"loop,nodiscard,X-fstrim.notrim,{_OPTIONS}"
+_DEVICE_OPTIONS = f"{_OPTIONS},x-systemd.device-timeout=20s"
 _PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
-
-
-def locate_file(engine_root: Path) -> Path:
-    """The file of a pool that has no device."""
-    return engine_root / f"{POOL_NAME}.img"
 
 
 def check_programs() -> None:
@@ -41,17 +37,16 @@ def check_programs() -> None:
 def create_in_file(engine_root: Path, size_bytes: int) -> None:
     """Make the pool of a new file, all of whose blocks are allocated."""
     _check_absent(engine_root)
+    if is_btrfs(engine_root):
+        raise PreconditionError("the engine's disk is btrfs, and serves as the pool: nothing to do")
     if size_bytes < MIN_BYTES:
         raise InvalidArgumentError(f"a pool needs at least {size_text(MIN_BYTES)}")
     file = locate_file(engine_root)
     _check_room(engine_root, size_bytes)
-    descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    file.touch(0o600, exist_ok=False)
     with contextlib.ExitStack() as undo:
         undo.callback(file.unlink)
-        try:
-            os.posix_fallocate(descriptor, 0, size_bytes)
-        finally:
-            os.close(descriptor)
+        allocate(file, size_bytes)
         _run("mkfs.btrfs", "--nodiscard", file)
         _mount(engine_root, str(file), _FILE_OPTIONS)
         undo.pop_all()
@@ -72,7 +67,7 @@ def create_on_device(engine_root: Path, device: Path) -> None:
     with contextlib.ExitStack() as undo:
         undo.callback(_run, "wipefs", "--all", device)
         uuid = _run("blkid", "--probe", "--match-tag=UUID", "--output=value", device).strip()
-        _mount(engine_root, f"UUID={uuid}", _OPTIONS, device)
+        _mount(engine_root, f"UUID={uuid}", _DEVICE_OPTIONS, device)
         undo.pop_all()
 
 
@@ -91,9 +86,7 @@ def grow(engine_root: Path, size_bytes: int | None) -> None:
         if size_bytes < (present := file.stat().st_size):
             raise InvalidArgumentError(f"the pool has {size_text(present)}: it cannot shrink")
         _check_room(engine_root, size_bytes - present)
-        with file.open("r+b") as opened:
-            os.posix_fallocate(opened.fileno(), 0, size_bytes)
-            os.fsync(opened.fileno())
+        allocate(file, size_bytes)
         for device in _run(
             "losetup", "--noheadings", "--output=NAME", "--associated", file
         ).split():
@@ -111,19 +104,38 @@ def remove(engine_root: Path) -> None:
             f"the pool has volume {', '.join(names)}: remove --mirror from their services and move "
             "those slots, also to this very node. Then remove the old copies"
         )
+    if orphans := list_orphans(engine_root):
+        raise PreconditionError(
+            f"no volume leads to {', '.join(map(str, orphans))} any more: save what you need of that, and delete it"
+        )
     if slots := list_snapshot_slots(engine_root):
         raise PreconditionError(
             f"the pool has the mirror of {', '.join(slots)}: drain this node, or remove --mirror"
         )
     _run("umount", path)
     _write_fstab(path, "")
-    path.rmdir()
+    _remove_mount_point(path)
     locate_file(engine_root).unlink(missing_ok=True)
 
 
+def _read_links(engine_root: Path) -> dict[str, Path]:
+    links = (path for path in (engine_root / "volumes").glob("*") if (path / "_data").is_symlink())
+    targets = {
+        path.name: resolve_link(str(path / "_data"), str((path / "_data").readlink()))
+        for path in links
+    }
+    return {name: Path(target) for name, target in targets.items() if target}
+
+
 def list_volumes(engine_root: Path) -> list[str]:
-    """The volumes with files in the pool, by the names that they had when they entered it."""
-    return sorted({path.parent.name for path in (engine_root / POOL_NAME / LIVE).glob("*/*/_data")})
+    """The engine's volumes that are in the pool."""
+    return sorted(_read_links(engine_root))
+
+
+def list_orphans(engine_root: Path) -> list[Path]:
+    """The files of volumes that were removed while the pool was not mounted."""
+    paths = (engine_root / POOL_NAME / LIVE).glob("*/*/_data")
+    return sorted(set(paths) - set(_read_links(engine_root).values()))
 
 
 def list_snapshot_slots(engine_root: Path) -> list[str]:
@@ -141,8 +153,8 @@ def _check_absent(engine_root: Path) -> None:
             f"this host has a pool that is not mounted: run `mount {path}`. Only if it is lost, "
             f"delete its line in {FSTAB} and its file {locate_file(engine_root)} first"
         )
-    if is_btrfs(engine_root):
-        raise PreconditionError("the engine's disk is btrfs, and serves as the pool: nothing to do")
+    if list_snapshot_slots(engine_root) or any(path.glob(f"{LIVE}/*")):
+        raise PreconditionError("the engine's disk serves as the pool, and holds mirrored data")
 
 
 def _check_room(directory: Path, size_bytes: int) -> None:
@@ -158,11 +170,18 @@ def _mount(engine_root: Path, source: str, options: str, device: Path | None = N
     path = engine_root / POOL_NAME
     with contextlib.ExitStack() as undo:
         path.mkdir(exist_ok=True)
-        undo.callback(path.rmdir)
+        undo.callback(_remove_mount_point, path)
+        (path / UNMOUNTED_MARK).touch()
         _run("mount", "-t", "btrfs", "-o", options, device or source, path)
         undo.callback(_run, "umount", path)
         _write_fstab(path, f"{_escape(source)} {_escape(str(path))} btrfs {options} 0 0\n")
         undo.pop_all()
+
+
+def _remove_mount_point(path: Path) -> None:
+    (path / UNMOUNTED_MARK).unlink(missing_ok=True)
+    for directory in (*path.iterdir(), path):
+        directory.rmdir()
 
 
 def _escape(field: str) -> str:

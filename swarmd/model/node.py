@@ -94,7 +94,8 @@ class PoolState(StrEnum):
 
     NONE = ""
     READY = "ready"
-    #: it is not mounted, or is full
+    FULL = "full"
+    #: it is not mounted, or lacks its programs
     UNUSABLE = "unusable"
 
 

@@ -247,6 +247,7 @@ class Node:
 
     def _on_engine(self) -> None:
         self.planes.resync()
+        self._mirrors.on_engine()
         self._listing.on_change()
 
     def _on_standalone(self) -> None:

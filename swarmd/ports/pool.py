@@ -9,9 +9,14 @@ from typing import Protocol
 
 import msgspec
 
+from swarmd.errors import ProgramError
 from swarmd.ports.meters import DiskSpace
 from swarmd.ports.network import Connection
 from swarmd.ports.volumes import Progress
+
+
+class MissingParentError(ProgramError):
+    """A stream of differences refers to a snapshot that the receiver cannot find."""
 
 
 class PoolInfo(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,6 +37,14 @@ class Pool(Protocol):
         """The pool of the engine with this data directory; None if it has none."""
         ...
 
+    async def mount(self, path: str) -> None:
+        """Mount the pool as the host does at a boot."""
+        ...
+
+    async def reclaim(self, path: str) -> None:
+        """Wait until the space of all that was deleted is free."""
+        ...
+
     async def list_names(self, directory: str) -> Sequence[str]:
         """The entries of a directory; none if it is missing."""
         ...
@@ -44,7 +57,7 @@ class Pool(Protocol):
         """Make a tree with those of these volumes that the snapshot has."""
         ...
 
-    async def add_volume(self, path: str) -> None:
+    async def add_volume(self, path: str, volume_id: str) -> None:
         """Make a volume's directory in a tree durably, as the engine would, unless it exists."""
         ...
 
@@ -53,6 +66,10 @@ class Pool(Protocol):
 
         `path` need not exist yet.
         """
+        ...
+
+    async def pass_owner(self, mountpoint: str) -> None:
+        """An engine that fills an empty volume from an image sets the link's owner: pass that on."""
         ...
 
     async def take_snapshot(self, tree: str, snapshot: str) -> None:

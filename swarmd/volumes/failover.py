@@ -24,7 +24,7 @@ from swarmd.model.cluster import BEGINNING
 from swarmd.model.container_options import options_of
 from swarmd.model.features import FAILOVER_LEVEL
 from swarmd.model.ids import NO_NODE, id_from
-from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.node import Availability, Node, NodeState, PoolState
 from swarmd.model.service import Service
 from swarmd.model.settings import (
     MOVE_AFTER,
@@ -69,6 +69,7 @@ _REBOOT_DELAY = 30 * _MINUTE
 _RETRY_DELAY = _MINUTE
 #: Longer than the leader takes to mark a dead node down.
 _DETECTION_TIME = _MINUTE
+_USUAL_DETECTION_TIME = 20 * SECOND
 
 
 class Forecast(NamedTuple):
@@ -149,7 +150,10 @@ def _renew_lease(
     if record.lease and record.node_id == home.id and replace(record.lease, fence_id="") == lease:
         return record
     fence_id = id_from("fence", record.id, now)
-    return replace(record, node_id=home.id, lease=replace(lease, fence_id=fence_id))
+    if former := record.find_enforced_lease(home):
+        former = replace(former, kill_after=max(former.kill_after, lease.kill_after))
+    lease = replace(lease, fence_id=fence_id)
+    return replace(record, node_id=home.id, lease=lease, former_lease=former)
 
 
 def _compute_lease(view: View, service: Service, slot: int, copy: Backup) -> Lease:
@@ -223,7 +227,8 @@ def _forecast_copy(
     view: View, service: Service, home: Node, copy: Backup, now: Timestamp
 ) -> Forecast:
     is_down, slot = home.status.state is NodeState.DOWN, copy.slot
-    age = (home.status.since if is_down else now) - copy.at
+    # A mirror's limit is so short that the time to notice a death counts.
+    age = (home.status.since if is_down else now + _USUAL_DETECTION_TIME * copy.is_mirror) - copy.at
     if obstacle := next(_check_data(view, service, slot, copy, age), ""):
         return Forecast(obstacle)
     if gap := _find_gap(view, service, slot, home, copy):
@@ -235,12 +240,11 @@ def _forecast_copy(
     if obstacle := next(obstacles, ""):
         return Forecast(obstacle, lacks_nodes=not is_down)
     lease = _compute_lease(view, service, slot, copy)
-    if is_down:
+    if is_down and (enforced := find_fence(view, service, slot, home)):
         record = view.failovers()[home_label(service.name, slot)]
-        assert record.lease is not None
         has_lost_mirror = record.is_for_mirror and not copy.is_mirror
-        if not (has_lost_mirror and lease.kill_after > record.lease.kill_after):
-            lease = record.lease
+        if not (has_lost_mirror and lease.kill_after > enforced.kill_after):
+            lease = enforced
     delay = lease.kill_after + LEASE_MARGIN
     if is_down and _has_vacated(view, service, slot, home):
         delay = max(delay, _REBOOT_DELAY)
@@ -252,7 +256,8 @@ def _check_mirror_node(view: View, service: Service, copy: Backup) -> Iterator[s
     mirror = view.mirrors().get(home_label(service.name, copy.slot))
     if copy.is_mirror and mirror and mirror.copy:
         node = view.nodes()[mirror.copy.node_id]
-        if why := absence(node) or refusal(view, service, copy.slot, node):
+        lacks_pool = node.pool in (PoolState.NONE, PoolState.UNUSABLE) and "cannot use its pool"
+        if why := absence(node) or lacks_pool or refusal(view, service, copy.slot, node):
             yield f"{name_of(node)}, which has its mirror, {why}"
 
 
@@ -262,7 +267,7 @@ def _check_data(view: View, service: Service, slot: int, backup: Backup, age: in
     if home_label(service.name, slot) in view.losses() or doubt(view, service, slot):
         yield "its data is lost or in doubt: settle that first"
     if age > (limit := failover_max_loss(labels) or 0):
-        remedy = "see why it is late" if backup.is_mirror else "back up more often"
+        remedy = "mend what delays it" if backup.is_mirror else "back up more often"
         yield (
             f"its {'mirror' if backup.is_mirror else 'last backup'} lacks more than the "
             f"{duration_text(limit)} of --failover-max-loss: {remedy}, or raise that limit"
@@ -324,9 +329,9 @@ def _check_dead_home(view: View, service: Service, slot: int, home: Node) -> Ite
 
 
 def find_fence(view: View, service: Service, slot: int, home: Node) -> Lease | None:
-    """The slot's lease, if the home has said that it enforces this very one."""
+    """The slot's lease, if the home has said that it enforces it."""
     record = view.failovers().get(home_label(service.name, slot))
-    return record.lease if record and record.is_confirmed_by(home) else None
+    return record.find_enforced_lease(home) if record else None
 
 
 def _has_vacated(view: View, service: Service, slot: int, home: Node) -> bool:
@@ -344,7 +349,8 @@ def record_lost_writes(view: View, restore: Operation) -> Iterator[Change]:
     if not (restore.is_failover and restore.backup and source):
         return
     record = view.failovers().get(label) or Failover(service=restore.service, slot=restore.slot)
-    lease_end = source.status.since + record.lease.kill_after if record.lease else restore.queued_at
+    lease = record.find_enforced_lease(source)
+    lease_end = source.status.since + lease.kill_after if lease else restore.queued_at
     writes = LostWrites(
         node_id=source.id,
         volumes=tuple(volume.name for volume in restore.volumes),

@@ -255,7 +255,7 @@ def _use_snapshots(view: View, operation: Operation, service: Service) -> Operat
         raise PreconditionError(
             f"the mirror's copy lacks volume {', '.join(missing)}: restore a backup, or unmount it"
         )
-    if mirror is None or missing or mirror.needs_move or mirror.source != operation.source:
+    if mirror is None or missing or mirror.is_refused or mirror.source != operation.source:
         return operation
     node = view.nodes()[operation.node_id]
     if operation.action is Action.MOVE and not operation.is_in_place:

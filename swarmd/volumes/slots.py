@@ -236,11 +236,17 @@ def describe_unsaved_data(view: View, service: Service) -> Iterator[str]:
     specs = [view.spec(member) for member in sharers(view, service, 1)]
     for spec in specs:
         yield from describe_unsaved_mounts(spec, is_owner=spec.name == service.name)
+    for name in list_read_only_volumes(view, service):
+        yield f"backups leave out volume {name}: it is only mounted read-only"
+
+
+def list_read_only_volumes(view: View, service: Service) -> list[str]:
+    """The named local volumes to which neither the service nor its sharers write."""
+    specs = map(view.spec, sharers(view, service, 1))
     local = [volume for spec in specs for volume in volumes_of(spec) if volume.is_local]
     named = {volume.name for volume in local if volume.name and not volume.device}
     named = {name for name in named if not is_folder_volume(name)}
-    for name in sorted(named - {volume.name for volume in local if volume.is_writable}):
-        yield f"backups leave out volume {name}: it is only mounted read-only"
+    return sorted(named - {volume.name for volume in local if volume.is_writable})
 
 
 def _specs(view: View, service: Service, slot: int) -> Iterator[tuple[Service, ServiceSpec]]:

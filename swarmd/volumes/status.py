@@ -65,7 +65,7 @@ class ShownMirror(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
     node: str
     #: of the copy; empty if there is none
     time: str
-    #: no backup is newer
+    #: no backup is newer, and its node still has a pool
     is_newest: bool
     #: one line on its state
     text: str
@@ -121,7 +121,7 @@ def shown_mirror(view: View, mirror: Mirror, now: Timestamp) -> ShownMirror:
         slot=mirror.subject,
         node=node.hostname if node else "",
         time=rfc3339(copy.at) if copy else "",
-        is_newest=newest is not None and newest.is_mirror,
+        is_newest=bool(newest and newest.is_mirror and node and node.pool),
         text=f"{state}: see `swarmd service explain {mirror.service}`"
         if mirror.is_late(now)
         else f"copied every {duration_text(mirror.interval)}",

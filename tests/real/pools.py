@@ -42,10 +42,8 @@ def cleaning_pools(swarm: RealSwarm) -> Iterator[None]:
 
 
 def boot(swarm: RealSwarm, number: int) -> None:
-    """Power a host on, and do what its init would: mount, and start swarmd."""
-    host = swarm.host(number)
-    swarm.lab.poweron(host)
-    swarm.lab.run(host, ["mount", str(swarm.lab.host_folder(host) / "docker/volumes-pool")])
+    """Power a host on, and start swarmd.  No init mounts the pool here, so swarmd has to."""
+    swarm.lab.poweron(swarm.host(number))
     swarm.start(number)
 
 

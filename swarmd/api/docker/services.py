@@ -132,7 +132,7 @@ def _list_limitations(view: View, old: ServiceSpec | None, new: ServiceSpec) -> 
 def _describe_mirror(view: View, old: ServiceSpec | None, new: ServiceSpec) -> Iterator[str]:
     if not new.labels.get(MIRROR):
         if old and old.labels.get(MIRROR):
-            yield f"{new.name} is no longer mirrored: it has lost the label {MIRROR}"
+            yield f"{new.name} is no longer mirrored: it has lost the label {MIRROR}. Its last copy stays as an old copy"
         return
     yield from describe_unmirrored_mounts(new)
     if sum(node.pool is PoolState.READY for node in view.nodes().values()) < 2:

@@ -34,7 +34,7 @@ from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Kind, PutFailover, PutOperation
 from swarmd.store.homes import whereabouts
-from swarmd.store.losses import accept_loss, find_last_backup, keeps_data
+from swarmd.store.losses import accept_loss, find_last_backup, find_newest_copy, keeps_data
 from swarmd.store.view import View
 from swarmd.volumes.phases import failed
 from swarmd.volumes.requests import Request, left_behind, planned, requested
@@ -201,10 +201,22 @@ def _warnings(view: View, operation: Operation) -> list[str]:
     service, _ = find_slot(view, operation.subject)
     if operation.action is Action.BACKUP:
         return list(describe_unsaved_data(view, service))
-    return [
+    warnings = [
         f"{path} is a directory of the host, and is not part of the {operation.title}"
         for path in left_behind(view, service)
     ]
+    slot = operation.service, operation.slot
+    newest = find_newest_copy(view, slot) if is_lost(view, slot) else None
+    if (
+        operation.action is Action.RESTORE
+        and not operation.reads_mirror
+        and newest
+        and newest.is_mirror
+    ):
+        warnings.append(
+            f"the mirror of {operation.subject} is newer than any backup: --mirror takes that"
+        )
+    return warnings
 
 
 async def cancel(call: Call) -> Response:

@@ -65,7 +65,7 @@ def slot_of(view: View, task: Task) -> Slot:
 
 
 def is_restorable(view: View, task: Task) -> bool:
-    """Whether the task's slot has lost its host, and has a backup."""
+    """Whether the task's slot has lost its host, and has a backup or a mirror's copy."""
     slot = slot_of(view, task)
     return keeps_data(view, slot) and is_lost(view, slot) and bool(find_newest_copy(view, slot))
 

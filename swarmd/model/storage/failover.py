@@ -29,6 +29,8 @@ class Failover(Record, frozen=True, kw_only=True):
     #: the home, and the lease that it is told while a fail-over is possible; both stay while it is down
     node_id: NodeID = NO_NODE
     lease: Lease | None = None
+    #: the one that the home had confirmed before, as long as the longest since: it may die in between
+    former_lease: Lease | None = None
     #: the lease was made for a fail-over to the mirror
     is_for_mirror: bool = False
     #: oldest first; they stay until a user accepts their loss, or removes their node
@@ -44,9 +46,11 @@ class Failover(Record, frozen=True, kw_only=True):
         """`db.1`."""
         return f"{self.service}.{self.slot}"
 
-    def is_confirmed_by(self, node: Node) -> bool:
-        """Whether the node is the home, and has said that it enforces this very lease."""
-        fence_ids = node.description.fence_ids if node.description else ()
-        return (
-            node.id == self.node_id and self.lease is not None and self.lease.fence_id in fence_ids
+    def find_enforced_lease(self, node: Node) -> Lease | None:
+        """The longest that the node may enforce, if it is the home and has confirmed a fence."""
+        if node.id != self.node_id or self.lease is None or node.description is None:
+            return None
+        leases = filter(None, (self.lease, self.former_lease))
+        return next(
+            (lease for lease in leases if lease.fence_id in node.description.fence_ids), None
         )

@@ -17,8 +17,8 @@ class MirrorCopy(Record, frozen=True, kw_only=True):
     #: it has every write from before this time
     at: Timestamp
     volumes: tuple[str, ...]
-    #: see `pool.Tree`
-    lineage: str
+    #: see `pool.VOLUME_ID`; a former target may delete its older copy of these
+    volume_ids: tuple[str, ...] = ()
 
 
 class Mirror(Record, frozen=True, kw_only=True):
@@ -37,9 +37,13 @@ class Mirror(Record, frozen=True, kw_only=True):
     volumes: tuple[str, ...] = ()
     #: on the target, or on its predecessor until the target has one
     copy: MirrorCopy | None = None
+    #: the last few nodes whose copies were followed by one on another node
+    former_targets: tuple[NodeID, ...] = ()
     #: why the last round failed
     problem: str = ""
-    #: it failed because the volumes are not together in the home's pool
+    #: the last round failed because the home could take no snapshot
+    is_refused: bool = False
+    #: that was because the volumes are not together in its pool
     needs_move: bool = False
 
     @property

@@ -18,6 +18,10 @@ POOL_NAME = "volumes-pool"
 LIVE, SNAPSHOTS, FROZEN = "live", "snapshots", "frozen"
 #: The subvolume in a snapshot's directory.  Only that directory can be renamed.
 SUBVOLUME = "data"
+#: Beside that subvolume, if another node has sent it: a directory with the names of its volumes.
+RECEIVED = "received"
+#: A file in the directory on which a pool is mounted, which the pool hides.
+UNMOUNTED_MARK = "not-mounted"
 #: Ends the name of a tree or a snapshot until it is complete.
 PARTIAL_SUFFIX = ".partial"
 #: Of the ids of lineages and operations, as names have them.
@@ -26,6 +30,8 @@ ID_CHARS = 8
 _NAME, _ID = "[a-zA-Z0-9][a-zA-Z0-9_.-]*", f"[0-9a-z]{{{ID_CHARS}}}"
 _TREE = re.compile(f"({_NAME})@({_ID})@({_ID})")
 _SNAPSHOT = re.compile(f"([0-9]{{12}})-({_ID})-({_ID})")
+#: An empty file beside a volume's `_data`.  Its copies keep it, and a new volume has another.
+VOLUME_ID = re.compile(f"id-{_ID}")
 _LINK = re.compile(rf"\.\./\.\./{POOL_NAME}/{LIVE}/{_TREE.pattern}/{_NAME}/_data")
 
 
@@ -46,7 +52,7 @@ class Tree(NamedTuple):
 class Snapshot(NamedTuple):
     """The name of a read-only copy of a tree.  It is the same on both nodes."""
 
-    #: higher than that of each snapshot which either node had then
+    #: the home's time in seconds, but higher than that of each snapshot which either node had then
     number: int
     lineage: str
     id: str

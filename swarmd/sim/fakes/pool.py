@@ -5,10 +5,10 @@ from collections.abc import Sequence
 import msgspec
 
 from swarmd.errors import ProgramError
-from swarmd.model.storage.pool import PARTIAL_SUFFIX, SUBVOLUME, make_volume_path
+from swarmd.model.storage.pool import PARTIAL_SUFFIX, RECEIVED, SUBVOLUME, make_volume_path
 from swarmd.ports import Connection
 from swarmd.ports.meters import DiskSpace
-from swarmd.ports.pool import PoolInfo
+from swarmd.ports.pool import MissingParentError, PoolInfo
 from swarmd.ports.volumes import Progress
 from swarmd.sim.fakes.engine_state import POOL_PATH
 from swarmd.sim.fakes.volumes import Programs
@@ -58,9 +58,19 @@ class SimPool(Programs):
         files = self._read(f"{snapshot}/{SUBVOLUME}")
         await self._write(tree, {k: v for k, v in files.items() if k.partition("/")[0] in volumes})
 
-    async def add_volume(self, path: str) -> None:
+    async def add_volume(self, path: str, volume_id: str) -> None:
         """See `Pool`."""
-        (await self._work()).setdefault(path, ())
+        if path not in (directories := await self._work()):
+            directories |= {path: (), f"{path.rpartition('/')[0]}/{volume_id}": ()}
+
+    async def mount(self, path: str) -> None:
+        """See `Pool`.  It is always mounted."""
+
+    async def reclaim(self, path: str) -> None:
+        """See `Pool`.  Space is free at once."""
+
+    async def pass_owner(self, mountpoint: str) -> None:
+        """See `Pool`.  Nothing has an owner."""
 
     async def link(self, mountpoint: str, path: str) -> None:
         """See `Pool`."""
@@ -76,7 +86,7 @@ class SimPool(Programs):
         """See `Pool`."""
         await self._work(self._state.copy_s)
         self._state.sent_snapshots.append(bool(parent))
-        connection.send(msgspec.json.encode((parent, self._read(snapshot))))
+        connection.send(msgspec.json.encode((parent, self._read(f"{snapshot}/{SUBVOLUME}"))))
 
     async def receive(
         self,
@@ -90,11 +100,12 @@ class SimPool(Programs):
         """See `Pool`."""
         del reserve_bytes
         parent, files = msgspec.json.decode(await connection.receive(), type=tuple[str, _Files])
+        files = {f"{SUBVOLUME}/{path}": writes for path, writes in files.items()}
         if parent and not self._read(parent):
-            raise ProgramError("cannot find parent subvolume")
+            raise MissingParentError("cannot find parent subvolume")
         if any(make_volume_path(SUBVOLUME, name) not in files for name in volumes):
             raise ProgramError("the snapshot lacks a volume")
-        await self._write(snapshot, files)
+        await self._write(snapshot, files | {f"{RECEIVED}/{name}": () for name in volumes})
         progress(sum(map(len, files.values())))
 
     async def delete(self, path: str) -> None:
@@ -105,4 +116,6 @@ class SimPool(Programs):
             self._state.marked.discard(f"{path}/{rest}")
 
     async def delete_if_unused(self, tree: str) -> None:
-        """See `Pool`.  A tree without volumes leaves no trace here."""
+        """See `Pool`."""
+        if not any(path.endswith("/_data") for path in self._read(tree)):
+            await self.delete(tree)

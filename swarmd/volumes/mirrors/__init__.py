@@ -1,7 +1,8 @@
 """A second node always has a copy of a slot's volumes: btrfs snapshots, and their differences.
 
-plan     the leader chooses the node, records its copies, and moves volumes into the pool (no I/O)
-pool     a node's pool: its state, and the volumes that enter it
-streams  both ends of the transfer of one snapshot
-keeper   a node makes the rounds that its session names, and serves moves and restores from them
+plan       the leader chooses the node, records its copies, and moves volumes into the pool (no I/O)
+pool       a node's pool: its state, and the volumes that enter it
+streams    both ends of the transfer of one snapshot
+retention  deletes snapshots, and keeps a volume's last copy as an old copy
+keeper     a node makes the rounds that its session names, and serves moves and restores from them
 """

@@ -25,17 +25,19 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.folders import STORE_SUFFIX, is_folder_volume
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, Phase
+from swarmd.model.storage.pool import SNAPSHOTS
 from swarmd.model.storage.volumes import home_slot
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Connection, Seconds, Volume
 from swarmd.ports.bundle import Ports
-from swarmd.ports.pool import PoolInfo
+from swarmd.ports.pool import Pool, PoolInfo
 from swarmd.ports.volumes import Progress
 from swarmd.volumes.local import SPARE_BYTES, LocalVolumes
 from swarmd.volumes.mirrors.plan import Round
 from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError
-from swarmd.volumes.mirrors.streams import SnapshotSender, Source, fetch_snapshot
+from swarmd.volumes.mirrors.retention import Retention
+from swarmd.volumes.mirrors.streams import RefusedError, SnapshotSender, Source, fetch_snapshot
 from swarmd.wire.packed import pack
 
 log = logging.getLogger(__name__)
@@ -71,6 +73,8 @@ class MirrorKeeper:
         self._bell, self._untidy = Bell(), Bell()
         #: by slot, held while its snapshots are received or read
         self._receiving = defaultdict[str, asyncio.Lock](asyncio.Lock)
+        #: only once after a start, so that an administrator can unmount the pool
+        self._may_mount = True
         self._failures: dict[str, int] = {}
         #: held while volumes change their places, and while the pool is tidied
         self.rearranging = asyncio.Lock()
@@ -84,13 +88,20 @@ class MirrorKeeper:
             self._bell.ring()
             self._untidy.ring()
 
+    def on_engine(self) -> None:
+        """Where `/` is no shared mount, an engine's start hides the pool, and its stop unmounts it."""
+        self._may_mount = True
+        self._untidy.ring()
+
     @property
     def pool_state(self) -> PoolState:
         """For the node's description."""
         if self._info is None:
             return PoolState.NONE
         free = self._info.space.total_bytes - self._info.space.used_bytes
-        return PoolState.UNUSABLE if self._info.problem or free < SPARE_BYTES else PoolState.READY
+        if self._info.problem:
+            return PoolState.UNUSABLE
+        return PoolState.FULL if free < SPARE_BYTES else PoolState.READY
 
     def list_faults(self) -> Iterator[Fault]:
         """The pool's.  The leader itself watches the engine's disk."""
@@ -137,6 +148,10 @@ class MirrorKeeper:
             try:
                 engine_root = engine_root or (await self._ports.engine.info()).root_dir
                 self._info = await self._ports.pool.inspect(engine_root)
+                may_mount, self._may_mount = self._may_mount, False
+                if self._info and self._info.problem and may_mount:
+                    await self._ports.pool.mount(self._info.path)
+                    self._info = await self._ports.pool.inspect(engine_root)
                 if self._info and not self._info.problem and self._mirrors is not None:
                     await self._tidy(LocalPool(self._ports, self._ports.pool, self._info))
             except (SwarmError, OSError) as error:
@@ -146,8 +161,21 @@ class MirrorKeeper:
             await self._untidy.wait(_INSPECT_INTERVAL_S)
 
     async def _tidy(self, pool: LocalPool) -> None:
+        for subject in await pool.port.list_names(f"{pool.path}/{SNAPSHOTS}"):
+            if not self._receiving[subject].locked():
+                async with self._receiving[subject]:
+                    await self._end_mirror(pool, subject)
         async with self.rearranging:
-            await pool.tidy(self._is_busy, self._is_mirrored)
+            await pool.tidy(
+                lambda subject: self._is_busy(subject) or self._receiving[subject].locked()
+            )
+
+    async def _end_mirror(self, pool: LocalPool, subject: str) -> None:
+        """Give up the slot's snapshots, unless this node still has a part in copying it."""
+        mirror = next((m for m in self._mirrors or () if m.subject == subject), None)
+        if not (self._is_busy(subject) or (mirror and self._node_id in mirror.node_ids)):
+            superseded = mirror.copy.volume_ids if mirror and mirror.copy else ()
+            await Retention(self._ports, pool, subject).end(superseded)
 
     def _is_busy(self, subject: str) -> bool:
         return any(operation.subject == subject for operation in self._operations)
@@ -179,16 +207,9 @@ class MirrorKeeper:
         return interval_s if is_recorded else min(interval_s, _RETRY_INTERVAL_S)
 
     async def _make_round(self, mirror: Mirror) -> Round:
-        copy, failures = mirror.copy, self._failures.pop(mirror.id, 0)
-        source = Source(
-            mirror.subject,
-            mirror.run,
-            mirror.source,
-            mirror.source_address,
-            lineage=copy.lineage if copy else "",
-            is_whole=failures == _MAX_FAILURES,
-            may_discard=copy is None or copy.node_id != self._node_id,
-        )
+        failures = self._failures.pop(mirror.id, 0)
+        home = (mirror.run, mirror.source, mirror.source_address)
+        source = Source(mirror.subject, *home, mirror.volumes, is_whole=failures == _MAX_FAILURES)
         report = Round(id=mirror.id, run=mirror.run)
         try:
             async with self._receiving[mirror.subject]:
@@ -197,8 +218,10 @@ class MirrorKeeper:
             if isinstance(error, ProgramError) and not source.is_whole:
                 self._failures[mirror.id] = failures + 1
             problem = str(error) or type(error).__name__
-            return replace(report, problem=problem, needs_move=isinstance(error, OutsidePoolError))
-        return replace(report, lineage=received.snapshot.lineage, volumes=received.volumes)
+            needs_move = isinstance(error, OutsidePoolError)
+            is_refused = needs_move or isinstance(error, RefusedError)
+            return replace(report, problem=problem, needs_move=needs_move, is_refused=is_refused)
+        return replace(report, volumes=received.volumes, volume_ids=received.volume_ids)
 
     # ---- operations
 
@@ -209,7 +232,10 @@ class MirrorKeeper:
         """
         clock, is_move = self._ports.clock, operation.action is Action.MOVE
         is_final = operation.phase is Phase.OFFLINE
-        source = Source(operation.subject, operation.run, operation.source, address, "", is_final)
+        names = tuple(volume.name for volume in operation.volumes)
+        source = Source(
+            operation.subject, operation.run, operation.source, address, names, is_final
+        )
         local, pool = LocalVolumes(self._ports), await LocalPool.open(self._ports)
         may_run = None if is_move else operation.task_prefixes
         await local.check_unused(operation, may_run=may_run)
@@ -245,11 +271,19 @@ class MirrorKeeper:
         async with self.rearranging:
             if is_mirrored and not self._is_busy(subject):
                 await self._adopt(local, subject)
+            if self._info and self._ports.pool:
+                await self._pass_owners(self._ports.pool, local)
             self._starting[local.task.id] += 1
         try:
             yield
         finally:
             self._starting -= Counter([local.task.id])
+
+    async def _pass_owners(self, port: Pool, local: Local) -> None:
+        for volume in await self._ports.engine.list_volumes():
+            if volume.link and any(name.endswith(f".{local.task.id}") for name in volume.stopped):
+                with contextlib.suppress(FileNotFoundError):  # the engine will say that
+                    await port.pass_owner(volume.link)
 
     async def _adopt(self, local: Local, subject: str) -> None:
         try:

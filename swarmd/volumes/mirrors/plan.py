@@ -21,7 +21,7 @@ from swarmd.model.settings import home_label, mirror_interval
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.mirror import Mirror, MirrorCopy
 from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
-from swarmd.model.storage.pool import ID_CHARS
+from swarmd.model.storage.pool import VOLUME_ID
 from swarmd.peers.pool import address_of
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutMirror, PutOperation, level_of
@@ -43,6 +43,7 @@ _MINUTE = 60 * SECOND
 _SETTLED_AFTER = _MINUTE
 _MOVE_RETRY_DELAY = 30 * _MINUTE
 _MAX_PROBLEM_CHARS = 600
+_MAX_FORMER_TARGETS = 3
 
 
 class Round(Record, frozen=True, kw_only=True):
@@ -51,11 +52,12 @@ class Round(Record, frozen=True, kw_only=True):
     id: str
     run: str
     #: of the snapshot that it has stored
-    lineage: str = ""
     volumes: tuple[str, ...] = ()
+    volume_ids: tuple[str, ...] = ()
     #: the nanoseconds since it asked for that snapshot
     age: int = 0
     problem: str = ""
+    is_refused: bool = False
     needs_move: bool = False
 
 
@@ -103,8 +105,7 @@ def _follow_slot(view: View, service: Service, slot: int, home: Node, now: Times
     mirror = view.mirrors().get(home_label(service.name, slot))
     if mirror is None:
         mirror = Mirror(service=service.name, slot=slot, run=id_from("mirror", service.name, now))
-    restored_at = view.cluster.restored_at if view.cluster else 0
-    if mirror.source != home.id or (mirror.copy and mirror.copy.at < restored_at):
+    if mirror.source != home.id:
         mirror = _begin_run(mirror, home.id, now)
     if mirror.copy and view.node(mirror.copy.node_id) is None:
         mirror = replace(mirror, copy=None)
@@ -137,6 +138,7 @@ def _begin_run(mirror: Mirror, home_id: NodeID, now: Timestamp) -> Mirror:
         target=mirror.source if mirror.target == home_id else mirror.target,
         copy=None,
         problem="",
+        is_refused=False,
         needs_move=False,
     )
 
@@ -153,20 +155,21 @@ def restart_mirror(view: View, operation: Operation, now: Timestamp) -> Iterator
 def _choose_target(
     view: View, service: Service, mirror: Mirror, home: Node, now: Timestamp
 ) -> NodeID:
-    """The present one stays while it is fit, its copy is recent, or no other node could take over."""
-    has_copy = mirror.copy is not None and mirror.copy.node_id == mirror.target
+    """No data goes to a node on which the slot may not run.  One that fails may only be rebooting."""
     present = view.node(mirror.target or (mirror.copy.node_id if mirror.copy else NO_NODE))
-    if present and present is not home:
-        is_ready = present.pool is PoolState.READY and not absence(present)
-        if has_copy and not mirror.is_late(now):
-            is_planned = is_ready and refusal(view, service, mirror.slot, present)
-            if not is_planned:
-                return present.id
-        elif is_ready and not refusal(view, service, mirror.slot, present):
+    if present is home or (
+        present and not absence(present) and refusal(view, service, mirror.slot, present)
+    ):
+        present = None
+    if present:
+        has_recent_copy = (
+            mirror.copy and mirror.copy.node_id == present.id and not mirror.is_late(now)
+        )
+        if has_recent_copy or (present.pool is PoolState.READY and not absence(present)):
             return present.id
     candidates = list_new_homes(view, service, mirror.slot, home)
     chosen = next((node for node in candidates if node.pool is PoolState.READY), present)
-    return chosen.id if chosen and chosen is not home else NO_NODE
+    return chosen.id if chosen else NO_NODE
 
 
 def _move_into_pool(
@@ -203,13 +206,17 @@ def accept_round(view: View, node_id: str, report: Round, now: Timestamp) -> Seq
     if mirror is None or (mirror.run, mirror.target) != (report.run, node_id):
         return ()
     problem = one_line(report.problem)[:_MAX_PROBLEM_CHARS]
-    changed = replace(mirror, problem=problem, needs_move=report.needs_move)
+    changed = replace(
+        mirror, problem=problem, needs_move=report.needs_move, is_refused=report.is_refused
+    )
     if not problem:
         copy = MirrorCopy(
             node_id=mirror.target,
             at=now - min(max(report.age, 0), now),
             volumes=tuple(name for name in mirror.volumes if name in report.volumes),
-            lineage=one_line(report.lineage)[:ID_CHARS],
+            volume_ids=tuple(filter(VOLUME_ID.fullmatch, report.volume_ids[: len(mirror.volumes)])),
         )
-        changed = replace(changed, copy=copy)
+        former = (*mirror.former_targets, *([mirror.copy.node_id] if mirror.copy else ()))
+        former = tuple(dict.fromkeys(other for other in former if other != node_id))
+        changed = replace(changed, copy=copy, former_targets=former[-_MAX_FORMER_TARGETS:])
     return () if changed == mirror else [PutMirror(record=changed)]

@@ -80,12 +80,6 @@ class LocalPool:
         names = await self.port.list_names(f"{self.path}/{SNAPSHOTS}/{subject}")
         return sorted(filter(None, map(parse_snapshot, names)))
 
-    async def prune_snapshots(self, subject: str, kept: Collection[Snapshot]) -> None:
-        """Delete the slot's other snapshots, and the partial ones."""
-        for name in await self.port.list_names(f"{self.path}/{SNAPSHOTS}/{subject}"):
-            if parse_snapshot(name) not in kept:
-                await self.port.delete(self.locate_snapshot(subject, name))
-
     async def find_tree(self, volumes: Sequence[Volume]) -> Tree:
         """The one that has all these volumes.  Raises OutsidePoolError if none does."""
         trees = set(map(find_own_tree, volumes))
@@ -94,6 +88,12 @@ class LocalPool:
         for volume in volumes:
             if await self._files.has_files(volume.path) is None:
                 raise PreconditionError(describe_missing_files(volume))
+        users = {name for volume in volumes for name in volume.running}
+        names = {volume.name for volume in volumes}
+        for other in await self._engine.list_volumes():
+            is_foreign = other.name not in names and not users.issuperset(other.running)
+            if is_foreign and find_own_tree(other) == tree:
+                raise OutsidePoolError(f"volume {other.name} of another service is among them")
         return tree
 
     async def place(
@@ -119,7 +119,7 @@ class LocalPool:
         for path in paths:
             if not snapshot:
                 await self.port.delete(posixpath.dirname(path))
-            await self.port.add_volume(path)
+            await self.port.add_volume(path, f"id-{self.make_id()}")
         return paths
 
     async def adopt(self, subject: str, names: Collection[str]) -> None:
@@ -146,7 +146,7 @@ class LocalPool:
                     return
                 await self.port.create_tree(tree)
                 await self.port.delete(posixpath.dirname(path))
-                await self.port.add_volume(path)
+                await self.port.add_volume(path, f"id-{self.make_id()}")
                 await self._files.copy(volume.path, path, lambda _: None, is_live=False)
             if await self._files.is_marked(volume.path):
                 await self._files.mark(path)
@@ -167,14 +167,11 @@ class LocalPool:
         yield tuple(make_volume_path(f"{snapshot}/{SUBVOLUME}", volume.name) for volume in volumes)
         await self.port.delete(frozen)
 
-    async def tidy(
-        self, is_busy: Callable[[str], bool], is_mirrored: Callable[[str], bool]
-    ) -> None:
-        """Delete what no volume needs, nor a slot with an operation or a mirror on this node."""
-        for directory in (SNAPSHOTS, FROZEN):
-            for subject in await self.port.list_names(f"{self.path}/{directory}"):
-                if not (is_busy(subject) or (directory == SNAPSHOTS and is_mirrored(subject))):
-                    await self.port.delete(f"{self.path}/{directory}/{subject}")
+    async def tidy(self, is_busy: Callable[[str], bool]) -> None:
+        """Delete the trees that no volume needs, and what an interrupted operation has left."""
+        for subject in await self.port.list_names(f"{self.path}/{FROZEN}"):
+            if not is_busy(subject):
+                await self.port.delete(f"{self.path}/{FROZEN}/{subject}")
         for name in await self.port.list_names(f"{self.path}/{LIVE}"):
             path, tree = f"{self.path}/{LIVE}/{name}", parse_tree(name.removesuffix(PARTIAL_SUFFIX))
             if tree and not is_busy(tree.subject):

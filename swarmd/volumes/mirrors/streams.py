@@ -14,6 +14,7 @@ from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.golang import size_text
 from swarmd.model.base import Record
 from swarmd.model.ids import NodeID
+from swarmd.model.spec import SECOND
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation
 from swarmd.model.storage.pool import Snapshot, parse_snapshot
@@ -21,9 +22,11 @@ from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Connection, Seconds, Volume
 from swarmd.ports.bundle import Ports
+from swarmd.ports.pool import MissingParentError
 from swarmd.ports.volumes import Progress
 from swarmd.volumes.local import SPARE_BYTES, LocalVolumes
-from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError
+from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError, inspect_pool
+from swarmd.volumes.mirrors.retention import Retention
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
@@ -33,6 +36,8 @@ _SESSION_TIMEOUT_S: Seconds = 20.0
 _POLL_INTERVAL_S: Seconds = 0.1
 #: The longest silence of a home that measures its volumes, or compares two snapshots.
 _SILENCE_TIMEOUT_S: Seconds = 600.0
+#: No receiver may use up the digits of a name.
+_MAX_NUMBER = 10**11
 
 
 class SnapshotRequest(Record, frozen=True, kw_only=True):
@@ -70,12 +75,13 @@ class Source(NamedTuple):
     run: str
     node_id: NodeID
     address: str
-    #: of the copy that the leader has recorded, which no other data may replace
-    lineage: str = ""
+    volumes: tuple[str, ...]
     is_final: bool = False
     is_whole: bool = False
-    #: the leader counts on no snapshot that this node has, so one of other data may make room
-    may_discard: bool = False
+
+
+class RefusedError(PreconditionError):
+    """The slot's home could take no snapshot."""
 
 
 class Received(NamedTuple):
@@ -83,6 +89,7 @@ class Received(NamedTuple):
 
     snapshot: Snapshot
     volumes: tuple[str, ...]
+    volume_ids: tuple[str, ...]
 
 
 class SnapshotSender:
@@ -152,15 +159,18 @@ class SnapshotSender:
         known = list(filter(None, map(parse_snapshot, request.known)))
         common = [old for old in own if old in known and old.lineage == tree.lineage]
         parent = [] if request.is_whole else common[-1:]
-        number = max((old.number for old in (*own, *known)), default=0) + 1
+        now_s = self._ports.clock.wall() // SECOND
+        numbers = (old.number + 1 for old in (*own, *known) if old.number < _MAX_NUMBER)
+        number = max(now_s, *numbers, 0)
         snapshot = Snapshot(number, tree.lineage, pool.make_id())
         needed, receivers = self._needed[work.subject], set(map(_find_receiver, self._list_work()))
         needed[receiver] = [*parent, snapshot]
         kept = {old for node, olds in needed.items() if node in receivers for old in olds}
-        # After a restart, it is not known which snapshot another receiver has.
-        await pool.prune_snapshots(work.subject, kept if parent else {*kept, *own[-1:]})
         path = pool.locate_snapshot(work.subject, snapshot)
         await pool.port.take_snapshot(pool.locate_tree(tree), path)
+        # After a restart, it is not known which snapshot another receiver has.
+        kept |= set(() if parent else own[-1:])
+        await Retention(self._ports, pool, work.subject).prune(kept)
         files = self._ports.volume_files
         return SnapshotAnswer(
             name=str(snapshot),
@@ -181,8 +191,20 @@ async def fetch_snapshot(
     ports: Ports, peers: ConnectionPool, source: Source, progress: Progress
 ) -> Received:
     """Store the home's present state in place of the last one.  Raises SwarmError or OSError."""
+    try:
+        return await _fetch(ports, peers, source, progress)
+    except MissingParentError:
+        return await _fetch(ports, peers, source._replace(is_whole=True), progress)
+
+
+async def _fetch(
+    ports: Ports, peers: ConnectionPool, source: Source, progress: Progress
+) -> Received:
     pool = await LocalPool.open(ports)
-    known = await pool.list_snapshots(source.subject)
+    known, retention = (
+        await pool.list_snapshots(source.subject),
+        Retention(ports, pool, source.subject),
+    )
     request = SnapshotRequest(
         run=source.run,
         known=tuple(map(str, known)),
@@ -202,12 +224,9 @@ async def fetch_snapshot(
             connection.send(pack(request))
             answer = unpack(await connection.receive(), SnapshotAnswer)
             snapshot = _check_answer(source, answer, known)
-            kept = [old for old in known if str(old) == answer.parent] + [
-                old
-                for old in known[-1:]
-                if old.lineage == snapshot.lineage or not source.may_discard
-            ]
-            await pool.prune_snapshots(source.subject, kept)
+            await retention.prune(
+                [*known[-1:], *(old for old in known if str(old) == answer.parent)]
+            )
             await _check_room(ports, pool, answer.size_bytes)
             path = pool.locate_snapshot(source.subject, snapshot)
             await pool.port.receive(
@@ -218,31 +237,33 @@ async def fetch_snapshot(
         raise UnavailableError(f"the connection to the slot's home broke: {why}") from error
     finally:
         connection.close()
-    await pool.prune_snapshots(source.subject, [snapshot])
-    return Received(snapshot, (*answer.present, *answer.absent))
+    await retention.prune([snapshot])
+    ids = await retention.read_ids(snapshot, answer.present)
+    return Received(snapshot, (*answer.present, *answer.absent), tuple(ids.values()))
 
 
 def _check_answer(source: Source, answer: SnapshotAnswer, known: Sequence[Snapshot]) -> Snapshot:
     if answer.needs_move:
         raise OutsidePoolError(answer.error)
     if answer.error:
-        raise PreconditionError(f"the slot's home refuses: {answer.error}")
+        raise RefusedError(f"the slot's home refuses: {answer.error}")
     snapshot = parse_snapshot(answer.name)
     if snapshot is None or not answer.present or any(old >= snapshot for old in known):
         raise PreconditionError("the slot's home has offered no new snapshot")
-    if source.lineage not in ("", snapshot.lineage):
-        raise PreconditionError(
-            "its volumes were created anew, so the mirror keeps the former data. To go back to that, "
-            f"run `swarmd volume restore --mirror {source.subject}`. Only if it is no longer wanted, "
-            "remove the service's --mirror, and set it again"
-        )
+    if others := sorted({*answer.present, *answer.absent} - {*source.volumes}):
+        raise PreconditionError(f"the slot's home has offered another volume, {others[0]}")
     return snapshot
 
 
 async def _check_room(ports: Ports, pool: LocalPool, size_bytes: int) -> None:
-    info = await pool.port.inspect((await ports.engine.info()).root_dir)
-    free = info.space.total_bytes - info.space.used_bytes if info else 0
-    if free < size_bytes + SPARE_BYTES:
+    async def measure() -> int:
+        info = await inspect_pool(ports)
+        return info.space.total_bytes - info.space.used_bytes if info else 0
+
+    if await measure() >= size_bytes + SPARE_BYTES:
+        return
+    await pool.port.reclaim(pool.path)
+    if (free := await measure()) < size_bytes + SPARE_BYTES:
         raise PreconditionError(
             f"the copy needs {size_text(size_bytes + SPARE_BYTES)} with a reserve, and in the pool "
             f"{size_text(free)} are free: make room, or run `swarmd volume pool grow` there"

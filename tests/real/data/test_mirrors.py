@@ -51,17 +51,12 @@ def enter_the_pool(shop: Shop) -> None:
     assert shop.lost() == []
 
 
-def back_up_and_move(shop: Shop) -> None:
+def back_up(shop: Shop) -> None:
     swarm = shop.swarm
     containers = swarm.containers("shop_db")
     assert "(snapshot)" in run(shop, "volume", "backup", "shop_db")
     assert swarm.containers("shop_db") == containers
     assert "can be restored" in run(shop, "volume", "restore", "--trial", "shop_db.1")
-    home = find_database(shop)
-    run(shop, "volume", "move", "shop_db.1")
-    assert find_database(shop) != home
-    await_orders(shop)
-    assert shop.lost() == []
 
 
 def lose_each_host(shop: Shop) -> None:
@@ -73,10 +68,7 @@ def lose_each_host(shop: Shop) -> None:
         known, died_at = set(shop.lost()), time.perf_counter()
         swarm.lab.poweroff(swarm.host(old))
         await_failover(shop, old)
-        if count == 1:
-            check_unmounted_pool(shop, old)
-        else:
-            boot(swarm, old)
+        boot(swarm, old)
         check_ledger(shop, count)
         lost, orders = set(shop.lost()) - known, [seen for seen in shop.load.seen() if seen.order]
         first_lost = min((seen.ended for seen in orders if seen.row in lost), default=died_at)
@@ -86,17 +78,46 @@ def lose_each_host(shop: Shop) -> None:
     assert len(lost_hosts) > 1
 
 
-def check_unmounted_pool(shop: Shop, number: int) -> None:
+def move_and_unmount(shop: Shop) -> None:
     """Nothing starts on an empty directory, and the advice mends it."""
-    swarm, host = shop.swarm, shop.swarm.host(number)
-    swarm.lab.poweron(host)
-    swarm.start(number)
+    swarm, number = shop.swarm, find_database(shop)
+    run(shop, "volume", "move", "shop_db.1")
+    pool = f"{swarm.lab.host_folder(swarm.host(number))}/docker/volumes-pool"
+    swarm.lab.run(swarm.host(number), ["umount", "--lazy", pool])
     run_on(swarm, number, "! docker run --rm -v shop_data-1:/data busybox true")
-    advice = f"mount {swarm.lab.host_folder(host)}/docker/volumes-pool"
     swarm.eventually(
-        "status names the pool", lambda: advice in " ".join(shop.swarmd("status").stdout.split())
+        "status names the pool",
+        lambda: f"mount {pool}" in " ".join(shop.swarmd("status").stdout.split()),
     )
-    swarm.lab.run(host, advice.split())
+    swarm.lab.run(swarm.host(number), ["mount", pool])
+    await_orders(shop)
+    assert shop.lost() == []
+
+
+def load_a_dump(shop: Shop) -> None:
+    """The engine fills its new, empty volume from the image, and must not leave it to root."""
+    swarm, mount = shop.swarm, "--mount=type=volume,source=owned,target=/var/lib/postgresql/data"
+    flags = ("--sticky", "--mirror=1h", "--user=postgres", "--init", "--entrypoint=sleep", mount)
+    dump = ("--backup-command=echo row", "--restore-command=dd of=/var/lib/postgresql/data/row")
+    image = shop.environment["POSTGRES_IMAGE"]
+    run(
+        shop,
+        "service",
+        "create",
+        "--name=owned",
+        "--with-registry-auth",
+        *flags,
+        *dump,
+        image,
+        "1d",
+    )
+    run(shop, "volume", "backup", "owned")
+    run(shop, "volume", "restore", "owned.1")
+    (task,) = swarm.settled("owned", 1)
+    listing = run_on(swarm, task.place, "docker run --rm -v owned:/d busybox stat -c %u /d /d/row")
+    folder_owner, file_owner = listing.split()
+    assert folder_owner == file_owner != "0"
+    run(shop, "service", "rm", "owned")
 
 
 def leave_the_pool(shop: Shop) -> None:
@@ -105,7 +126,9 @@ def leave_the_pool(shop: Shop) -> None:
     assert "no longer mirrored" in run(shop, *UPDATE, *labels, "shop_db")
     run(shop, "volume", "move", "shop_db.1", swarm.host(home))
     run(shop, "volume", "accept-loss", "shop_db.1")
-    run(shop, "volume", "rm", "--old-copies")
+    run(shop, "volume", "rm", "--force", "--old-copies")
+    run(shop, "volume", "rm", "--force", "owned")
+    print(run(shop, "volume", "ls"))  # noqa: T201 - for a failure
     for number in swarm.numbers:
         run_on(swarm, number, "swarmd volume pool rm && ! grep volumes-pool /etc/fstab")
     await_orders(shop)
@@ -127,7 +150,9 @@ def test_the_shop_outlives_each_host(hosts: RealSwarm, tmp_path: Path) -> None:
             for chapter in (
                 make_pools,
                 enter_the_pool,
-                back_up_and_move,
+                back_up,
+                load_a_dump,
+                move_and_unmount,
                 lose_each_host,
                 leave_the_pool,
             ):

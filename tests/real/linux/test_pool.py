@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import shutil
 import struct
 import subprocess
 from collections.abc import Iterator
@@ -79,7 +80,7 @@ async def transfer(
 
 async def fill(host: Host) -> None:
     await POOL.create_tree(str(host.tree))
-    await POOL.add_volume(str(host.data))
+    await POOL.add_volume(str(host.data), "id-aaaaaaaa")
     (host.data / "table").write_bytes(os.urandom(32 << 20))
 
 
@@ -99,7 +100,7 @@ async def test_only_changes_are_sent_and_a_clone_has_all(hosts: tuple[Host, Host
         999,
         Path("/etc/passwd"),
     )
-    assert [path.name for path in other.data.parent.iterdir()] == ["_data"]
+    assert sorted(path.name for path in other.data.parent.iterdir()) == ["_data", "id-aaaaaaaa"]
     assert await transfer((other, home), "3", "2") < 1 << 20
 
 
@@ -231,3 +232,28 @@ def test_a_pool_takes_only_an_empty_device(hosts: tuple[Host, Host], tmp_path: P
         pool_setup.remove(host.root)
     finally:
         subprocess.run(["losetup", "--detach", device], check=True)
+
+
+async def test_the_reserve_holds_though_writes_are_not_counted_yet(
+    hosts: tuple[Host, Host],
+) -> None:
+    await fill(hosts[0])
+    reserve = shutil.disk_usage(hosts[1].pool).free - (16 << 20)
+    with pytest.raises(ProgramError, match="are free in the pool"):
+        await transfer(hosts, "1", reserve=reserve)
+
+
+async def test_a_trimmed_file_is_reserved_again(hosts: tuple[Host, Host]) -> None:
+    home, file = hosts[0], pool_setup.locate_file(hosts[0].root)
+    await asyncio.to_thread(subprocess.run, ["fstrim", home.pool], check=True)
+    assert file.stat().st_blocks * 512 < file.stat().st_size
+    assert not (await POOL.inspect(str(home.root))).problem
+    assert file.stat().st_blocks * 512 >= file.stat().st_size
+
+
+async def test_an_engines_own_btrfs_is_the_pool(hosts: tuple[Host, Host]) -> None:
+    inner = Host(hosts[0].pool / "docker"), Host(hosts[1].pool / "docker")
+    assert [inspect_pool(host.root).is_separate for host in inner] == [False, False]
+    await fill(inner[0])
+    await transfer(inner, "1")
+    assert await transfer(inner, "2", "1") < 1 << 20

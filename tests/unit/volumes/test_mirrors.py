@@ -47,6 +47,10 @@ class MirrorStory(Story):
         (host,) = self.await_hosts()
         return sum(write.startswith("start ") for write in self.scene.writes(host))
 
+    def read_old_copies(self, machine: Machine) -> list[tuple[str, ...]]:
+        names = sorted(name for name in machine.engine.volumes if "-before-" in name)
+        return [self.scene.writes(machine, name) for name in names]
+
     @staticmethod
     def list_pool(machine: Machine, directory: str) -> set[str]:
         paths = (p for p in machine.engine.directories if p.startswith(f"{POOL_PATH}/{directory}/"))
@@ -183,6 +187,7 @@ def test_a_lost_mirror_is_rebuilt_elsewhere(story: MirrorStory) -> None:
     story.await_copy(second)
     story.revive(first)
     assert not story.list_pool(first, "snapshots")
+    assert not story.read_old_copies(first)
     assert (story.mirror.target, story.read_problems()) == (second.node_id, "")
 
 
@@ -228,13 +233,18 @@ def test_a_missing_pool_is_named_and_mirroring_begins_with_it(
 def test_a_removed_home_leaves_a_slot_that_waits_for_its_mirror(story: MirrorStory) -> None:
     story.await_copy(story.other)
     story.lose(story.home)
+    story.lose(story.other)
+    assert "has the mirror of db.1" in story.user.refused(
+        story.scene.managers[0], "swarmd node rm h3"
+    )
+    story.revive(story.other)
     story.run("swarmd node rm --force h2")
     story.check_waits(120, "db.1 waits for its restore")
     story.user.follow(story.scene.managers[0], "`swarmd volume restore --lost`")
     story.check_runs_on(story.other)
 
 
-def test_new_empty_volumes_do_not_replace_the_copy(story: MirrorStory) -> None:
+def test_the_copy_of_a_volume_that_was_created_anew_is_set_aside(story: MirrorStory) -> None:
     story.write("row")
     story.await_copy(story.other)
     story.run("swarmd service scale -d db=0")
@@ -246,10 +256,55 @@ def test_new_empty_volumes_do_not_replace_the_copy(story: MirrorStory) -> None:
     story.scene.checks.forget(1)
     story.run("swarmd service scale -d db=1")
     story.user.wait(120)
-    assert "its volumes were created anew" in story.read_problems()
-    story.scene.checks.forget(1)
-    story.user.follow(story.scene.managers[0], story.read_problems())
-    assert "row" in story.scene.writes(story.other)
+    story.await_copy(story.other)
+    assert "row" not in story.saved
+    assert ["row" in writes for writes in story.read_old_copies(story.other)] == [True]
+    assert story.read_problems() == ""
+
+
+@pytest.mark.parametrize("has_died", [False, True])
+def test_the_copy_outlasts_its_service(story: MirrorStory, has_died: bool) -> None:
+    story.await_copy(story.other)
+    if has_died:
+        story.world.kill(story.home, power=True)
+    story.run("swarmd service rm db")
+    story.user.wait(30)
+    assert story.read_old_copies(story.other) == [story.saved]
+    assert not story.read_old_copies(story.home)
+    assert not story.list_pool(story.other, "snapshots")
+
+
+def test_the_copy_outlasts_its_swarm(story: MirrorStory) -> None:
+    story.await_copy(story.other)
+    for machine in (story.home, *story.scene.managers):
+        story.world.kill(machine, power=True)
+    story.user.ok(story.other, "swarmd swarm leave --force")
+    story.user.ok(story.other, f"swarmd swarm init --advertise-addr {story.other.host.address}")
+    story.user.wait(30)
+    assert story.read_old_copies(story.other) == [story.saved]
+
+
+def test_a_recovered_swarm_still_knows_the_copy(story: MirrorStory) -> None:
+    story.await_copy(story.other)
+    story.run("swarmd node promote h2")
+    story.user.wait(30)
+    story.world.kill(story.home, power=True)
+    story.user.wait(300)
+    story.run("swarmd swarm init --force-new-cluster")
+    story.check_waits(120, "restores db.1 from its mirror")
+    story.run("swarmd volume restore --lost")
+    assert story.await_hosts() == [story.other]
+    assert story.scene.writes(story.other)[: len(story.saved)] == story.saved
+
+
+def test_no_data_goes_to_a_node_that_a_constraint_forbids(story: MirrorStory) -> None:
+    story.await_copy(story.other)
+    story.run(f"{UPDATE} --constraint-add node.hostname!=h3 db")
+    story.user.wait(20)
+    sent = len(story.home.engine.sent_snapshots)
+    story.user.wait(100)
+    assert len(story.home.engine.sent_snapshots) == sent
+    assert "no other node that could run it has a pool" in story.read_problems()
 
 
 @given(spares=1, labels=LABELS | {"swarmd.backup": "@yearly", "swarmd.failover-max-loss": "2h"})
@@ -264,6 +319,20 @@ def test_without_its_mirror_a_slot_waits_five_minutes_for_its_backup(story: Mirr
     story.user.wait(240)
     assert not story.scene.hosts()
     story.check_runs_on(spare)
+    story.revive(target)
+    assert len(story.read_old_copies(target)) == 1, "it may have later writes than the backup"
+
+
+@given(spares=1, labels=LABELS | {"swarmd.backup": "@yearly", "swarmd.failover-max-loss": "2h"})
+def test_the_backup_stands_in_for_a_mirror_whose_pool_is_gone(story: MirrorStory) -> None:
+    story.user.wait(30)
+    story.back_up()
+    for machine in (story.other, *story.scene.spares):
+        machine.engine.has_pool = False
+    story.lose(story.home)
+    story.user.wait(320)
+    (host,) = story.await_hosts()
+    story.check_runs_on(host)
 
 
 @pytest.mark.parametrize(

@@ -79,6 +79,8 @@ def show(session: Session, _args: list[str]) -> None:
         click.echo(one_line(f"Volumes: {', '.join(pool_setup.list_volumes(root)) or 'none'}"))
         slots = pool_setup.list_snapshot_slots(root)
         click.echo(one_line(f"Snapshots of: {', '.join(slots) or 'none'}"))
+        for path in pool_setup.list_orphans(root):
+            click.echo(one_line(f"No volume leads to {path}."))
 
 
 @command("grow")

@@ -1,0 +1,87 @@
+"""Deletes snapshots, but never the last state of a volume that this node was given.
+
+A received copy goes only if a later one of the very same volume exists.  Otherwise it becomes an
+ordinary old copy, `NAME-before-TIME`.  That holds whatever the leader knows or has forgotten.
+"""
+
+import itertools
+import logging
+from collections.abc import Collection
+
+from swarmd.model.spec import SECOND
+from swarmd.model.storage.pool import (
+    LIVE,
+    RECEIVED,
+    SNAPSHOTS,
+    SUBVOLUME,
+    VOLUME_ID,
+    Snapshot,
+    Tree,
+    make_volume_path,
+    parse_snapshot,
+)
+from swarmd.ports.bundle import Ports
+from swarmd.volumes.local import name_kept_copy
+from swarmd.volumes.mirrors.pool import LocalPool
+
+log = logging.getLogger(__name__)
+
+
+class Retention:
+    """Of one slot's snapshots.  Every method raises SwarmError or OSError."""
+
+    def __init__(self, ports: Ports, pool: LocalPool, subject: str) -> None:
+        self._engine, self._files = ports.engine, ports.volume_files
+        self._pool, self._port, self._subject = pool, pool.port, subject
+
+    async def read_ids(self, snapshot: Snapshot, volumes: Collection[str]) -> dict[str, str]:
+        """The `VOLUME_ID` of each of these volumes in a snapshot; empty for one that has none."""
+        tree = f"{self._pool.locate_snapshot(self._subject, snapshot)}/{SUBVOLUME}"
+        listings = {name: await self._port.list_names(f"{tree}/{name}") for name in volumes}
+        return {
+            name: next(filter(VOLUME_ID.fullmatch, names), "") for name, names in listings.items()
+        }
+
+    async def prune(self, kept: Collection[Snapshot], superseded: Collection[str] = ()) -> None:
+        """Delete all other snapshots.  Another node has later copies of the ids `superseded`."""
+        later_ids = set(superseded)
+        for snapshot in reversed(await self._pool.list_snapshots(self._subject)):
+            path = self._pool.locate_snapshot(self._subject, snapshot)
+            received = await self._port.list_names(f"{path}/{RECEIVED}")
+            names = received or await self._port.list_names(f"{path}/{SUBVOLUME}")
+            ids = await self.read_ids(snapshot, names)
+            last = [name for name in received if not ids[name] or ids[name] not in later_ids]
+            if last and snapshot not in kept:
+                await self._set_aside(snapshot, last)
+            later_ids.update(ids.values())
+        directory = f"{self._pool.path}/{SNAPSHOTS}/{self._subject}"
+        for name in await self._port.list_names(directory):
+            if parse_snapshot(name) not in kept:
+                await self._port.delete(f"{directory}/{name}")
+
+    async def end(self, superseded: Collection[str]) -> None:
+        """Prune all snapshots, and delete their directory."""
+        await self.prune((), superseded)
+        await self._port.delete(f"{self._pool.path}/{SNAPSHOTS}/{self._subject}")
+
+    async def _set_aside(self, snapshot: Snapshot, volumes: list[str]) -> None:
+        """It may be repeated after a crash."""
+        tree = Tree(self._subject, snapshot.lineage, snapshot.id)
+        tree_path = self._pool.locate_tree(tree)
+        if str(tree) not in await self._port.list_names(f"{self._pool.path}/{LIVE}"):
+            source = self._pool.locate_snapshot(self._subject, snapshot)
+            await self._port.clone(source, tree_path, volumes)
+        for name in volumes:
+            kept = await self._name_volume(name, make_volume_path(tree_path, name), snapshot.number)
+            log.info("a mirror's last copy is kept as an old copy", extra={"volume": kept})
+
+    async def _name_volume(self, name: str, path: str, first_second: int) -> str:
+        for second in itertools.count(first_second):
+            volume = await self._engine.create_volume(name_kept_copy(name, second * SECOND), {})
+            is_plain = volume.driver == "local" and not (volume.options or volume.link)
+            if is_plain and await self._files.has_files(volume.path) is False:
+                await self._port.link(volume.path, path)
+            elif volume.path != path:
+                continue
+            break
+        return volume.name
