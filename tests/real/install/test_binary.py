@@ -86,7 +86,7 @@ def test_its_restic_is_new_enough_and_restores_what_it_saved(folder: Path, tmp_p
         command = [folder / "restic", *flags, *argv]
         return subprocess.check_output(command, cwd=tmp_path, env={}, text=True)
 
-    assert tuple(map(int, restic("version").split()[1].split("."))) >= (0, 18, 0)
+    assert tuple(map(int, restic("version").split()[1].split("."))) >= (0, 19, 1)
     (tmp_path / "file").write_text("kept")
     restic("init")
     restic("backup", "file")
