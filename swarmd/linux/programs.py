@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import math
 import os
 import re
 import shutil
@@ -190,8 +191,11 @@ async def _chunks(descriptor: int) -> AsyncIterator[bytes]:
             yield data
 
 
-async def _exit_of(process: "subprocess.Popen[bytes]") -> None:
-    while process.poll() is None:  # noqa: ASYNC110 - it has closed its output, or was signalled
+async def _exit_of(process: "subprocess.Popen[bytes]", within_s: float = math.inf) -> None:
+    """It has closed its output, or was signalled."""
+    now = asyncio.get_running_loop().time
+    deadline = now() + within_s
+    while process.poll() is None and now() < deadline:  # noqa: ASYNC110 - nothing announces it
         await asyncio.sleep(_POLL_S)
 
 
@@ -201,9 +205,8 @@ async def _end(process: "subprocess.Popen[bytes]") -> None:
         for number in (signal.SIGINT, signal.SIGKILL):
             if process.poll() is None:
                 os.killpg(process.pid, number)
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(_INTERRUPT_S):
-                        await _exit_of(process)
+                # Not `asyncio.timeout`: in a cancelled task of Python 3.11.2 it raises CancelledError.
+                await _exit_of(process, _INTERRUPT_S)
     finally:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
