@@ -20,6 +20,7 @@ from swarmd.agent.executor import Executor, GuardStart, NodeNetworks
 from swarmd.agent.faults import StandingFaults
 from swarmd.agent.fences import FenceKeeper
 from swarmd.agent.files import TaskFiles
+from swarmd.agent.folders.downloads import Downloads, RestoreFolder
 from swarmd.agent.folders.local import LocalFolders
 from swarmd.agent.homes import HomeMemory
 from swarmd.agent.leases import LeaseKeeper
@@ -111,6 +112,7 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     #: what is wrong with the daemon's other parts; asked before each heartbeat
     list_faults: Callable[[], Iterable[Fault]] = tuple
     guard_start: GuardStart = nullcontext
+    restore_folder: RestoreFolder | None = None
 
 
 class Agent:
@@ -186,7 +188,9 @@ class Agent:
                 pulls = Pulls(self._hooks.fetch_image, config, group)
                 folders = None
                 if ports.volume_files:
-                    folders = LocalFolders(ports.engine, ports.volume_files)
+                    restore = self._hooks.restore_folder
+                    downloads = Downloads(restore, group) if restore else None
+                    folders = LocalFolders(ports.engine, ports.volume_files, downloads)
                     group.create_task(folders.run(worker.tasks))
                 executor = Executor(
                     ports.engine,

@@ -109,7 +109,8 @@ async def _check_built(client: Client, stack: str, image: str) -> None:
     """The swarm tells only of the stack's own images."""
     if not image.startswith(built_prefix(stack)):
         return
-    if not (await client.get(f"/swarmd/stacks/{stack}/images", {"name": image}))["Nodes"]:
+    found = await client.get(f"/swarmd/stacks/{stack}/images", {"name": image})
+    if not (found["Nodes"] or found.get("IsBackedUp")):
         raise HttpError(
             409,
             f"No node that answers has the image {image}.\nNothing was changed. Start a node that "

@@ -7,13 +7,14 @@ its own stack, so no client can claim a layer that it never had.
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+import sys
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from weakref import WeakValueDictionary
 
 from swarmd.dispatcher.images import short_name
 from swarmd.engine.archive import layer_sizes
 from swarmd.engine.built import BuiltVerifier, chains
-from swarmd.errors import EngineError, InvalidArgumentError, SwarmError
+from swarmd.errors import EngineError, InvalidArgumentError, NotFoundError, SwarmError
 from swarmd.images.arrivals import MOST_BYTES, Arrivals
 from swarmd.images.copies import Wanted, in_time, load_verified
 from swarmd.images.sources import Source
@@ -103,6 +104,19 @@ class BuiltImages:
                 contextlib.aclosing(in_time(items)) as chunks,
             ):
                 await self._load(image, known, chunks)
+
+    async def export(self, image: str) -> AsyncGenerator[bytes, None]:
+        """The whole image in an archive for `take` or `docker load`.  Raises SwarmError.
+
+        It is verified, since an engine may leave a layer out without an error.
+        """
+        if (found := await self._engine.inspect_image(image)) is None:
+            raise NotFoundError("image", image)
+        verifier = BuiltVerifier(image, _parts(image).digest, {}, sys.maxsize)
+        async with contextlib.aclosing(self._engine.save_image(found.id)) as chunks:
+            async for chunk in chunks:
+                yield verifier.feed(chunk)
+        yield verifier.finish()
 
     async def _load(self, image: str, known: dict[str, int], chunks: AsyncIterator[bytes]) -> None:
         parts, archive = _parts(image), bytearray()

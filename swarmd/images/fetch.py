@@ -9,6 +9,7 @@ from functools import partial
 import msgspec
 
 from swarmd.agent.actions import Pull, Pulled
+from swarmd.agent.assigned import SpecKey
 from swarmd.dispatcher.swarm_logins import fallback_in, header
 from swarmd.engine.archive import pinned_digest
 from swarmd.errors import (
@@ -17,6 +18,7 @@ from swarmd.errors import (
     NotPermittedError,
     PreconditionError,
     SwarmError,
+    UnsupportedError,
 )
 from swarmd.images.built import BuiltImages
 from swarmd.images.copies import Copies, Offer
@@ -69,10 +71,13 @@ class Images:
     ) -> None:
         self._engine, self._crypto, self._identity = ports.engine, ports.crypto, identity
         self._managers, self._peers, self.copies = managers, peers, Copies(ports)
+        self._ask_leader = ask_leader
         needed = partial(ask_leader, methods.NEEDED_IMAGES)
         self._pruner = Pruner(ports.engine, ports.disk, ports.meters, needed)
         self.built = BuiltImages(ports, peers, needed, self.copies.arrivals)
         self.keeping = Keeping(self.built, identity, peers, self.offer_on)
+        #: on a manager: whether the swarm's backups have a built image.  Raises SwarmError
+        self.is_backed_up: Callable[[str], Awaitable[bool]] | None = None
         #: the calls of other nodes
         self.handlers: dict[str, Handler] = {
             methods.PRE_PULL: self.answer,
@@ -94,7 +99,10 @@ class Images:
         """Pull or copy an image.  Raises EngineError with the registry's message."""
         if pull.image.startswith(BUILT):
             problems: list[str] = []
-            if not await self._from_any_node(pull, problems):
+            if not (
+                await self._from_any_node(pull, problems)
+                or await self._from_backups(pull, problems)
+            ):
                 raise EngineError(404, "; ".join([_NOT_KEPT, *problems]))
             return Pulled()
         # A digest that a worker reported could name the copy of another service's image.
@@ -195,6 +203,26 @@ class Images:
                 return image_id
         return ""
 
+    async def _from_backups(self, pull: Pull, problems: list[str]) -> bool:
+        """Have a manager load a built image from the swarm's backups, and copy it from there."""
+        request = pack(Pull(image=pull.image, version=pull.version))
+        for manager in self._identity().managers:
+            try:
+                answer = await self._managers.call(
+                    manager.address, methods.RESTORE_IMAGE, request, timeout_s=None
+                )
+            except UnsupportedError:
+                continue  # an older manager
+            except SwarmError as error:
+                reason = str(error)[:_PROBLEM_CHARS]
+                problems.append(f"{manager.address} did not restore it from the backups: {reason}")
+            else:
+                return unpack(answer, bool) and bool(
+                    await self._engine.inspect_image(pull.image)
+                    or await self._from_any_node(pull, problems)
+                )
+        return False
+
     async def _search(self, search: Search, problems: list[str]) -> Source | None:
         for manager in self._identity().managers:
             try:
@@ -251,6 +279,11 @@ class Images:
             return None
         address = address_of(node, own.advertise_address)
         return Source(node_id=node.id, hostname=node.hostname, address=address) if has_it else None
+
+    async def list_pre_pulling(self, key: SpecKey) -> list[str]:
+        """See `sources.Planned`.  Only a manager may ask."""
+        answer = await self._ask_leader(methods.PRE_PULL_NODES, pack(Search(version=key)))
+        return unpack(answer, list[str])
 
     async def pull_on(self, node: Node, pull: Pull) -> str:
         """See `pre_pull.PullOn`."""

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Sequence
 import msgspec
 
 from swarmd.dispatcher.images import COPIES, keepers, needed_builds
-from swarmd.errors import SwarmError
+from swarmd.errors import PreconditionError, SwarmError
 from swarmd.images.built import BuiltImages
 from swarmd.images.copies import Offer
 from swarmd.images.sources import OfferOn, Source
@@ -87,6 +87,19 @@ class Keeping:
         """The host names of nodes that have the image."""
         held = await self._held(view, [image])
         return sorted(node.hostname for node in keepers(view) if image in held.get(node.id, ()))
+
+    async def copy_here(self, view: View, image: str) -> None:
+        """Bring the image to this manager, which may be none of its keepers.  Raises SwarmError."""
+        if image in await self._built.names(image):
+            return
+        own, problem = view.node(self._identity().node_id), "no node that answers has it"
+        if own is None:
+            raise PreconditionError("this node was removed from the swarm")
+        held = await self._held(view, [image])
+        for sender in (node for node in keepers(view) if image in held.get(node.id, ())):
+            if not (problem := await self._copy(image, sender, own)):
+                return
+        raise PreconditionError(problem)
 
     async def _held(self, view: View, images: Sequence[str]) -> dict[str, frozenset[str]]:
         """The other nodes are asked only if one of the keepers lacks an image."""

@@ -6,19 +6,21 @@ passes from the engine to restic through `swarmd pipe`, and never through the da
 
 import asyncio
 import contextlib
+import functools
 import os
 import re
+import socket
 import subprocess
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
-from swarmd.errors import NotInBackupError, ProgramError
-from swarmd.lib.tasks import expire
+from swarmd.errors import NotInBackupError, ProgramError, SwarmError
+from swarmd.lib.tasks import convert_bugs, expire
 from swarmd.linux import programs
 from swarmd.linux.background import own_command
 from swarmd.linux.confinement import OldKernel
@@ -32,6 +34,7 @@ _INCOMPLETE, _MISSING, _LOCKED, _WRONG_PASSWORD = 3, 10, 11, 12
 OPEN_S: Seconds = 30.0
 _LIST_S: Seconds = 120.0
 _DUMP = "dump"
+_CHUNK_BYTES = 256 << 10
 #: The host labels its files itself, and refuses to remove a label.
 _OWN_LABELS = "--exclude-xattr=security.selinux"
 _SSH = "--option=sftp.args=-oBatchMode=yes -oServerAliveInterval=15"
@@ -136,18 +139,21 @@ class Restic:
             words += ["--stdin-from-command", named, "--", *self._pipe(content)]
         else:
             words += ["--stdin", named]
-        # Not a pipe: if swarmd died, restic would take the part that it has for the whole.
-        with programs.in_memory(content if isinstance(content, bytes) else b"") as file:
-            ended = await self._run(
-                repository,
-                *words,
-                cwd=cwd,
-                stdin=file.fileno(),
-                stdout=on_line,
-                errors=errors,
-                volumes=content if isinstance(content, tuple) else (),
-                old_kernel=OldKernel.READ_LINK_TREE,
-            )
+        run = functools.partial(
+            self._run,
+            repository,
+            *words,
+            cwd=cwd,
+            stdout=on_line,
+            errors=errors,
+            volumes=content if isinstance(content, tuple) else (),
+            old_kernel=OldKernel.READ_LINK_TREE,
+        )
+        if isinstance(content, AsyncIterator):
+            ended = await _feed(run, content)
+        else:
+            with programs.in_memory(content if isinstance(content, bytes) else b"") as file:
+                ended = await run(stdin=file.fileno())
         if ended.status == _INCOMPLETE and summary.snapshot_id:
             if errors.has_unreadable:
                 await self._run(repository, "forget", summary.snapshot_id)
@@ -216,6 +222,27 @@ class Restic:
             await self._dump(repository, snapshot_id, f"/{_DUMP}", file.fileno())
             file.seek(0)
             return file.read()
+
+    async def stream(self, repository: Repository, snapshot_id: str) -> AsyncGenerator[bytes, None]:
+        """See `Archive`."""
+        ours, theirs = socket.socketpair()
+
+        async def dump() -> None:
+            with theirs:
+                await self._dump(repository, snapshot_id, f"/{_DUMP}", theirs.fileno())
+
+        with ours, theirs:
+            ours.setblocking(False)
+            # A TaskGroup around a `yield` would cancel the caller, wherever that is then.
+            dumping = asyncio.ensure_future(dump())  # noqa: TID251 - awaited below
+            try:
+                while chunk := await asyncio.get_running_loop().sock_recv(ours, _CHUNK_BYTES):
+                    yield chunk
+                await dumping
+            finally:
+                dumping.cancel()
+                with contextlib.suppress(asyncio.CancelledError, ProgramError, OSError):
+                    await dumping
 
     async def prune(self, repository: Repository, host: str, keep: Mapping[str, int]) -> None:
         """See `Archive`."""
@@ -292,6 +319,33 @@ class Restic:
         if not self._is_recent:
             oldest = ".".join(map(str, _OLDEST))
             raise ProgramError(f"{programs.find('restic')} is too old: install {oldest} or later")
+
+
+async def _feed(
+    run: Callable[..., Coroutine[None, None, programs.Ended]], chunks: AsyncIterator[bytes]
+) -> programs.Ended:
+    """Run restic on these chunks.
+
+    It would take a part for the whole.  So if they fail, it is ended before its input is closed.  If
+    swarmd dies, the kernel kills it.
+    """
+    ours, theirs = socket.socketpair()
+
+    async def send() -> None:
+        async for chunk in chunks:
+            await asyncio.get_running_loop().sock_sendall(ours, chunk)
+        ours.shutdown(socket.SHUT_WR)
+
+    async def run_both() -> programs.Ended:
+        async with asyncio.TaskGroup() as group:
+            sending = group.create_task(send())
+            ended = await run(stdin=theirs.fileno())
+            sending.cancel()
+        return ended
+
+    with ours, theirs:
+        ours.setblocking(False)
+        return await convert_bugs(run_both(), ProgramError, SwarmError, OSError)
 
 
 async def _give_up(errors: deque[str], deadline: asyncio.Timeout) -> None:

@@ -93,8 +93,9 @@ class _HostTree:
                 return pinned.open("rb")
         return io.BytesIO()
 
-    def read(self, path: str, max_bytes: int) -> bytes:
+    def read(self, path: str, max_bytes: int, offset: int = 0) -> bytes:
         with self.open_file(path) as file:
+            file.seek(offset)
             return file.read(max_bytes)
 
     def is_new(self) -> bool:

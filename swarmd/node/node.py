@@ -12,6 +12,7 @@ from swarmd.agent.executor import NodeNetworks
 from swarmd.agent.local import Local
 from swarmd.agent.loop import Agent, AgentHooks, AgentPorts
 from swarmd.agent.presence import LocalContainer
+from swarmd.artifacts.backups import Artifacts
 from swarmd.ca.rotate import needs_renewal
 from swarmd.dataplane.loop import DataPlanes
 from swarmd.dataplane.withdrawal_delivery import Delivery
@@ -113,6 +114,8 @@ class Node:
         self._faults = NodeFaults(
             ports, identity.cluster_id, self.planes, self.take_overs.own, self._mirrors.list_faults
         )
+        self._artifacts = Artifacts(ports, own, self.links, self.peers, self.images, self._records)
+        self._runner.artifacts = self._artifacts
         self._listing = InventorySource(ports.engine)
         self.inventory = InventoryCache(own, self._records, self.peers)
         self.checker = Checker(
@@ -158,6 +161,7 @@ class Node:
                 before_removal=self._before_removal,
                 list_faults=self._faults.list_faults,
                 guard_start=partial(self._mirrors.guard_start, self._tasks),
+                restore_folder=self._artifacts.restore_folder,
             ),
             settings.agent,
             node_id=identity.node_id,
@@ -358,6 +362,7 @@ class Node:
             **self.take_overs.handlers,
             methods.INVENTORY: self._listing.answer,
             **self.images.handlers,
+            **self._artifacts.handlers,
             methods.SUMMON: self._on_announcement,
         }
         if self.manager is None:

@@ -41,6 +41,9 @@ LIST_BUILT = "images.built"
 ENSURE_IMAGE = "images.ensure"
 KEEP_BUILT = "images.keep"
 SEND_LAYERS = "images.layers"
+SEND_FOLDER = "artifacts.send-folder"
+RESTORE_FOLDER = "artifacts.restore-folder"
+RESTORE_IMAGE = "artifacts.restore-image"
 ORDER = "volumes.order"
 REPORT_OPERATION = "volumes.report"
 REPORT_ROUND = "volumes.round"
@@ -113,6 +116,9 @@ RULES: Mapping[str, Access] = {
     ENSURE_IMAGE: Access.MANAGERS,
     KEEP_BUILT: Access.MANAGERS,
     SEND_LAYERS: Access.NODES,
+    SEND_FOLDER: Access.MANAGERS,
+    RESTORE_FOLDER: Access.NODES,
+    RESTORE_IMAGE: Access.NODES,
     ORDER: Access.NODES,
     REPORT_OPERATION: Access.NODES,
     REPORT_ROUND: Access.NODES,

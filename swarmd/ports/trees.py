@@ -50,8 +50,8 @@ class Tree(Protocol):
         """A directory's entries; none if it is no directory."""
         ...
 
-    def read(self, path: str, max_bytes: int) -> bytes:
-        """The beginning of a regular file; empty for anything else."""
+    def read(self, path: str, max_bytes: int, offset: int = 0) -> bytes:
+        """A part of a regular file; empty for anything else."""
         ...
 
     def is_new(self) -> bool:

@@ -4,7 +4,7 @@ A `path` is a `Volume.path`.  Every method raises ProgramError, with what to do 
 OSError.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Protocol, TypeAlias, TypeVar
 
 import msgspec
@@ -125,7 +125,7 @@ class Command(msgspec.Struct, frozen=True, kw_only=True):
 
 
 #: What is saved: volumes of one engine by their paths, a command's output, or these bytes.
-Content: TypeAlias = tuple[str, ...] | Command | bytes
+Content: TypeAlias = tuple[str, ...] | Command | bytes | AsyncIterator[bytes]
 
 
 class Archive(Protocol):
@@ -163,6 +163,10 @@ class Archive(Protocol):
 
     async def read(self, repository: Repository, snapshot_id: str) -> bytes:
         """Saved bytes."""
+        ...
+
+    def stream(self, repository: Repository, snapshot_id: str) -> AsyncGenerator[bytes, None]:
+        """Saved bytes of any size, in chunks."""
         ...
 
     async def prune(self, repository: Repository, host: str, keep: Mapping[str, int]) -> None:

@@ -87,6 +87,8 @@ class Report(Record, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
     #: the error is a restart of swarmd
     is_interrupted: bool = False
+    #: what the backup of the state lacks
+    unsaved: str = ""
 
 
 def _awaiting(view: View, node_id: str, report: Report) -> Operation | None:
@@ -197,6 +199,8 @@ def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequen
         changed = msgspec.structs.replace(changed, backup=backup)
         if operation.mode is Mode.DUMP and (why := describe_outdated_node(view, operation, node)):
             return failed(view, changed, f"the dump is saved, but {why}", now)
+        if report.unsaved:
+            return failed(view, changed, one_line(report.unsaved)[:_PROBLEM_CHARS], now)
     return () if changed == operation else [PutOperation(record=changed)]
 
 

@@ -9,14 +9,15 @@ with the volumes that it does not cover.  Only both together are a backup.
 
 import hmac
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import NamedTuple, Protocol
 
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.payload import Secret, unseal
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO, value
 from swarmd.model.storage.operation import Backup, Mode, Operation
 from swarmd.ports import Crypto
-from swarmd.ports.volumes import Repository, Snapshot
+from swarmd.ports.volumes import Progress, Repository, Snapshot
 from swarmd.store.entry import Kind
 from swarmd.store.find import find_newest
 from swarmd.store.view import View
@@ -45,6 +46,30 @@ NO_REPOSITORY = (
     "the swarm has no place for backups: run "
     "`swarmd swarm update --backup-to LOCATION --backup-secret SECRET`"
 )
+
+
+class SavedArtifacts(NamedTuple):
+    """What has become of the built images and the folders that the swarm's state names."""
+
+    #: for the state's snapshot
+    tags: tuple[str, ...] = ()
+    #: one that a service uses is not saved
+    error: str = ""
+    warnings: tuple[str, ...] = ()
+
+
+class ArtifactBackups(Protocol):
+    """Keeps those in the state's repository; see `swarmd.artifacts`.  Raises SwarmError, OSError."""
+
+    async def save(
+        self, repository: Repository, make_progress: Callable[[], Progress]
+    ) -> SavedArtifacts:
+        """Save those that it lacks.  One that fails does not keep the others from being saved."""
+        ...
+
+    async def prune(self, repository: Repository, snapshots: Sequence[Snapshot]) -> None:
+        """Delete those that no state among its snapshots needs."""
+        ...
 
 
 def read_credentials(data: bytes, what: str) -> dict[str, str]:

@@ -29,6 +29,7 @@ from swarmd.ports.bundle import Ports
 from swarmd.volumes.local import LocalVolumes
 from swarmd.volumes.mirrors.keeper import MirrorKeeper
 from swarmd.volumes.orders import Order
+from swarmd.volumes.repository import ArtifactBackups
 from swarmd.volumes.steps import Step
 from swarmd.volumes.transfer import Transfers
 from swarmd.wire.packed import pack, unpack
@@ -58,6 +59,7 @@ class Runner:
         pre_pull: Callable[[Pull], Awaitable[str]] | None = None,
     ) -> None:
         self._pre_pull = pre_pull
+        self.artifacts: ArtifactBackups | None = None
         self._ports, self._node_id = ports, node_id
         self._ask_leader, self._export = ask_leader, export
         #: None before the first session
@@ -115,7 +117,7 @@ class Runner:
         return any(one.run == run for one in self._told or ())
 
     async def _work(self, operation: Operation) -> None:
-        step = Step(operation, self._ports, self.transfers, self._export)
+        step = Step(operation, self._ports, self.transfers, self._export, self.artifacts)
         about = {"operation": operation.title, "phase": operation.phase.value}
         log.info("working on a slot's data", extra=about)
         async with asyncio.TaskGroup() as group:

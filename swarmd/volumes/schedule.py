@@ -114,8 +114,14 @@ def _of_state(view: View, now: Timestamp) -> Iterator[Action]:
     is_round_over = not any(one.is_under_way for one in backups) or now - state.since > HOUR
     if (has_news and is_round_over) or (state.phase is Phase.DONE and not last_good(view, state)):
         yield Action.BACKUP
-    elif state.phase is Phase.DONE and _needs_prune(view, state, now):
+    elif _has_saved(state) and _needs_prune(view, state, now):
         yield Action.PRUNE
+
+
+def _has_saved(state: Operation) -> bool:
+    """One that has failed for lack of an image has added a snapshot too."""
+    is_new = state.backup is not None and state.backup.at >= state.queued_at
+    return state.phase is Phase.DONE or (state.phase is Phase.FAILED and is_new)
 
 
 def _is_retried(view: View, backup: Operation | None, now: Timestamp) -> bool:

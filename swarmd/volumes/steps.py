@@ -28,6 +28,8 @@ from swarmd.volumes.orders import Order, Report
 from swarmd.volumes.repository import (
     SNAPSHOT_TAG,
     WITH_FILES_TAG,
+    ArtifactBackups,
+    SavedArtifacts,
     backups_among,
     find_files,
     find_fragments,
@@ -56,7 +58,9 @@ class Step:
         ports: Ports,
         transfers: Transfers,
         export: Callable[[], Awaitable[bytes]],
+        artifacts: ArtifactBackups | None = None,
     ) -> None:
+        self._artifacts = None if operation.service else artifacts
         self._operation, self._transfers, self._export = operation, transfers, export
         self._archive, self._files, self._clock = ports.archive, ports.volume_files, ports.clock
         self._ports, self._local = ports, LocalVolumes(ports)
@@ -182,6 +186,10 @@ class Step:
         tags = tags_of(backup.mode, order.stack, self.report.total_bytes or backup.total_bytes)
         others = self._select_undumped(paths, order) if backup.mode is Mode.DUMP else {}
         tags += [WITH_FILES_TAG] if others else []
+        artifacts = SavedArtifacts()
+        if self._artifacts:  # first, so that no saved state waits for its images
+            artifacts = await self._artifacts.save(repository, self._progress)
+        tags += artifacts.tags
         async with contextlib.AsyncExitStack() as stack:
             if backup.uses_snapshots:
                 pool = await LocalPool.open(self._ports)
@@ -190,6 +198,7 @@ class Step:
                 tags.append(SNAPSHOT_TAG)
             progress = self._progress()
             made = await self._archive.save(repository, content, progress, host=host, tags=tags)
+        self.update(unsaved=artifacts.error, warnings=artifacts.warnings)
         # After the dump, so that no row in it names an upload that came too late for the backup.
         size = made.size_bytes + (await self._save_files(repository, made, others) if others else 0)
         for path in paths:
@@ -248,7 +257,10 @@ class Step:
         # First too: a dump without its files must not count in place of a complete backup.
         await self._delete_fragments(repository, snapshots, host)
         await self._archive.prune(repository, host, order.keep)
-        await self._delete_fragments(repository, await self._archive.snapshots(repository), host)
+        snapshots = await self._archive.snapshots(repository)
+        await self._delete_fragments(repository, snapshots, host)
+        if self._artifacts:
+            await self._artifacts.prune(repository, snapshots)
 
     async def _delete_fragments(
         self, repository: Repository, snapshots: Sequence[Snapshot], host: str

@@ -29,7 +29,7 @@ WORLD = {
 #: Package → its modules that import one of them.
 IO = {
     "agent": "executor homes logs loop node_local observe prober pulls session waiting",
-    "agent.folders": "local",
+    "agent.folders": "downloads local",
     "api": "audit connections leader listen listing remote server socket_activation",
     "api.access": "discovery gate pacing task_socket",
     "api.extensions": (
@@ -37,6 +37,7 @@ IO = {
         "time_reset whatif"
     ),
     "api.proxy": "events forward hijack remote_containers upstream",
+    "artifacts": "backups folders",
     "autoscale": "loop",
     "ca": "acme acme_calls",
     "cli": "board main registry",

@@ -6,13 +6,19 @@ import logging
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
-from swarmd.agent.folders.store import apply_version, inspect_paths, read_state
+from swarmd.agent.folders.downloads import Downloads
+from swarmd.agent.folders.store import apply_version, has_version, inspect_paths, read_state
 from swarmd.agent.local import Local
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.folders import DATA_DIRECTORY, STORE_SUFFIX, find_versions
+from swarmd.model.storage.folders import (
+    DATA_DIRECTORY,
+    STORE_SUFFIX,
+    UNKNOWN_VERSION,
+    find_versions,
+)
 from swarmd.model.storage.merge import Entries, FolderQuery, FolderState
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import TaskState
@@ -53,24 +59,27 @@ def _find_successor(tasks: Sequence[Local], name: str, applied: str) -> str | No
     return applied if is_needed or len(running) > 1 else running.pop()
 
 
+async def find_paths(engine: Engine, name: str) -> dict[str, str]:
+    """Those of a folder's volume and of its store, as far as they exist."""
+    paths = {}
+    for wanted in (name, name + STORE_SUFFIX):
+        volume = await engine.inspect_volume(wanted)
+        if volume and volume.driver == "local" and not volume.options:
+            paths[wanted] = volume.path
+    return paths
+
+
 class LocalFolders:
     """Every method raises SwarmError."""
 
-    def __init__(self, engine: Engine, files: VolumeFiles) -> None:
-        self._engine, self._files = engine, files
+    def __init__(
+        self, engine: Engine, files: VolumeFiles, downloads: Downloads | None = None
+    ) -> None:
+        self._engine, self._files, self._downloads = engine, files, downloads
         #: the last version of each volume on which tasks of another may run
         self._applied: dict[str, str] = {}
         self._locks = defaultdict[str, asyncio.Lock](asyncio.Lock)
         self._bell = Bell()
-
-    async def _find_paths(self, name: str) -> dict[str, str]:
-        """Those of the volume and of its store, as far as they exist."""
-        paths = {}
-        for wanted in (name, name + STORE_SUFFIX):
-            volume = await self._engine.inspect_volume(wanted)
-            if volume and volume.driver == "local" and not volume.options:
-                paths[wanted] = volume.path
-        return paths
 
     async def apply(self, versions: Mapping[str, str]) -> None:
         """Give each volume its version of the project's files."""
@@ -102,7 +111,7 @@ class LocalFolders:
                 log.warning("the former files return only with the next task", extra=extra)
 
     async def _merge(self, name: str, version: str) -> None:
-        paths = list((await self._find_paths(name)).values())
+        paths = list((await find_paths(self._engine, name)).values())
         if len(paths) < 2:
             if version:
                 raise PreconditionError(
@@ -110,21 +119,32 @@ class LocalFolders:
                     "project: mount it by its name"
                 )
             return
+        cause = ""
         try:
+            cause = await self._download(name, version, paths[1])
             warning = await self._files.edit(paths, functools.partial(apply_version, version))
         except PreconditionError as error:
-            raise PreconditionError(f"cannot update volume {name}: {error}") from error
+            raise PreconditionError(f"cannot update volume {name}: {error}{cause}") from error
         except (OSError, ValueError) as error:
             raise PreconditionError(
                 f"cannot update volume {name} ({error}): check the engine's disk, and run `swarmd up`"
             ) from error
         if warning:
-            extra = {"volume": name, "version": version, "reason": warning}
+            extra = {"volume": name, "version": version, "reason": warning + cause}
             log.warning("a volume lacks some of its project's files", extra=extra)
+
+    async def _download(self, name: str, version: str, store_path: str) -> str:
+        """Get the version from the backups if the store lacks it.  Returns a clause if that fails."""
+        if self._downloads is None or version in ("", UNKNOWN_VERSION):
+            return ""
+        if await self._files.edit([store_path], functools.partial(has_version, version)):
+            return ""
+        reason = await self._downloads.fetch(name, version)
+        return reason and f". It could not be restored from the backups: {reason}"
 
     async def inspect(self, name: str, query: FolderQuery) -> FolderState | Entries:
         """Answer a client that plans the next version."""
-        paths = await self._find_paths(name)
+        paths = await find_paths(self._engine, name)
 
         def answer(*opened: Tree) -> FolderState | Entries:
             trees = dict(zip(paths, opened, strict=True))

@@ -111,6 +111,16 @@ def read_state(volume: Tree | None, store: Tree | None) -> FolderState:
     return replace(_load_record(volume, store).state, stored=stored)
 
 
+def load_version(store: Tree, version_id: str) -> FolderVersion | None:
+    """None if the store lacks it.  Raises PreconditionError."""
+    return _load(store, VERSION_PREFIX + version_id, FolderVersion)
+
+
+def has_version(version_id: str, store: Tree) -> bool:
+    """Whether the store has that version."""
+    return bool(store.read(VERSION_PREFIX + version_id, 1))
+
+
 def forget_record(store: Tree) -> None:
     """For a volume that is filled anew: the next merge must delete nothing that an earlier one listed."""
     if store.inspect(_RECORD):
@@ -176,7 +186,7 @@ def apply_version(version_id: str, volume: Tree, store: Tree) -> str:
     is_new, record = volume.is_new(), _load_record(volume, store)
     if version_id == UNKNOWN_VERSION or (record.state.version == version_id and not record.journal):
         return ""
-    version = _load(store, VERSION_PREFIX + version_id, FolderVersion)
+    version = load_version(store, version_id)
     if not version_id:
         if record.state.version and not _began_unversioned(store):
             return ""

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import logging
 import zlib
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 
 import msgspec
 
@@ -20,7 +20,13 @@ from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.swarm_logins import login_of
-from swarmd.errors import BadRequestError, NotPermittedError, WireError
+from swarmd.errors import (
+    BadRequestError,
+    NotPermittedError,
+    PreconditionError,
+    SwarmError,
+    WireError,
+)
 from swarmd.images.fetch import Images
 from swarmd.images.on_nodes import PullRequest, select_nodes
 from swarmd.model.features import BUILT_IMAGES_LEVEL
@@ -68,9 +74,13 @@ class ImageHandlers:
         return name
 
     async def nodes(self, request: Request) -> Response:
-        """Respond with nodes that have the image `name`."""
+        """Respond with nodes that have the image `name`, or else whether the backups have it."""
         name = self._name("stack_image_nodes", request)
-        return respond.json({"Nodes": await self._images().keeping.holders(self._view(), name)})
+        images = self._images()
+        nodes = await images.keeping.holders(self._view(), name)
+        if not nodes and images.is_backed_up and await _ask_backups(images.is_backed_up, name):
+            return respond.json({"Nodes": nodes, "IsBackedUp": True})
+        return respond.json({"Nodes": nodes})
 
     async def pull(self, request: Request) -> Response:
         """Pull an image on the nodes of a service, and respond with what each has then."""
@@ -115,6 +125,15 @@ class ImageHandlers:
             raise BadRequestError(str(error)) from error
         log.info("a client shipped an image", extra={"image": name, "by": request.principal})
         return respond.json((await images.keeping.spread(self._view(), [name]))[name])
+
+
+async def _ask_backups(is_backed_up: Callable[[str], Awaitable[bool]], image: str) -> bool:
+    try:
+        return await is_backed_up(image)
+    except SwarmError as error:
+        raise PreconditionError(
+            f"no node that answers has the image {image}, and the backups cannot be read: {error}"
+        ) from error
 
 
 def _read_pull(view: View, request: Request) -> PullRequest:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from swarmd.cli.command import Parsed, Session, command, switch
+from swarmd.cli.command import Parsed, Session, SeveralError, command, switch
 from swarmd.cli.commands.swarm.ca import advise_removal, start_rotation
 from swarmd.cli.flags.parse import unsigned
 from swarmd.client.files import text
@@ -86,6 +86,7 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     certificate.  With --new-ca, nodes move to a new one as they reconnect.
 
     With --from and --nodes it also restores the data of each slot whose node does not return.
+    Built images and the project's folders come from that repository when a task needs them.
     """
     from swarmd.cli.commands import rebuild  # noqa: PLC0415 - help is not to wait
     from swarmd.wire.backup import State  # noqa: PLC0415 - help is not to wait
@@ -98,8 +99,9 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     at = at and pin_time(at)
     if location:
         data = rebuild.saved_state(location, flags["secret_file"], at)
+        problems = rebuild.describe_unsaved(data, location, flags["secret_file"])
     else:
-        data = read_backup(Path(args[0]), flags["passphrase_file"])
+        data, problems = read_backup(Path(args[0]), flags["passphrase_file"]), []
     query = {
         name.replace("_", "-"): text
         for name, text in flags.items()
@@ -116,12 +118,19 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     if flags["new_ca"]:
         _rotate_root(session.client, rebuild.format_restore_command(at))
     if nodes:
-        rebuild.bring_back_volumes(session.client, nodes, at)
+        try:
+            rebuild.bring_back_volumes(session.client, nodes, at)
+        except SwarmError as error:
+            if not problems:
+                raise
+            problems.append(str(error))
     elif location:
         click.echo(
             "\nFor the data of lost nodes, join others. When the lost ones are shown as down, run: "
             + rebuild.format_restore_command(at)
         )
+    if problems:
+        raise SeveralError(problems)
 
 
 def _rotate_root(client: Client, restore_command: str) -> None:

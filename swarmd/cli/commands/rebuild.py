@@ -6,6 +6,7 @@ from pathlib import Path
 import click
 import msgspec
 
+from swarmd.artifacts.needs import index_artifacts, list_needs
 from swarmd.cli.commands.swarm.manage import show_join_command
 from swarmd.cli.commands.volume.operations import restore_lost
 from swarmd.client.http import Client
@@ -15,6 +16,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.linux.restic import Restic
 from swarmd.model.setting_types import LOCATION
 from swarmd.model.settings import BACKUP_TO
+from swarmd.ports.volumes import Repository
 from swarmd.store.apply import restore, snapshot
 from swarmd.volumes.repository import backups_among, read_credentials, state_repository
 from swarmd.volumes.status import shown_backup
@@ -26,17 +28,36 @@ _POLL_S = 0.5
 
 def saved_state(location: str, secret_file: str, at: str) -> bytes:
     """The swarm's state in a repository.  Raises SwarmError, or OSError."""
+    location = LOCATION.parse("--from", location)
+    repository, restic = _find_repository(location, secret_file), Restic()
+    listed = backups_among(asyncio.run(restic.snapshots(repository)), "")
+    backups = msgspec.to_builtins([shown_backup("", backup) for backup in listed])
+    found = chosen_backup(backups, at, f"the swarm at {location}")
+    return _pointed_to(asyncio.run(restic.read(repository, found["ID"])), location)
+
+
+def _find_repository(location: str, secret_file: str) -> Repository:
     if not secret_file:
         raise InvalidArgumentError(
             "name the file with the repository's password: --secret-file FILE"
         )
     credentials = read_credentials(Path(secret_file).read_bytes(), secret_file)
-    location = LOCATION.parse("--from", location)
-    repository, restic = state_repository(location, credentials), Restic()
-    listed = backups_among(asyncio.run(restic.snapshots(repository)), "")
-    backups = msgspec.to_builtins([shown_backup("", one) for one in listed])
-    found = chosen_backup(backups, at, f"the swarm at {location}")
-    return _pointed_to(asyncio.run(restic.read(repository, found["ID"])), location)
+    return state_repository(location, credentials)
+
+
+def describe_unsaved(data: bytes, location: str, secret_file: str) -> list[str]:
+    """A sentence for each image or folder that the state's services use, and the repository lacks."""
+    used = [need for need in list_needs(restore(unpack(data, State).slices)) if need.services]
+    if not used:
+        return []
+    repository = _find_repository(LOCATION.parse("--from", location), secret_file)
+    saved = index_artifacts(asyncio.run(Restic().snapshots(repository)))
+    return [
+        f"the backups lack {need.artifact.title} of {', '.join(need.services)}: unless a former "
+        "node returns with that, deploy it again from its sources"
+        for need in used
+        if need.artifact not in saved
+    ]
 
 
 def _pointed_to(data: bytes, location: str) -> bytes:

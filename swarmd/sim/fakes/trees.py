@@ -48,8 +48,8 @@ class _SimTree:
         parts = map(posixpath.split, self._load().keys() - {ROOT})
         return sorted(name for parent, name in parts if (parent or ROOT) == path)
 
-    def read(self, path: str, max_bytes: int) -> bytes:
-        return self._load().get(path, (None, b""))[1][:max_bytes]
+    def read(self, path: str, max_bytes: int, offset: int = 0) -> bytes:
+        return self._load().get(path, (None, b""))[1][offset : offset + max_bytes]
 
     def is_new(self) -> bool:
         return not (self._state.directories.get(self._root) or self._root in self._state.marked)

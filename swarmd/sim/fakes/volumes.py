@@ -6,7 +6,7 @@ by write, so one that is interrupted leaves a part.
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import TypeVar
 
 import msgspec
@@ -20,6 +20,7 @@ from swarmd.sim.fakes.trees import open_tree, unpack_files
 
 _T = TypeVar("_T")
 _DUMP = "dump"
+_CHUNK_BYTES = 256 << 10
 
 
 class Storage:
@@ -194,6 +195,8 @@ class SimArchive(Programs):
         saved: dict[str, tuple[str, ...] | bytes]
         if isinstance(content, tuple):
             saved = {path.split("/")[-2]: directories[path] for path in content}
+        elif isinstance(content, AsyncIterator):
+            saved = {_DUMP: b"".join([chunk async for chunk in content])}
         else:
             saved = {
                 _DUMP: content
@@ -247,6 +250,13 @@ class SimArchive(Programs):
         found = self._storage.contents[snapshot_id][_DUMP]
         assert isinstance(found, bytes)
         return found
+
+    async def stream(self, repository: Repository, snapshot_id: str) -> AsyncGenerator[bytes, None]:
+        """See `Archive`."""
+        data = await self.read(repository, snapshot_id)
+        for start in range(0, len(data), _CHUNK_BYTES):
+            await self._work(self._state.copy_s)
+            yield data[start : start + _CHUNK_BYTES]
 
     async def prune(self, repository: Repository, host: str, keep: Mapping[str, int]) -> None:
         """See `Archive`.  A simulation is too short for any snapshot to expire."""

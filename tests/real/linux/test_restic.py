@@ -4,12 +4,13 @@ import asyncio
 import os
 import signal
 import subprocess
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import msgspec
 import pytest
 
-from swarmd.errors import ProgramError
+from swarmd.errors import ProgramError, UnavailableError
 from swarmd.linux import programs
 from swarmd.linux.restic import Restic
 from swarmd.ports.volumes import Repository
@@ -36,6 +37,31 @@ def test_the_password_of_one_service_opens_no_other_repository(tmp_path: Path) -
     other = msgspec.structs.replace(created(tmp_path), environment={"RESTIC_PASSWORD": "y"})
     with pytest.raises(ProgramError, match="the password does not open"):
         asyncio.run(RESTIC.snapshots(other))
+
+
+def test_a_stream_is_saved_whole_or_not_at_all(tmp_path: Path) -> None:
+    repository, data = created(tmp_path), os.urandom(3 << 20)
+
+    async def generate(error: Exception | None) -> AsyncIterator[bytes]:
+        yield data
+        if error:
+            raise error
+
+    async def save(target: Repository, error: Exception | None = None) -> str:
+        return (await RESTIC.save(target, generate(error), lambda _: None, host="h", tags=[])).id
+
+    async def read(snapshot_id: str) -> bytes:
+        return b"".join([chunk async for chunk in RESTIC.stream(repository, snapshot_id)])
+
+    with pytest.raises(UnavailableError, match="the sender is gone"):
+        asyncio.run(save(repository, UnavailableError("the sender is gone")))
+    with pytest.raises(ProgramError, match="the password does not open"):
+        asyncio.run(save(msgspec.structs.replace(repository, environment={"RESTIC_PASSWORD": "y"})))
+    saved = asyncio.run(save(repository))
+    assert [snapshot.id for snapshot in asyncio.run(RESTIC.snapshots(repository))] == [saved]
+    assert asyncio.run(read(saved)) == data
+    with pytest.raises(ProgramError, match="failed to find snapshot"):
+        asyncio.run(read("0" * 64))
 
 
 def test_a_host_without_the_mount_creates_no_repository_of_its_own(tmp_path: Path) -> None:

@@ -126,8 +126,10 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
 
 def _check_built(client: Client, stack: str, image: str) -> None:
     """The swarm tells only of the stack's own images."""
-    target = path("swarmd", "stacks", stack, "images")
-    if image.startswith(built_prefix(stack)) and not client.get(target, {"name": image})["Nodes"]:
+    if not image.startswith(built_prefix(stack)):
+        return
+    found = client.get(path("swarmd", "stacks", stack, "images"), {"name": image})
+    if not (found["Nodes"] or found.get("IsBackedUp")):
         raise PreconditionError(
             f"no node that answers has the image {image}\nNothing was changed. Start a node that "
             "has it, or deploy the sources of that revision with --build."

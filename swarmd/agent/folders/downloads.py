@@ -1,0 +1,34 @@
+"""Gets versions that a folder's store lacks from the swarm's backups."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+from swarmd.errors import SwarmError
+from swarmd.lib.tasks import convert_bugs
+
+#: Adds a version to the store of a folder's volume, if the backups have it.  Raises SwarmError.
+RestoreFolder = Callable[[str, str], Awaitable[None]]
+
+
+class Downloads:
+    """They run in `group`, since one may take longer than the start of a task is allowed to."""
+
+    def __init__(self, restore: RestoreFolder, group: asyncio.TaskGroup) -> None:
+        self._restore, self._group = restore, group
+        self._running: dict[tuple[str, str], asyncio.Task[str]] = {}
+
+    async def fetch(self, volume: str, version: str) -> str:
+        """Begin the download or wait for it.  Returns why it has failed, or ""."""
+        key = volume, version
+        if key not in self._running:
+            self._running[key] = self._group.create_task(self._download(volume, version))
+        return await asyncio.shield(self._running[key])
+
+    async def _download(self, volume: str, version: str) -> str:
+        try:
+            await convert_bugs(self._restore(volume, version), SwarmError, SwarmError)
+        except SwarmError as error:
+            return str(error)
+        finally:
+            del self._running[volume, version]
+        return ""

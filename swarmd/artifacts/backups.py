@@ -1,0 +1,260 @@
+"""A manager saves, prunes and reads the artifacts in the repository of the swarm's state.
+
+Only managers have that repository's password.  So they pass an artifact on, and only to a node
+that has a task with it.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+
+from swarmd.agent.actions import Pull
+from swarmd.artifacts.folders import FolderArchives
+from swarmd.artifacts.needs import (
+    Artifact,
+    ArtifactKind,
+    Need,
+    find_unneeded,
+    index_artifacts,
+    is_needed_on,
+    list_needs,
+)
+from swarmd.errors import NotPermittedError, PreconditionError, SwarmError, UnavailableError
+from swarmd.images.fetch import Images
+from swarmd.images.sources import permitted_spec
+from swarmd.lib.printable import one_line
+from swarmd.model.node import Node
+from swarmd.net.caller import RpcConnection
+from swarmd.net.serve import Handler
+from swarmd.peers import methods
+from swarmd.peers.identity import Identity
+from swarmd.peers.pool import ConnectionPool, address_of
+from swarmd.ports import Connection, Peer, Seconds
+from swarmd.ports.bundle import Ports
+from swarmd.ports.volumes import Progress, Repository, Snapshot
+from swarmd.store.tables import Tables
+from swarmd.store.view import View
+from swarmd.volumes.repository import SavedArtifacts, location_of, repository_of
+from swarmd.volumes.slots import absence, name_of
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+#: Tasks that keep failing for a missing artifact cause one listing of the repository in this time.
+LISTING_TTL_S: Seconds = 30.0
+#: How long a node may be silent while it sends a folder.
+SILENCE_TIMEOUT_S: Seconds = 300.0
+#: Time for a follower to learn of a task that the leader has just assigned.
+_LAG_S: Seconds = 1.0
+_REASON_CHARS = 200
+
+
+class Artifacts:
+    """One node's part.  `managers` connects only to managers; `records` is None on a worker."""
+
+    def __init__(
+        self,
+        ports: Ports,
+        identity: Callable[[], Identity],
+        managers: ConnectionPool,
+        peers: ConnectionPool,
+        images: Images,
+        records: Callable[[], View | None],
+    ) -> None:
+        self._archive, self._crypto, self._clock = ports.archive, ports.crypto, ports.clock
+        self._identity, self._managers, self._peers = identity, managers, peers
+        self._images, self._records, self._folders = images, records, FolderArchives(ports)
+        images.is_backed_up = self._has_image
+        #: the repository that was listed last, until when that holds, and what it has
+        self._listing: tuple[Repository, Seconds, dict[Artifact, Snapshot]] | None = None
+        self._listing_lock = asyncio.Lock()
+        #: Each restic takes about 100 MiB.
+        self._readers = asyncio.Semaphore(2)
+        self.handlers: dict[str, Handler] = {
+            methods.SEND_FOLDER: self._send_folder,
+            methods.RESTORE_FOLDER: self._answer_restore_folder,
+            methods.RESTORE_IMAGE: self._answer_restore_image,
+        }
+
+    def _view(self) -> View:
+        """The live records, which change at any `await`."""
+        if (view := self._records()) is None:
+            raise UnavailableError("this node is no manager")
+        return view
+
+    # ---- the backup of the state
+
+    async def save(
+        self, repository: Repository, make_progress: Callable[[], Progress]
+    ) -> SavedArtifacts:
+        """See `volumes.repository.ArtifactBackups`."""
+        needs = list_needs(self._view())
+        saved = index_artifacts(await self._archive.snapshots(repository)) if needs else {}
+        failures: list[tuple[Need, str]] = []
+        for need in (need for need in needs if need.artifact not in saved):
+            try:
+                await self._save(repository, need, make_progress())
+            except (SwarmError, OSError) as error:
+                reason = one_line(str(error))[:_REASON_CHARS]
+                extra = {"artifact": need.artifact.name, "reason": reason}
+                log.warning("could not back up an image or a folder", extra=extra)
+                failures.append((need, reason))
+        self._listing = None
+        return SavedArtifacts(
+            tags=tuple(need.artifact.needs_tag for need in needs),
+            error=_describe_error([failure for failure in failures if failure[0].services]),
+            warnings=tuple(
+                f"a rollback may need {need.artifact.title}, which is not saved: {reason}"
+                for need, reason in failures
+                if not need.services
+            ),
+        )
+
+    async def _save(self, repository: Repository, need: Need, progress: Progress) -> None:
+        artifact = need.artifact
+        if artifact.kind is ArtifactKind.IMAGE:
+            await self._images.keeping.copy_here(Tables.of(self._view()), artifact.name)
+            source = self._images.built.export(artifact.name)
+        else:
+            source = self._receive_folder(artifact, _select_home(need))
+        async with contextlib.aclosing(source) as chunks:
+            await self._archive.save(
+                repository, chunks, progress, host=artifact.kind.value, tags=[artifact.name_tag]
+            )
+
+    async def _receive_folder(self, artifact: Artifact, home: Node) -> AsyncGenerator[bytes, None]:
+        address = address_of(home, self._identity().advertise_address)
+        request = pack(artifact.name.split("/"))
+        try:
+            connection = await self._peers.dial(address, methods.RPC, node_id=home.id)
+            async with _open_stream(connection, methods.SEND_FOLDER, request) as chunks:
+                while chunk := await _receive_chunk(chunks):
+                    yield chunk
+        except (SwarmError, TimeoutError) as error:
+            reason = str(error) or "it has stopped sending"
+            raise PreconditionError(f"on {name_of(home)}: {reason}") from error
+
+    def _send_folder(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+        """A volume and a version → the archive in chunks."""
+        return self._folders.pack(*unpack(payload, tuple[str, str]))
+
+    async def prune(self, repository: Repository, snapshots: Sequence[Snapshot]) -> None:
+        """See `volumes.repository.ArtifactBackups`."""
+        if unneeded := find_unneeded(snapshots, list_needs(self._view())):
+            await self._archive.delete(repository, unneeded)
+            self._listing = None
+
+    # ---- a manager reads them
+
+    async def _find(self, artifact: Artifact) -> tuple[Repository, Snapshot] | None:
+        if not location_of(self._view()):
+            return None
+        repository = repository_of(self._view(), self._crypto, "")
+        async with self._listing_lock:
+            listed, expires_at, index = self._listing or (None, 0.0, {})
+            if listed != repository or self._clock.monotonic() >= expires_at:
+                index = index_artifacts(await self._archive.snapshots(repository))
+                self._listing = repository, self._clock.monotonic() + LISTING_TTL_S, index
+        return (repository, index[artifact]) if artifact in index else None
+
+    async def _read(
+        self, repository: Repository, snapshot: Snapshot
+    ) -> AsyncGenerator[bytes, None]:
+        async with (
+            self._readers,
+            contextlib.aclosing(self._archive.stream(repository, snapshot.id)) as chunks,
+        ):
+            try:
+                async for chunk in chunks:
+                    yield chunk
+            except OSError as error:
+                raise PreconditionError(f"the backup cannot be read: {error}") from error
+
+    async def _has_image(self, image: str) -> bool:
+        return await self._find(Artifact(ArtifactKind.IMAGE, image)) is not None
+
+    async def _answer_restore_image(self, peer: Peer, payload: bytes) -> bytes:
+        """A `Pull` → whether its spec's image is in the backups, and so now on this manager."""
+        key, planned = unpack(payload, Pull).version, self._images.list_pre_pulling
+        image = (await permitted_spec(self._view(), planned, peer.node_id, key)).spec.image
+        if found := await self._find(Artifact(ArtifactKind.IMAGE, image)):
+            async with contextlib.aclosing(self._read(*found)) as chunks:
+                await self._images.built.take(image, chunks)
+        return pack(found is not None)
+
+    async def _answer_restore_folder(
+        self, peer: Peer, payload: bytes
+    ) -> AsyncGenerator[bytes, None]:
+        """A volume and a version → the archive's size, then its chunks; nothing if it is not saved."""
+        artifact = Artifact.of_folder(*unpack(payload, tuple[str, str]))
+        if not is_needed_on(self._view(), peer.node_id, artifact):
+            await asyncio.sleep(_LAG_S)
+        if not is_needed_on(self._view(), peer.node_id, artifact):
+            raise NotPermittedError("the node has no task with these files")
+        if found := await self._find(artifact):
+            yield pack(found[1].size_bytes)
+            async with contextlib.aclosing(self._read(*found)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
+
+    # ---- a node asks for a folder
+
+    async def restore_folder(self, volume: str, version: str) -> None:
+        """Add a version to this node's store, if the backups have it.  Raises SwarmError."""
+        failure: SwarmError = UnavailableError("this node knows no manager")
+        for manager in self._identity().managers:
+            try:
+                return await self._restore_folder_from(manager.address, volume, version)
+            except SwarmError as error:
+                if isinstance(failure, UnavailableError):  # any other cause says more
+                    failure = error
+        raise failure
+
+    async def _restore_folder_from(self, address: str, volume: str, version: str) -> None:
+        connection = await self._managers.dial(address, methods.RPC)
+        request = pack((volume, version))
+        async with _open_stream(connection, methods.RESTORE_FOLDER, request) as items:
+            if size := await anext(items, b""):
+                await self._folders.add(volume, version, unpack(size, int), items)
+                extra = {"volume": volume, "version": version}
+                log.info("restored a project's files from the backups", extra=extra)
+
+
+@contextlib.asynccontextmanager
+async def _open_stream(
+    connection: Connection, method: str, request: bytes
+) -> AsyncIterator[AsyncIterator[bytes]]:
+    """On a connection of its own, so that heartbeats do not wait behind an archive."""
+    async with (
+        RpcConnection(connection) as link,
+        contextlib.aclosing(link.stream(method, request)) as items,
+    ):
+        yield items
+
+
+async def _receive_chunk(chunks: AsyncIterator[bytes]) -> bytes:
+    """Empty at the end.  Raises SwarmError, or TimeoutError."""
+    async with asyncio.timeout(SILENCE_TIMEOUT_S):
+        return await anext(chunks, b"")
+
+
+def _select_home(need: Need) -> Node:
+    """Raises PreconditionError."""
+    if not need.homes:
+        raise PreconditionError("its service has no home")
+    home = min(need.homes, key=lambda node: bool(absence(node)))
+    if why := absence(home):
+        raise PreconditionError(f"{name_of(home)} {why}")
+    return home
+
+
+def _describe_error(failures: Sequence[tuple[Need, str]]) -> str:
+    if not failures:
+        return ""
+    (need, reason), more = failures[0], len(failures) - 1
+    return (
+        f"the state is saved, but not {need.artifact.title} of {need.services[0]} ({reason})"
+        + (f", and {more} more" if more else "")
+        + ". Correct that, or deploy it again from its sources; the backup is repeated in half an hour"
+    )

@@ -1,0 +1,152 @@
+"""A node sends a version of a folder as a tar archive, or adds such an archive to its store.
+
+The archive has each content under its SHA-256, and the version's own file: what `swarmd up` would
+send to an empty store.
+"""
+
+import asyncio
+import functools
+import tarfile
+from collections import deque
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+
+import msgspec
+
+from swarmd.agent.folders.local import find_paths
+from swarmd.agent.folders.store import add_to_store, load_version
+from swarmd.errors import PreconditionError
+from swarmd.model.storage.folders import STORE_SUFFIX
+from swarmd.model.storage.merge import VERSION_PREFIX, FolderVersion
+from swarmd.model.storage.operation import INCOMING_INFIX
+from swarmd.ports.bundle import Ports
+from swarmd.ports.trees import Entry, EntryKind, Tree
+from swarmd.volumes.local import LocalVolumes
+
+#: The volumes are locked while so much is read.
+_BATCH_BYTES = 1 << 20
+
+
+class _Packer:
+    """Writes the archive in batches.  Its methods block, and get the volume and its store."""
+
+    def __init__(self, version_id: str, version: FolderVersion) -> None:
+        files = {
+            entry.content: (path, entry)
+            for path, entry in sorted(version.entries.items())
+            if entry.kind is EntryKind.FILE
+        }
+        self._pending = deque(files.values())
+        data = version.encode()[1]
+        self._end = memoryview(
+            _make_header(VERSION_PREFIX + version_id, len(data))
+            + data
+            + bytes(-len(data) % tarfile.BLOCKSIZE + 2 * tarfile.BLOCKSIZE)
+        )
+        #: of the first pending file: the bytes that are packed, and whether the store has it
+        self._offset, self._is_stored = 0, True
+
+    def pack_batch(self, volume: Tree, store: Tree) -> bytes:
+        """The next part; empty at the end."""
+        batch = bytearray()
+        while self._pending and len(batch) < _BATCH_BYTES:
+            batch += b"".join(self._pack_piece(volume, store, *self._pending[0]))
+        if not batch:
+            batch, self._end = bytearray(self._end[:_BATCH_BYTES]), self._end[_BATCH_BYTES:]
+        return bytes(batch)
+
+    def _pack_piece(self, volume: Tree, store: Tree, path: str, entry: Entry) -> Iterator[bytes]:
+        if not self._offset:
+            # A file that the volume had before its first version was never sent to the store.
+            self._is_stored = _has_content(store.inspect(entry.content), entry)
+            if not (self._is_stored or _has_content(volume.inspect(path), entry)):
+                self._pending.popleft()  # the application has changed it, so it is data
+                return
+            yield _make_header(entry.content, entry.size)
+        tree, name = (store, entry.content) if self._is_stored else (volume, path)
+        size = min(entry.size - self._offset, _BATCH_BYTES)
+        piece = tree.read(name, size, self._offset)
+        if len(piece) < size:
+            raise PreconditionError(f"{path} changed while it was read")
+        yield piece
+        self._offset += size
+        if self._offset == entry.size:
+            yield bytes(-entry.size % tarfile.BLOCKSIZE)
+            self._pending.popleft()
+            self._offset = 0
+
+
+def _has_content(found: Entry | None, wanted: Entry) -> bool:
+    return found is not None and (found.kind, found.content, found.size) == (
+        wanted.kind,
+        wanted.content,
+        wanted.size,
+    )
+
+
+def _make_header(name: str, size: int) -> bytes:
+    header = tarfile.TarInfo(name)
+    header.size, header.mode = size, 0o600
+    return header.tobuf(tarfile.GNU_FORMAT)
+
+
+def _add_version(version_id: str, volume: Tree, store: Tree, incoming: Tree) -> None:
+    version = load_version(incoming, version_id)
+    if version is None:
+        raise PreconditionError("the backup is damaged: it lacks the list of the files")
+    if version.kept and volume.is_new():
+        # It leaves alone what the volume had then, as after a take-over.  This one has nothing.
+        name = VERSION_PREFIX + version_id
+        incoming.stage(name, msgspec.structs.replace(version, kept=version.declined).encode()[1])
+        incoming.put(name, Entry(EntryKind.FILE, mode=0o600))
+        incoming.sync()
+    add_to_store(incoming, store)
+
+
+class FolderArchives:
+    """One node's.  Every method raises SwarmError."""
+
+    def __init__(self, ports: Ports) -> None:
+        self._engine, self._files = ports.engine, ports.volume_files
+        self._local = LocalVolumes(ports)
+        self._adding = asyncio.Lock()
+
+    async def _find_paths(self, name: str) -> list[str]:
+        paths = list((await find_paths(self._engine, name)).values())
+        if len(paths) < 2:
+            raise PreconditionError("the volume or its store is missing")
+        return paths
+
+    async def pack(self, name: str, version_id: str) -> AsyncGenerator[bytes, None]:
+        """The archive of a version of the folder in volume `name`."""
+        paths = await self._find_paths(name)
+        try:
+            version = await self._files.edit(
+                paths, lambda _, store: load_version(store, version_id)
+            )
+            if version is None:
+                raise PreconditionError("its store lacks that version")
+            packer = _Packer(version_id, version)
+            while batch := await self._files.edit(paths, packer.pack_batch):
+                yield batch
+        except OSError as error:
+            raise PreconditionError(f"the volume cannot be read: {error}") from error
+
+    async def add(
+        self, name: str, version_id: str, size_bytes: int, chunks: AsyncIterator[bytes]
+    ) -> None:
+        """Add an archive from `pack` to the folder's store, whole or not at all."""
+        paths = await self._find_paths(name)
+        scratch = f"{name}{STORE_SUFFIX}{INCOMING_INFIX}backup"
+        async with self._adding:
+            await self._engine.remove_volume(scratch)  # what a crash has left
+            incoming = await self._engine.create_volume(scratch, {})
+            try:
+                # Each file will be in the store and in the volume.
+                await self._local.check_room(incoming.path, 2 * size_bytes)
+                await self._files.unpack(incoming.path, chunks)
+                add = functools.partial(_add_version, version_id)
+                await self._files.edit([*paths, incoming.path], add)
+            except OSError as error:
+                raise PreconditionError(f"its store cannot be written: {error}") from error
+            finally:
+                await self._engine.remove_volume(scratch)

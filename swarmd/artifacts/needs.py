@@ -1,0 +1,139 @@
+"""Which artifacts a state of the swarm needs, and which snapshots hold them.  Pure.
+
+An artifact's name stands for its content, so one snapshot serves all backups of the state.  Their
+tags name the artifacts that they need, which keeps those from being pruned.
+"""
+
+import hashlib
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+from swarmd.agent.folders.local import list_folder_versions
+from swarmd.model.names import built_parts, short_image
+from swarmd.model.node import Node
+from swarmd.model.settings import home_label
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.volumes import home_slot
+from swarmd.ports.volumes import Snapshot
+from swarmd.store.homes import homes_of
+from swarmd.store.view import View
+from swarmd.volumes.slots import VOLUME_NAME
+
+_NAME_TAG, _NEEDS_TAG = "name=", "needs="
+_VERSION_ID = re.compile("[0-9a-f]{16}")
+
+
+class ArtifactKind(StrEnum):
+    """Also the `host` of its snapshot."""
+
+    IMAGE = "image"
+    FOLDER = "folder"
+
+
+class Artifact(NamedTuple):
+    """A built image, or one version of a project's folder."""
+
+    kind: ArtifactKind
+    #: the image's, or `VOLUME/VERSION`
+    name: str
+
+    @classmethod
+    def of_folder(cls, volume: str, version: str) -> "Artifact":
+        """That version of the folder in `volume`."""
+        return cls(ArtifactKind.FOLDER, f"{volume}/{version}")
+
+    @property
+    def title(self) -> str:
+        """`image web:0123456789ab`, or `the files for volume shop_dir.conf`."""
+        if self.kind is ArtifactKind.IMAGE:
+            return f"image {short_image(self.name)}"
+        return f"the files for volume {self.name.partition('/')[0]}"
+
+    @property
+    def name_tag(self) -> str:
+        """Of its own snapshot."""
+        return _NAME_TAG + self.name
+
+    @property
+    def needs_tag(self) -> str:
+        """Of a state that needs it.  It is short, since one command line has all of them."""
+        return _NEEDS_TAG + hashlib.sha256(self.name.encode()).hexdigest()[:12]
+
+
+class Need(NamedTuple):
+    """An artifact that a state names."""
+
+    artifact: Artifact
+    #: the services that run it, or would start with it; none if only a rollback needs it
+    services: tuple[str, ...]
+    #: of a folder: the nodes whose stores may have it
+    homes: tuple[Node, ...]
+
+
+def list_artifacts(spec: ServiceSpec) -> Iterator[Artifact]:
+    """What a task of the spec needs."""
+    if built_parts(spec.image):
+        yield Artifact(ArtifactKind.IMAGE, spec.image)
+    for volume, version in list_folder_versions(spec).items():
+        if VOLUME_NAME.fullmatch(volume) and _VERSION_ID.fullmatch(version):
+            yield Artifact.of_folder(volume, version)
+
+
+def list_needs(view: View) -> list[Need]:
+    """The artifacts of all stored specs and revisions.  Those that services use come first."""
+    objects = (item for stack in view.stacks() for item in view.stack_objects(stack).values())
+    stored_specs = (*view.all_specs(), *(item.service for item in objects if item.service))
+    users: dict[Artifact, set[str]] = {}
+    homes: dict[Artifact, dict[str, Node]] = {}
+    for spec in (stored.spec for stored in stored_specs):
+        for artifact in list_artifacts(spec):
+            users.setdefault(artifact, set())
+            if artifact.kind is ArtifactKind.FOLDER:
+                nodes = homes_of(view, home_label(*home_slot(spec.labels, spec.name, 1)))
+                homes.setdefault(artifact, {}).update({node.id: node for node in nodes})
+    for spec in _list_used_specs(view):
+        for artifact in list_artifacts(spec):
+            users[artifact].add(spec.name)
+    needs = (
+        Need(artifact, tuple(sorted(services)), tuple(homes.get(artifact, {}).values()))
+        for artifact, services in users.items()
+    )
+    return sorted(needs, key=lambda need: (not need.services, need.artifact))
+
+
+def _list_used_specs(view: View) -> Iterator[ServiceSpec]:
+    """A slot keeps its version while an update is paused."""
+    for service in view.services().values():
+        tasks = view.tasks_of(service.id).values()
+        versions = {service.spec_version, *(task.spec_version for task in tasks if task.is_active)}
+        yield from (view.specs_of(service.id)[version].spec for version in sorted(versions))
+
+
+def is_needed_on(view: View, node_id: str, artifact: Artifact) -> bool:
+    """Whether the node has a task to run with it."""
+    tasks = (task for task in view.tasks_on(node_id).values() if task.is_active)
+    return any(artifact in list_artifacts(view.spec_of(task)) for task in tasks)
+
+
+def _read_artifact(snapshot: Snapshot) -> Artifact | None:
+    names = [tag.removeprefix(_NAME_TAG) for tag in snapshot.tags if tag.startswith(_NAME_TAG)]
+    is_artifact = names and snapshot.host in tuple(ArtifactKind)
+    return Artifact(ArtifactKind(snapshot.host), names[0]) if is_artifact else None
+
+
+def index_artifacts(snapshots: Iterable[Snapshot]) -> dict[Artifact, Snapshot]:
+    """The last snapshot of each artifact in a repository."""
+    pairs = ((_read_artifact(snapshot), snapshot) for snapshot in snapshots)
+    return {artifact: snapshot for artifact, snapshot in pairs if artifact}
+
+
+def find_unneeded(snapshots: Sequence[Snapshot], needs: Iterable[Need]) -> list[str]:
+    """The ids of the artifacts that neither a saved state nor the present one needs."""
+    tags = {tag for snapshot in snapshots for tag in snapshot.tags}
+    tags.update(need.artifact.needs_tag for need in needs)
+    pairs = ((_read_artifact(snapshot), snapshot) for snapshot in snapshots)
+    return [
+        snapshot.id for artifact, snapshot in pairs if artifact and artifact.needs_tag not in tags
+    ]
