@@ -3,15 +3,20 @@
 The tests are the steps of one story, in this order.
 """
 
+import json
+import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from tests.real.s3 import Store, s3
 from tests.real.shop import ROOT, Shop, opened
 from tests.real.swarm import RealSwarm
+from tests.unit.agent.test_folder_store import write
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
@@ -55,6 +60,44 @@ def confirmed(shop: Shop) -> set[tuple[int | None, str]]:
     return {one.row for one in shop.load.seen() if one.order is not None}
 
 
+def deploy_site(swarm: RealSwarm, folder: Path, release: str) -> None:
+    """A built service, without a backup, with an upload and a folder that becomes a volume."""
+    web = {
+        "build": ".",
+        "command": "sleep 1000",
+        "stop_signal": "SIGKILL",
+        "volumes": ["./conf:/conf:ro", "./www:/www"],
+    }
+    files = {
+        "compose.yaml": json.dumps({"name": "site", "services": {"web": web}}),
+        "Dockerfile": "FROM busybox\nCOPY built /built\n",
+        "www/large": "x" * (3 << 20),
+    }
+    write(folder, files | dict.fromkeys(("built", "conf/uploaded", "www/sent"), f"{release}\n"))
+    variables = os.environ | {
+        "PATH": f"{Path(swarm.docker_command(1)[0]).parent}:{os.environ['PATH']}",
+        "DOCKER_HOST": f"unix://{swarm.lab.socket_path(swarm.host(1))}",
+    }
+    argv = [sys.executable, "-m", "swarmd", "--host", swarm.daemons[1].url, "up", "--pull=never"]
+    done = subprocess.run(
+        argv, cwd=folder, env=variables, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def read_site(swarm: RealSwarm) -> list[str]:
+    (task,) = swarm.settled("site_web", 1)
+    script = "cat /built /conf/uploaded /www/sent; wc -c </www/large"
+    return swarm.engine_docker(task.place, "exec", task.container_id, "sh", "-ec", script).split()
+
+
+def remove_built_images(swarm: RealSwarm) -> None:
+    for number in swarm.numbers:
+        names = swarm.engine_docker(number, "images", "--format={{.Repository}}:{{.Tag}}").split()
+        if built := [name for name in names if "/site/" in name]:
+            swarm.engine_docker(number, "rmi", "--force", *built)
+
+
 def test_the_database_moves_under_writes_and_loses_no_order(shop: Shop) -> None:
     old = place(shop)
     new = old % 3 + 1
@@ -91,16 +134,25 @@ def test_a_scheduled_dump_is_saved_tried_and_followed_by_the_state(
     assert "trial restore of shop_db.1 done" in said(shop, "history", "shop_db")
 
 
-def test_one_command_rebuilds_the_shop_on_empty_hosts(shop: Shop, store: Store) -> None:
+def test_one_command_rebuilds_the_shop_on_empty_hosts(
+    shop: Shop, store: Store, tmp_path: Path
+) -> None:
     swarm = shop.swarm
 
     def statuses() -> set[str]:
         return set(said(shop, "volume", "ps", "--format", "{{.Status}}").splitlines())
 
+    def has_saved_site() -> bool:
+        states = swarm.get(1, "/swarmd/backups")
+        return states[-1]["Time"] > swarm.get(1, "/swarmd/backups?of=shop_db")[-1]["Time"]
+
     def run_in_database(script: str) -> str:
         (task,) = swarm.settled("shop_db", 1)
         return swarm.engine_docker(task.place, "exec", "-u0", task.container_id, "sh", "-c", script)
 
+    for release in "12":
+        deploy_site(swarm, tmp_path, release)
+    shutil.rmtree(tmp_path)
     swarm.eventually("nothing is under way", lambda: statuses() == {"done"})
     mount = "--mount-add=type=volume,source=shop_invoices,target=/invoices"
     said(shop, "service", "update", mount, "--dump-covers=/var/lib/postgresql/data", "shop_db")
@@ -110,9 +162,10 @@ def test_one_command_rebuilds_the_shop_on_empty_hosts(shop: Shop, store: Store) 
         before = confirmed(shop)
         said(shop, "volume", "backup", "shop_db")
         shop.load.next()
-    swarm.eventually("the state is saved", lambda: statuses() == {"done"})
+    swarm.eventually("the state is saved", has_saved_site, 180)
 
     swarm.reset()
+    remove_built_images(swarm)
     swarm.start()
     source = ("--from", store.location, "--secret-file", str(store.secret_file))
     restore = ("restore", *source, "--nodes=3", "--advertise-addr", swarm.ip(1))
@@ -134,7 +187,7 @@ def test_one_command_rebuilds_the_shop_on_empty_hosts(shop: Shop, store: Store) 
             swarm.eventually("it says how to join", lambda: "swarm join" in log.read_text())
             for number in (2, 3):
                 swarm.join(number, swarm.token("worker"))
-            assert restoring.wait(240) == 0, log.read_text() + swarm.logs()
+            assert restoring.wait(240) == 1, log.read_text() + swarm.logs()
         except (AssertionError, subprocess.TimeoutExpired) as error:
             restoring.terminate()
             restoring.wait()
@@ -143,3 +196,18 @@ def test_one_command_rebuilds_the_shop_on_empty_hosts(shop: Shop, store: Store) 
     assert before
     assert before <= shop.orders()
     assert run_in_database("cat /invoices/1") == "paid\n"
+    # Only the site's writes have no backup.  It starts once its old node is given up.
+    problems = [line for line in log.read_text().splitlines() if "keeps waiting" in line]
+    assert [line.partition(" keeps")[0].split()[-1] for line in problems] == ["site_web.1"]
+    assert "the backups lack" not in log.read_text()
+
+
+def test_the_site_returns_and_rolls_back_without_its_sources(shop: Shop) -> None:
+    swarm, size = shop.swarm, str(3 << 20)
+    lost = [node["ID"] for node in swarm.get(1, "/nodes") if node["Status"]["State"] == "down"]
+    said(shop, "node", "rm", "--force", *lost)
+    assert read_site(swarm) == ["2", "2", "2", size]
+    said(shop, "stack", "rollback", "--detach=false", "site")
+    assert read_site(swarm) == ["1", "1", "1", size]
+    swarm.empty()
+    remove_built_images(swarm)
