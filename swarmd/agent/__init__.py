@@ -7,7 +7,7 @@ Decide (no I/O): `task` and `outcome` (one task: what next, and what an outcome 
 `probes` (whether a task is ready and live), `hooks` (commands after its start and before its stop),
 `faults` (which faults of the node are reported), `statuses`.
 
-Act: `loop` (the `Agent`), `executor` (orders → engine), `pulls` (images), `node_local` (networks that
+Act: `loop` (the `Agent`), `wiring` (what it is given), `executor` (orders → engine), `pulls` (images), `node_local` (networks that
 the node makes by itself), `files` (secrets and configs → memory), `observe` (engine → worker),
 `session` and `dispatcher` (the leader), `logs`, `state` (disk), `homes` (whose data is here),
 `leases` (how long a slot may run without the leader), `fences` (the same, in the kernel),

@@ -8,19 +8,18 @@ the state writer run beside it.  All share the worker, on one thread and never a
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Iterable
-from contextlib import nullcontext
+from collections.abc import Callable
 from functools import partial
 
 import msgspec
 
 from swarmd.agent.actions import Lost, Remove
-from swarmd.agent.description import NodeFacts, describe
-from swarmd.agent.executor import Executor, GuardStart, NodeNetworks
+from swarmd.agent.description import describe
+from swarmd.agent.executor import Executor
 from swarmd.agent.faults import StandingFaults
 from swarmd.agent.fences import FenceKeeper
 from swarmd.agent.files import TaskFiles
-from swarmd.agent.folders.downloads import Downloads, RestoreFolder
+from swarmd.agent.folders.downloads import Downloads
 from swarmd.agent.folders.local import LocalFolders
 from swarmd.agent.homes import HomeMemory
 from swarmd.agent.leases import LeaseKeeper
@@ -29,29 +28,26 @@ from swarmd.agent.logs import LogServer
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.observe import EngineWatch
 from swarmd.agent.orders import Order
-from swarmd.agent.presence import LocalContainer
 from swarmd.agent.prober import Prober
-from swarmd.agent.pulls import FetchImage, Pulls
+from swarmd.agent.pulls import Pulls
 from swarmd.agent.records import Saved
-from swarmd.agent.session import Connect, NodeView, SessionLoop
+from swarmd.agent.session import NodeView, SessionLoop
 from swarmd.agent.state import Writer, erase, load
 from swarmd.agent.task import Rules, vacated
 from swarmd.agent.waiting import SteadyClock
+from swarmd.agent.wiring import AgentHooks, AgentPorts
 from swarmd.agent.worker import Worker
 from swarmd.config import AgentConfig
 from swarmd.engine.version import parse_version
 from swarmd.errors import EngineError, UnavailableError
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.model.assignment import PayloadData, SessionMessage, StatusUpdate
-from swarmd.model.faults import Fault, NodeHealth
+from swarmd.model.faults import NodeHealth
 from swarmd.model.ids import ClusterID, NodeID, TaskID
 from swarmd.model.node import NodeDescription
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
-from swarmd.ports import Clock, Disk, Engine, Kernel, MemoryFiles, Random, Timestamp
-from swarmd.ports.bundle import Ports
-from swarmd.ports.task_probes import TaskProbes
-from swarmd.ports.volumes import VolumeFiles
+from swarmd.ports import Disk, Engine, MemoryFiles, Timestamp
 from swarmd.wire.container import CLUSTER_LABEL, ContainerHost
 
 log = logging.getLogger(__name__)
@@ -66,53 +62,6 @@ _DISK_AGAIN_S = 1.0
 _VACATE_S, _REPORTED_S = 15.0, 2.0
 #: A vacated node takes tasks again after this time, if its engine has not restarted.
 _VACANT_S = 60.0
-
-
-class AgentPorts(msgspec.Struct, frozen=True, kw_only=True):
-    """The ports through which an agent does I/O."""
-
-    engine: Engine
-    clock: Clock
-    random: Random
-    disk: Disk
-    memory_files: MemoryFiles
-    task_probes: TaskProbes
-    volume_files: VolumeFiles | None = None
-    kernel: Kernel | None = None
-
-    @classmethod
-    def of(cls, ports: Ports) -> "AgentPorts":
-        """Those of a daemon's ports."""
-        return cls(**{name: getattr(ports, name) for name in cls.__struct_fields__})
-
-
-class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
-    """What an agent needs of the daemon around it, and what it tells it.
-
-    The callbacks are called on the loop and must not block; they may not call the agent back.
-    """
-
-    #: returns a client of the leader; raises SwarmError or ConnectionError if none is found
-    connect: Connect
-    #: what the daemon knows of the node; asked before each description
-    facts: Callable[[], NodeFacts]
-    networks: NodeNetworks
-    fetch_image: FetchImage
-    #: every message of the session, the first one included; says whether the node follows that leader
-    on_session: Callable[[SessionMessage], bool]
-    #: called with all local task containers when one changes; the first call comes after the
-    #: containers from before this process were inspected
-    on_local: Callable[[tuple[LocalContainer, ...]], None]
-    #: called when the engine becomes reachable; its state may have changed
-    on_engine: Callable[[], None]
-    #: called when a standalone container is created, removed, started or stopped
-    on_standalone: Callable[[], None]
-    #: awaited before a container is removed, with its id; returns within half a minute
-    before_removal: Callable[[str], Awaitable[None]]
-    #: what is wrong with the daemon's other parts; asked before each heartbeat
-    list_faults: Callable[[], Iterable[Fault]] = tuple
-    guard_start: GuardStart = nullcontext
-    restore_folder: RestoreFolder | None = None
 
 
 class Agent:

@@ -10,8 +10,9 @@ import msgspec
 from swarmd.agent.description import NodeFacts
 from swarmd.agent.executor import NodeNetworks
 from swarmd.agent.local import Local
-from swarmd.agent.loop import Agent, AgentHooks, AgentPorts
+from swarmd.agent.loop import Agent
 from swarmd.agent.presence import LocalContainer
+from swarmd.agent.wiring import AgentHooks, AgentPorts
 from swarmd.artifacts.backups import Artifacts
 from swarmd.ca.rotate import needs_renewal
 from swarmd.dataplane.loop import DataPlanes
@@ -36,6 +37,7 @@ from swarmd.model.networking.devices import GOSSIP_PORT
 from swarmd.model.node import Node as NodeRecord
 from swarmd.net.addresses import join_address
 from swarmd.net.serve import Handler, serve
+from swarmd.node.address_watch import follow_address
 from swarmd.node.certificate_renewal import CertificateRenewal
 from swarmd.node.container_inventory import InventoryCache, InventorySource
 from swarmd.node.facts import current_facts
@@ -55,7 +57,7 @@ from swarmd.peers.listener import PeerListener
 from swarmd.peers.manager_picker import ManagerPicker
 from swarmd.peers.pool import ConnectionPool
 from swarmd.peers.trust import Trust
-from swarmd.ports import Address, Connection, Peer, Seconds
+from swarmd.ports import Address, Connection, Peer
 from swarmd.ports.bundle import Ports
 from swarmd.routes.samples import ProxyCalls, read_samples
 from swarmd.store.view import View
@@ -66,11 +68,6 @@ from swarmd.volumes.take_over.calls import TakeOverCalls
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
-
-#: Interval of checks of the host's address.
-LOOK_S: Seconds = 1.0
-#: How long an interface may be down before the node moves to another interface's address.
-STAYS_S: Seconds = 10.0
 
 
 class Node:
@@ -223,7 +220,7 @@ class Node:
                     ("certificate", self.renewal.run),
                     ("connections", self._listener.run),
                     ("identity", self._writer.run),
-                    ("address", self._stay_found),
+                    ("address", partial(follow_address, self._ports, self._own, self._move)),
                     ("data plane", self.planes.run),
                     ("usage", self.sampler.run),
                     ("inventory", self.inventory.run),
@@ -295,25 +292,6 @@ class Node:
         await self._writer.write(identity)
 
     # ---- the port
-
-    async def _stay_found(self) -> None:
-        """Follow the machine's address, and tell everybody."""
-        network, clock = self._ports.network, self._ports.clock
-        known, since = network.addresses(), clock.monotonic()
-        while True:
-            await asyncio.sleep(LOOK_S)
-            identity, now = placed(self.identity, network), clock.monotonic()
-            if identity.advertise_address == self.identity.advertise_address:
-                known, since = network.addresses(), now
-            # One that the machine had all along is of another link: the node's own may be up again soon.
-            elif identity.host not in known or now - since > STAYS_S:
-                try:
-                    await self._move(identity)
-                except OSError as error:
-                    log.warning(
-                        "could not use the host's new address yet, trying again",
-                        extra={"reason": str(error)},
-                    )
 
     async def _move(self, identity: Identity) -> None:
         """Raises OSError, with all as it was, if the new address cannot be bound."""

@@ -87,7 +87,7 @@ IO = {
     ),
     "net": "caller contexts datagrams https serve streams tls",
     "node": (
-        "certificate_renewal container_inventory faults gossip_verdicts identity_writer liveness_probe "
+        "address_watch certificate_renewal container_inventory faults gossip_verdicts identity_writer liveness_probe "
         "manager_addresses node"
     ),
     "overlay": "loop prober routing tunnel",

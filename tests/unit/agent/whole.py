@@ -7,9 +7,10 @@ from collections.abc import AsyncIterator, Callable
 from swarmd.agent.actions import Pull, Pulled
 from swarmd.agent.description import NodeFacts
 from swarmd.agent.executor import NodeNetworks
-from swarmd.agent.loop import Agent, AgentHooks, AgentPorts
+from swarmd.agent.loop import Agent
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.presence import LocalContainer
+from swarmd.agent.wiring import AgentHooks, AgentPorts
 from swarmd.config import AgentConfig
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.task import Task
