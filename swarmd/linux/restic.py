@@ -11,8 +11,17 @@ import os
 import re
 import socket
 import subprocess
+import tempfile
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Callable,
+    Coroutine,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -131,29 +140,29 @@ class Restic:
 
         words = ["backup", "--json", f"--host={host}", "--group-by=host"]
         words += (f"--tag={tag}" for tag in tags)
-        cwd, named = "/", f"--stdin-filename={_DUMP}"
-        if isinstance(content, tuple):
-            cwd = str(Path(content[0]).parents[1])
-            words += ["--", *(str(Path(path).relative_to(cwd)) for path in content)]
+        named, volumes = f"--stdin-filename={_DUMP}", content if isinstance(content, tuple) else ()
+        if volumes:
+            words += ["--", *(str(Path(*Path(path).parts[-2:])) for path in volumes)]
         elif isinstance(content, Command):
             words += ["--stdin-from-command", named, "--", *self._pipe(content)]
         else:
             words += ["--stdin", named]
-        run = functools.partial(
-            self._run,
-            repository,
-            *words,
-            cwd=cwd,
-            stdout=on_line,
-            errors=errors,
-            volumes=content if isinstance(content, tuple) else (),
-            old_kernel=OldKernel.READ_LINK_TREE,
-        )
-        if isinstance(content, AsyncIterator):
-            ended = await _feed(run, content)
-        else:
-            with programs.in_memory(content if isinstance(content, bytes) else b"") as file:
-                ended = await run(stdin=file.fileno())
+        with _find_common_parent(volumes) as cwd:
+            run = functools.partial(
+                self._run,
+                repository,
+                *words,
+                cwd=cwd,
+                stdout=on_line,
+                errors=errors,
+                volumes=volumes,
+                old_kernel=OldKernel.READ_LINK_TREE,
+            )
+            if isinstance(content, AsyncIterator):
+                ended = await _feed(run, content)
+            else:
+                with programs.in_memory(content if isinstance(content, bytes) else b"") as file:
+                    ended = await run(stdin=file.fileno())
         if ended.status == _INCOMPLETE and summary.snapshot_id:
             if errors.has_unreadable:
                 await self._run(repository, "forget", summary.snapshot_id)
@@ -188,6 +197,8 @@ class Restic:
             volumes=[str(target.parent)],
             old_kernel=OldKernel.RUN,  # a task that loads a dump has only the removed directory
         )
+        if await asyncio.to_thread(target.is_symlink):  # the engine would delete what it leads to
+            await asyncio.to_thread(target.unlink)
         if ended.status and any(f"{volume}: not found" in line for line in ended.errors):
             raise NotInBackupError(
                 f"the backup has no volume {volume}: choose another one with --at"
@@ -319,6 +330,19 @@ class Restic:
         if not self._is_recent:
             oldest = ".".join(map(str, _OLDEST))
             raise ProgramError(f"{programs.find('restic')} is too old: install {oldest} or later")
+
+
+@contextlib.contextmanager
+def _find_common_parent(volumes: Sequence[str]) -> Iterator[str]:
+    """A directory that has each volume as `NAME/_data`, even if only some are in the pool."""
+    parents = {str(Path(path).parents[1]) for path in volumes} or {"/"}
+    if len(parents) == 1:
+        yield parents.pop()
+        return
+    with tempfile.TemporaryDirectory(prefix="swarmd-backup-", dir="/run") as directory:
+        for place in (Path(path).parent for path in volumes):
+            Path(directory, place.name).symlink_to(place)
+        yield directory
 
 
 async def _feed(

@@ -146,3 +146,32 @@ def test_snapshots_of_both_kinds_are_verified_and_deleted(tmp_path: Path) -> Non
     pack.write_bytes(bytes(pack.stat().st_size))
     with pytest.raises(ProgramError, match="cannot dump"):
         asyncio.run(RESTIC.load(repository, files.id, None))
+
+
+def test_volumes_inside_and_outside_the_pool_are_one_backup(tmp_path: Path) -> None:
+    repository, names = created(tmp_path), {"volumes/plain", "pool/tree/pooled"}
+    for name in names:
+        (tmp_path / name / "_data").mkdir(parents=True)
+        (tmp_path / name / "_data/file").write_text(name)
+    paths = tuple(str(tmp_path / name / "_data") for name in names)
+    saved = asyncio.run(RESTIC.save(repository, paths, lambda _: None, host="a.1", tags=[]))
+    assert sorted(asyncio.run(RESTIC.snapshots(repository))[0].volumes) == ["plain", "pooled"]
+    for name in names:
+        (target := tmp_path / "restored" / name / "_data").mkdir(parents=True)
+        volume = name.rpartition("/")[2]
+        asyncio.run(RESTIC.restore(repository, saved.id, volume, str(target), lambda _: None))
+        assert (target / "file").read_text() == name
+
+
+def test_a_backup_cannot_make_a_volume_a_link_to_another(tmp_path: Path) -> None:
+    repository, target = created(tmp_path), tmp_path / "new/_data"
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data/_data").symlink_to("../other/_data")
+    argv = [programs.find("restic"), "--no-cache", "-q", "-r", repository.location]
+    subprocess.run(
+        [*argv, "backup", "data/_data"], env=repository.environment, cwd=tmp_path, check=True
+    )
+    target.mkdir(parents=True)
+    (saved,) = asyncio.run(RESTIC.snapshots(repository))
+    asyncio.run(RESTIC.restore(repository, saved.id, "data", str(target), lambda _: None))
+    assert not target.is_symlink()
