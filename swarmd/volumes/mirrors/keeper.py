@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from swarmd.agent.local import Local
 from swarmd.errors import PreconditionError, ProgramError, SwarmError
 from swarmd.explain.differences import volumes_of
-from swarmd.lib.bell import Bell
+from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.golang import size_text
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.ids import NodeID
@@ -44,6 +44,7 @@ log = logging.getLogger(__name__)
 
 _INSPECT_INTERVAL_S: Seconds = 5.0
 _RETRY_INTERVAL_S: Seconds = 5.0
+_SESSION_WAIT_S: Seconds = 2.0
 #: From here on, a pool is a fault of its node.
 _FILLING_PERCENT = 85
 #: While a move's copy takes longer than this, another one follows before the slot stops.
@@ -71,6 +72,7 @@ class MirrorKeeper:
         self._info: PoolInfo | None = None
         self._sender = SnapshotSender(ports, lambda: (*(self._mirrors or ()), *self._operations))
         self._bell, self._untidy = Bell(), Bell()
+        self._session_changed = Broadcast()
         #: by slot, held while its snapshots are received or read
         self._receiving = defaultdict[str, asyncio.Lock](asyncio.Lock)
         #: only once after a start, so that an administrator can unmount the pool
@@ -86,6 +88,7 @@ class MirrorKeeper:
         if (mirrors, operations) != (self._mirrors, self._operations):
             self._mirrors, self._operations = mirrors, operations
             self._bell.ring()
+            self._session_changed.notify()
             self._untidy.ring()
 
     def on_engine(self) -> None:
@@ -181,7 +184,7 @@ class MirrorKeeper:
         return any(operation.subject == subject for operation in self._operations)
 
     def _is_mirrored(self, subject: str) -> bool:
-        return any(mirror.subject == subject for mirror in self._mirrors or ())
+        return any((m.subject, m.source) == (subject, self._node_id) for m in self._mirrors or ())
 
     # ---- rounds
 
@@ -267,9 +270,14 @@ class MirrorKeeper:
             yield
             return
         subject = "{}.{}".format(*home_slot(local.spec.labels, local.spec.name, local.task.slot))
-        is_mirrored = mirror_interval(local.spec.labels) is not None or self._is_mirrored(subject)
+        # The task's labels may be older than its service's.  A new slot's mirror follows its task.
+        if self._info and mirror_interval(local.spec.labels):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_SESSION_WAIT_S):
+                    while not self._is_mirrored(subject):
+                        await self._session_changed.wait()
         async with self.rearranging:
-            if is_mirrored and not self._is_busy(subject):
+            if self._is_mirrored(subject) and not self._is_busy(subject):
                 await self._adopt(local, subject)
             if self._info and self._ports.pool:
                 await self._pass_owners(self._ports.pool, local)

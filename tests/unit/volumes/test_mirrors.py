@@ -125,6 +125,8 @@ def test_existing_data_enters_the_pool_by_one_stop_and_leaves_it_again(
     assert "in the pool of this node already" in story.user.refused(
         manager, "swarmd volume move db.1 h2"
     )
+    story.run(f"{UPDATE} --force db")  # its task's own spec now has the label
+    story.user.wait(20)
     story.run(f"{UPDATE} --label-rm swarmd.mirror db")
     assert "db.1 runs on its new volumes now" in story.run("swarmd volume move db.1 h2")
     assert not story.home.engine.locate("data-1").startswith(POOL_PATH)
