@@ -29,6 +29,7 @@ SITE = Mix(ledger=True, managers=1)
 RUNS = {
     **{f"seed {seed}": partial(run, seed) for seed in range(30)},
     **{f"fleet {seed}": partial(run, seed, mix=Mix(fleet=True)) for seed in range(4)},
+    **{f"mirrors {seed}": partial(run, seed, mix=Mix(fleet=True)) for seed in (5, 8, 14)},
     **{f"application {seed}": partial(run, seed, mix=APPLICATION) for seed in range(6)},
     **{f"routes {seed}": partial(run, seed, mix=Mix(routes=True)) for seed in range(2)},
     **{f"tenant {seed}": partial(run, seed, mix=Mix(tenant=True)) for seed in range(2)},

@@ -275,7 +275,8 @@ class DataChecks:
                 if one.reads_mirror:
                     self._given_up.add((one.slot, one.source))
                     self._lost.pop(one.slot, None)
-                    self._mirrored[one.slot] = self._copied.get(one.slot, [()])[0]
+                    self._mirrored[one.slot] = self._copied[one.slot][0]
+                    self._newest[one.slot] = self._copied[one.slot][-1], ""
                 elif one.backup:
                     self._mirrored.pop(one.slot, None)
                     self._given_up.add((one.slot, one.source))
@@ -311,11 +312,11 @@ class DataChecks:
     def _follow_mirrors(self, before: View, view: View) -> None:
         for mirror in (m for m in view.mirrors().values() if m.service == self._service):
             old = before.mirrors().get(mirror.id)
-            if old and old.copy and mirror.copy and mirror.copy != old.copy:
+            # A slot that has gone on without its data is not mirrored.
+            if mirror.copy and (old is None or old.copy != mirror.copy):
+                earlier = self._copied.get(mirror.slot, []) if old and old.copy else []
                 writes, _ = self._newest.get(mirror.slot, ((), ""))
-                self._copied[mirror.slot] = [*self._copied.get(mirror.slot, [(), ()]), writes][-3:]
-            elif old and old.copy is None:
-                self._copied.pop(mirror.slot, None)
+                self._copied[mirror.slot] = [*(earlier or [(), ()]), writes][-3:]
 
     def _check_lease(self, restore: Operation) -> None:
         if restore.is_failover:
@@ -333,9 +334,9 @@ class DataChecks:
 
     def _may_start_on(self, slot: int, found: tuple[str, ...], newest: tuple[str, ...]) -> bool:
         if (least := self._mirrored.pop(slot, None)) is not None:
-            # The former home may have gone on writing after it was given up.
+            # The node may have a later copy than the leader has recorded.
             is_own = found[: len(newest)] == newest[: len(found)]
-            return is_own and found[: len(least)] == least and (bool(found) or not newest)
+            return is_own and found[: len(least)] == least
         if found == newest or slot not in self._lost:
             return found == newest
         if not found:

@@ -8,7 +8,7 @@ from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
 from swarmd.model import settings
 from swarmd.model.container_options import POST_START, PRE_STOP
 from swarmd.model.storage.per_slot import PER, expand_per_slot
-from swarmd.model.storage.volumes import DUMP_COVERS, SHARED_HOME
+from swarmd.model.storage.volumes import DUMP_COVERS, FAILOVER_MAX_LOSS, MIRROR, SHARED_HOME
 from swarmd.sim.checks.history import UnansweredError
 from swarmd.sim.fakes.engine_state import WORK
 from swarmd.sim.workloads.client import Client
@@ -72,6 +72,15 @@ class Fleet:
             URGENT: {settings.PRIORITY: "100"},
             FILLER: {settings.PRIORITY: chance.choice("05")},
         }
+        if world.seed % 3 == 2:
+            self._add_mirror()
+
+    def _add_mirror(self) -> None:
+        """The database fails over to a mirror.  One host may have no pool."""
+        self._labels[DATABASE] |= {MIRROR: "5s", FAILOVER_MAX_LOSS: "2m"}
+        without_pool = self._chance.choice((*self._world.machines, None))
+        for machine in self._world.machines:
+            machine.engine.has_pool = machine is not without_pool
 
     async def once(self) -> None:
         """Change the load, one service or its data, or nothing: moves start only in a settled service."""
