@@ -62,6 +62,7 @@ from swarmd.ports.bundle import Ports
 from swarmd.routes.samples import ProxyCalls, read_samples
 from swarmd.store.view import View
 from swarmd.usage.collector import Collector, Sampler
+from swarmd.volumes.mirrors.starts import TaskStarts
 from swarmd.volumes.report import VolumeReports
 from swarmd.volumes.runner import Runner
 from swarmd.volumes.take_over.calls import TakeOverCalls
@@ -157,7 +158,7 @@ class Node:
                 on_standalone=self._on_standalone,
                 before_removal=self._before_removal,
                 list_faults=self._faults.list_faults,
-                guard_start=partial(self._mirrors.guard_start, self._tasks),
+                guard_start=TaskStarts(ports, self._mirrors, self._tasks).guard,
                 restore_folder=self._artifacts.restore_folder,
             ),
             settings.agent,

@@ -5,4 +5,5 @@ pool       a node's pool: its state, and the volumes that enter it
 streams    both ends of the transfer of one snapshot
 retention  deletes snapshots, and keeps a volume's last copy as an old copy
 keeper     a node makes the rounds that its session names, and serves moves and restores from them
+starts     small volumes enter the pool before a task starts with them
 """

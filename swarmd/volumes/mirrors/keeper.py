@@ -7,31 +7,26 @@ older than the one that the leader has recorded.
 import asyncio
 import contextlib
 import logging
-from collections import Counter, defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from swarmd.agent.local import Local
 from swarmd.errors import PreconditionError, ProgramError, SwarmError
-from swarmd.explain.differences import volumes_of
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.golang import size_text
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.ids import NodeID
 from swarmd.model.node import PoolState
-from swarmd.model.settings import mirror_interval
 from swarmd.model.spec import SECOND
-from swarmd.model.storage.folders import STORE_SUFFIX, is_folder_volume
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, Phase
 from swarmd.model.storage.pool import SNAPSHOTS
-from swarmd.model.storage.volumes import home_slot
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
-from swarmd.ports import Connection, Seconds, Volume
+from swarmd.ports import Connection, Seconds
 from swarmd.ports.bundle import Ports
-from swarmd.ports.pool import Pool, PoolInfo
+from swarmd.ports.pool import PoolInfo
 from swarmd.ports.volumes import Progress
 from swarmd.volumes.local import SPARE_BYTES, LocalVolumes
 from swarmd.volumes.mirrors.plan import Round
@@ -44,7 +39,6 @@ log = logging.getLogger(__name__)
 
 _INSPECT_INTERVAL_S: Seconds = 5.0
 _RETRY_INTERVAL_S: Seconds = 5.0
-_SESSION_WAIT_S: Seconds = 2.0
 #: From here on, a pool is a fault of its node.
 _FILLING_PERCENT = 85
 #: While a move's copy takes longer than this, another one follows before the slot stops.
@@ -80,8 +74,6 @@ class MirrorKeeper:
         self._failures: dict[str, int] = {}
         #: held while volumes change their places, and while the pool is tidied
         self.rearranging = asyncio.Lock()
-        #: the ids of the tasks whose containers are about to start
-        self._starting = Counter[str]()
 
     def on_session(self, mirrors: Sequence[Mirror], operations: Sequence[Operation]) -> None:
         """Take the mirrors and operations of the leader's newest message."""
@@ -131,7 +123,7 @@ class MirrorKeeper:
             group.create_task(self._watch_pool(on_pool_change))
             while True:
                 wanted = {(mirror.id, mirror.run) for mirror in self._list_own_mirrors()}
-                for key in [key for key in rounds if key not in wanted]:
+                for key in [key for key in rounds if key not in wanted or rounds[key].done()]:
                     rounds.pop(key).cancel()
                 for key in sorted(wanted - rounds.keys()):
                     rounds[key] = group.create_task(self._make_rounds(key[0]))
@@ -170,21 +162,29 @@ class MirrorKeeper:
                     await self._end_mirror(pool, subject)
         async with self.rearranging:
             await pool.tidy(
-                lambda subject: self._is_busy(subject) or self._receiving[subject].locked()
+                lambda subject: self.is_busy(subject) or self._receiving[subject].locked()
             )
 
     async def _end_mirror(self, pool: LocalPool, subject: str) -> None:
         """Give up the slot's snapshots, unless this node still has a part in copying it."""
         mirror = next((m for m in self._mirrors or () if m.subject == subject), None)
-        if not (self._is_busy(subject) or (mirror and self._node_id in mirror.node_ids)):
+        if not (self.is_busy(subject) or (mirror and self._node_id in mirror.node_ids)):
             superseded = mirror.copy.volume_ids if mirror and mirror.copy else ()
             await Retention(self._ports, pool, subject).end(superseded)
 
-    def _is_busy(self, subject: str) -> bool:
+    def is_busy(self, subject: str) -> bool:
+        """Whether this node takes part in an operation on the slot."""
         return any(operation.subject == subject for operation in self._operations)
 
-    def _is_mirrored(self, subject: str) -> bool:
-        return any((m.subject, m.source) == (subject, self._node_id) for m in self._mirrors or ())
+    async def is_mirrored(self, subject: str, wait_s: Seconds) -> bool:
+        """Whether the session names this node as the source of the slot's mirror, now or soon."""
+        own = (subject, self._node_id)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(wait_s):
+                while own not in ((m.subject, m.source) for m in self._mirrors or ()):
+                    await self._session_changed.wait()
+                return True
+        return False
 
     # ---- rounds
 
@@ -253,67 +253,3 @@ class MirrorKeeper:
             if not (snapshots := await pool.list_snapshots(operation.subject)):
                 raise PreconditionError(f"the pool has lost its copy of {operation.subject}")
             await local.prepare(operation, 0, may_run=may_run, snapshot=snapshots[-1])
-
-    # ---- tasks
-
-    @contextlib.asynccontextmanager
-    async def guard_start(
-        self, list_tasks: Callable[[], Sequence[Local]], container_id: str
-    ) -> AsyncIterator[None]:
-        """Around the start of a task's container: its volumes enter the pool, if they are small.
-
-        So a new service needs no move, which would stop a database in its first steps.
-        """
-        tasks = list_tasks()
-        local = next((t for t in tasks if t.container and t.container.id == container_id), None)
-        if local is None or not volumes_of(local.spec):
-            yield
-            return
-        subject = "{}.{}".format(*home_slot(local.spec.labels, local.spec.name, local.task.slot))
-        # The task's labels may be older than its service's.  A new slot's mirror follows its task.
-        if self._info and mirror_interval(local.spec.labels):
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_SESSION_WAIT_S):
-                    while not self._is_mirrored(subject):
-                        await self._session_changed.wait()
-        async with self.rearranging:
-            if self._is_mirrored(subject) and not self._is_busy(subject):
-                await self._adopt(local, subject)
-            if self._info and self._ports.pool:
-                await self._pass_owners(self._ports.pool, local)
-            self._starting[local.task.id] += 1
-        try:
-            yield
-        finally:
-            self._starting -= Counter([local.task.id])
-
-    async def _pass_owners(self, port: Pool, local: Local) -> None:
-        for volume in await self._ports.engine.list_volumes():
-            if volume.link and any(name.endswith(f".{local.task.id}") for name in volume.stopped):
-                with contextlib.suppress(FileNotFoundError):  # the engine will say that
-                    await port.pass_owner(volume.link)
-
-    async def _adopt(self, local: Local, subject: str) -> None:
-        try:
-            if pool := await LocalPool.find(self._ports):
-                volumes = await self._ports.engine.list_volumes()
-                await pool.adopt(subject, _select_adoptable(local, volumes, self._starting))
-        except (SwarmError, OSError) as error:
-            extra = {"slot": subject, "reason": str(error) or "it took too long"}
-            log.warning("a task starts with a volume outside the pool", extra=extra)
-
-
-def _select_adoptable(
-    local: Local, volumes: Sequence[Volume], starting: Collection[str]
-) -> set[str]:
-    """The task's named volumes with data that no other container is using, and their stores."""
-    read_only = {volume.name for volume in volumes_of(local.spec) if not volume.is_writable}
-    names = set()
-    for volume in volumes:
-        task_ids = {name.rpartition(".")[2] for name in volume.stopped}
-        is_plain = volume.driver == "local" and not volume.options and not volume.target
-        is_free = not volume.running and task_ids.isdisjoint(starting)
-        has_data = volume.name not in read_only or is_folder_volume(volume.name)
-        if local.task.id in task_ids and is_plain and is_free and has_data:
-            names |= {volume.name, volume.name + STORE_SUFFIX}
-    return names

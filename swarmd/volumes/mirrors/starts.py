@@ -1,0 +1,90 @@
+"""Brings a mirrored slot's small volumes into the pool before a task starts with them.
+
+So a new service needs no move, which would stop a database while it makes its first files.
+"""
+
+import contextlib
+import logging
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
+
+from swarmd.agent.local import Local
+from swarmd.errors import SwarmError
+from swarmd.explain.differences import volumes_of
+from swarmd.model.settings import mirror_interval
+from swarmd.model.storage.folders import STORE_SUFFIX, is_folder_volume
+from swarmd.model.storage.volumes import home_slot
+from swarmd.ports import Seconds, Volume
+from swarmd.ports.bundle import Ports
+from swarmd.volumes.mirrors.keeper import MirrorKeeper
+from swarmd.volumes.mirrors.pool import LocalPool
+
+log = logging.getLogger(__name__)
+
+#: A new slot's mirror reaches its node a moment after its first task.
+_SESSION_WAIT_S: Seconds = 2.0
+
+
+class TaskStarts:
+    """`list_tasks` returns the agent's tasks."""
+
+    def __init__(
+        self, ports: Ports, keeper: MirrorKeeper, list_tasks: Callable[[], Sequence[Local]]
+    ) -> None:
+        self._ports, self._keeper, self._list_tasks = ports, keeper, list_tasks
+        #: the ids of the tasks whose containers are about to start
+        self._starting = Counter[str]()
+
+    @contextlib.asynccontextmanager
+    async def guard(self, container_id: str) -> AsyncIterator[None]:
+        """Around the start of a task's container.  None of its volumes changes its place meanwhile."""
+        tasks = self._list_tasks() if self._keeper.pool_state else ()
+        local = next((t for t in tasks if t.container and t.container.id == container_id), None)
+        if local is None or not volumes_of(local.spec):
+            yield
+            return
+        subject = "{}.{}".format(*home_slot(local.spec.labels, local.spec.name, local.task.slot))
+        # The task's labels may be older than its service's, so only the session decides.
+        wait_s = _SESSION_WAIT_S if mirror_interval(local.spec.labels) else 0
+        is_mirrored = await self._keeper.is_mirrored(subject, wait_s)
+        async with self._keeper.rearranging:
+            if is_mirrored and not self._keeper.is_busy(subject):
+                await self._adopt(local, subject)
+            await self._pass_owners(local)
+            self._starting[local.task.id] += 1
+        try:
+            yield
+        finally:
+            self._starting -= Counter([local.task.id])
+
+    async def _adopt(self, local: Local, subject: str) -> None:
+        try:
+            if pool := await LocalPool.find(self._ports):
+                volumes = await self._ports.engine.list_volumes()
+                await pool.adopt(subject, _select_adoptable(local, volumes, self._starting))
+        except (SwarmError, OSError) as error:
+            extra = {"slot": subject, "reason": str(error) or "it took too long"}
+            log.warning("a task starts with a volume outside the pool", extra=extra)
+
+    async def _pass_owners(self, local: Local) -> None:
+        assert self._ports.pool is not None
+        for volume in await self._ports.engine.list_volumes():
+            if volume.link and any(name.endswith(f".{local.task.id}") for name in volume.stopped):
+                with contextlib.suppress(FileNotFoundError):  # the engine will say that
+                    await self._ports.pool.pass_owner(volume.link)
+
+
+def _select_adoptable(
+    local: Local, volumes: Sequence[Volume], starting: Collection[str]
+) -> set[str]:
+    """The task's named volumes with data that no other container is using, and their stores."""
+    read_only = {volume.name for volume in volumes_of(local.spec) if not volume.is_writable}
+    names = set()
+    for volume in volumes:
+        task_ids = {name.rpartition(".")[2] for name in volume.stopped}
+        is_plain = volume.driver == "local" and not volume.options and not volume.target
+        is_free = not volume.running and task_ids.isdisjoint(starting)
+        has_data = volume.name not in read_only or is_folder_volume(volume.name)
+        if local.task.id in task_ids and is_plain and is_free and has_data:
+            names |= {volume.name, volume.name + STORE_SUFFIX}
+    return names
