@@ -79,7 +79,6 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
     made = (
         _home(view, task) or (None if brings_data else _old_copy(view, task)),
         _ready(),
-        None if brings_data else _pool(view, task, labels),
         _feature(view, spec),
         _encryption(spec),
         _grants(spec),
@@ -93,7 +92,9 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
         _held(view, task),
         *(_topology(view, task, term, labels) for term in topology_terms(spec)),
     )
-    return [one for one in made if one is not None]
+    filters = [one for one in made if one is not None]
+    pool = None if brings_data else _pool(view, task, labels, filters)
+    return [*filters, pool] if pool else filters
 
 
 def first_no(filters: list[Filter], candidate: Candidate) -> int | None:
@@ -234,12 +235,15 @@ def _old_copy(view: View, task: Task) -> Filter | None:
     )
 
 
-def _pool(view: View, task: Task, labels: Mapping[str, str]) -> Filter | None:
-    """The first home of a mirrored slot has a pool, unless no node has one yet."""
+def _pool(view: View, task: Task, labels: Mapping[str, str], others: list[Filter]) -> Filter | None:
+    """The first home of a mirrored slot has a pool, if any node with one can take it."""
     owner = view.service_named(labels[SHARED_HOME]) if labels.get(SHARED_HOME) else None
     if not (view.spec(owner).labels if owner else labels).get(MIRROR) or homes(view, task):
         return None
-    if not any(node.pool for node in view.nodes().values()):
+    needs, counts = Needs.of(view.spec_of(task)), own_counts(view, task.service_id)
+    nodes = (node for node in view.nodes().values() if node.pool)
+    candidates = (candidate(view, node, needs, own=counts[node.id]) for node in nodes)
+    if all(first_no(others, found) is not None for found in candidates):
         return None
     return Filter(
         passes=lambda c: bool(c.node.pool),
