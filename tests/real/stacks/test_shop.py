@@ -296,7 +296,9 @@ def kill_the_leader(shop: Shop) -> None:
     if "SWARMD_TOKEN" in shop.environment:  # the port opens up to a second after the socket
         listeners = ("ss", "--no-header", "--listening", "--tcp", "sport = 2376")
         host = shop.swarm.host(leader)
-        shop.swarm.eventually("the remote API is open", lambda: shop.swarm.lab.run(host, listeners))
+        shop.swarm.eventually(
+            "the remote API is open", lambda: ":2376" in shop.swarm.lab.run(host, listeners)
+        )
 
 
 def test_four_incidents_give_one_message_each_across_leaders(
