@@ -60,7 +60,11 @@ class Database:
 
     def docker(self, member: Member, *argv: str) -> str:
         """The same for a host's engine."""
-        command = [str(dockerd().with_name("docker")), "--host=unix:///run/docker.sock", *argv]
+        command = [
+            str(Path(dockerd()).with_name("docker")),
+            "--host=unix:///run/docker.sock",
+            *argv,
+        ]
         return self.lab.run(member.host, command, longest_s=_LONGEST_S)
 
     def prepare(self, pool_mib: int) -> None:
