@@ -179,6 +179,10 @@ async def _handle(machine: Machine, route: str, request: Request) -> Response:
     networks = daemon.nouns.networks
     if route == "network_list":
         return respond.json([json.loads(network) for network in await networks.list(request)])
+    if route == "network_inspect":
+        for network in map(json.loads, await networks.list(request)):
+            if request.params["id"] in (network["Id"], network["Name"]):
+                return respond.json(network)
     if route == "network_remove":
         return await networks.remove(request.params["id"], request)
     handlers = {"network_create": networks.create}

@@ -9,6 +9,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 
 from swarmd.agent.leases import LeaseKeeper
+from swarmd.agent.local import Local
 from swarmd.agent.presence import LocalContainer
 from swarmd.agent.worker import Worker
 from swarmd.lib.bell import Bell
@@ -43,69 +44,101 @@ def build_fence(open_for: int) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-class FenceKeeper:
-    """Keeps the fences of this node's containers in step with their leases."""
+class Fences:
+    """A core that tracks which containers have a fence, and which leases that confirms."""
 
-    def __init__(self, kernel: Kernel | None, leases: LeaseKeeper) -> None:
-        self._kernel, self._leases = kernel, leases
-        self.bell = Bell()
-        self._containers: Mapping[TaskID, LocalContainer] = {}
-        #: the tasks that may have a fence; None before their containers are known
-        self._fenced: set[TaskID] | None = None
+    def __init__(self) -> None:
+        #: those of sticky tasks that run; None until the engine has shown them
+        self.containers: Mapping[TaskID, LocalContainer] | None = None
+        #: the tasks that may have a fence
+        self._fenced: set[TaskID] = set()
         #: the id of each task's last fence, and when that closes
         self._written: dict[TaskID, tuple[str, Timestamp]] = {}
-        #: the leases whose fences are all written, for the node's description
-        self.fence_ids: tuple[str, ...] = ()
 
     def follow(self, containers: Iterable[LocalContainer]) -> None:
         """Take the node's containers after a change."""
-        self._containers = {
+        running = {
             container.task.id: container
             for container in containers
             if container.pid and not container.state.is_terminal
             if is_sticky(container.spec.labels)
         }
-        if self._fenced is None:  # an earlier process may have written any of them
-            self._fenced = set(self._containers)
-        self.bell.ring()
+        # An earlier process may have fenced any of the first ones.
+        self._fenced = set(running) if self.containers is None else self._fenced & running.keys()
+        self._written = {key: fence for key, fence in self._written.items() if key in running}
+        self.containers = running
+
+    def note_write(
+        self, task_id: TaskID, fence_id: str, closes_at: Timestamp, *, is_done: bool
+    ) -> None:
+        """Record an attempt to write a fence."""
+        self._fenced.add(task_id)
+        if is_done:
+            self._written[task_id] = fence_id, closes_at
+
+    def note_removal(self, task_id: TaskID) -> None:
+        """Record that a task has no fence any more."""
+        self._fenced.discard(task_id)
+        self._written.pop(task_id, None)
+
+    def has_fence(self, container: LocalContainer, fence_id: str, now: Timestamp) -> bool:
+        """Whether an earlier fence of this lease stands in for one that could not be written."""
+        written_id, closes_at = self._written.get(container.task.id, ("", 0))
+        return written_id == fence_id and (now < closes_at or not container.is_serving)
+
+    def needs_removal(self, task_id: TaskID, list_tasks: Callable[[], Iterable[Local]]) -> bool:
+        """For a task without a lease.  One that stops keeps its fence: it may have a successor."""
+        return task_id in self._fenced and any(
+            local.task.id == task_id and local.is_wanted and not local.memory.stopping
+            for local in list_tasks()
+        )
+
+
+class FenceKeeper:
+    """Keeps the fences of this node's containers in step with their leases.
+
+    Until the containers are known, the last process's confirmation stands.
+    """
+
+    def __init__(self, kernel: Kernel | None, leases: LeaseKeeper) -> None:
+        self._kernel, self._leases = kernel, leases
+        self._fences, self._bell = Fences(), Bell()
+        leases.on_change = self._bell.ring
+
+    def follow(self, containers: Iterable[LocalContainer]) -> None:
+        """Take the node's containers after a change."""
+        self._fences.follow(containers)
+        self._bell.ring()
 
     async def run(
         self, worker: Worker, now: Callable[[], Timestamp], on_change: Callable[[], None]
     ) -> None:
-        """Run until cancelled.  `on_change` is called when `fence_ids` has changed."""
+        """Run until cancelled.  `on_change` is called when the confirmed leases have changed."""
         while self._kernel:
-            await self.bell.wait()
-            if self._fenced is None:
+            await self._bell.wait()
+            if self._fences.containers is None:
                 continue
-            self._fenced &= self._containers.keys()
-            self._written = {
-                key: fence for key, fence in self._written.items() if key in self._fenced
-            }
             fence_ids = self._leases.list_saved_fences()
-            for task_id, container in self._containers.items():
+            for task_id, container in self._fences.containers.items():
                 lease = self._leases.find(container.spec, container.task.slot)
                 if lease and lease.fence_id:
-                    self._fenced.add(task_id)
                     if not await self._renew(container, lease, now()):
                         fence_ids.discard(lease.fence_id)
-                elif (
-                    task_id in self._fenced
-                    and not _is_stopping(worker, task_id)
-                    and await self._write(container, _REMOVE_FENCE)
-                ):
-                    self._fenced.discard(task_id)
-            if fence_ids != set(self.fence_ids):
-                self.fence_ids = tuple(sorted(fence_ids))
+                elif self._fences.needs_removal(task_id, worker.tasks):
+                    await self._remove(container)
+            if self._leases.confirm(tuple(sorted(fence_ids))):
                 on_change()
 
     async def _renew(self, container: LocalContainer, lease: Lease, now: Timestamp) -> bool:
-        """Whether the container has a fence of this lease.  One that was not renewed still stands."""
+        """Whether the container has a fence of this lease."""
         closes_at = self._leases.renewed_at + lease.kill_after
-        if await self._write(container, build_fence(closes_at - now)):
-            self._written[container.task.id] = lease.fence_id, closes_at
-            return True
-        fence_id, closes_at = self._written.get(container.task.id, ("", 0))
-        return fence_id == lease.fence_id and (now < closes_at or not container.is_serving)
+        is_done = await self._write(container, build_fence(closes_at - now))
+        self._fences.note_write(container.task.id, lease.fence_id, closes_at, is_done=is_done)
+        return is_done or self._fences.has_fence(container, lease.fence_id, now)
+
+    async def _remove(self, container: LocalContainer) -> None:
+        if await self._write(container, _REMOVE_FENCE):
+            self._fences.note_removal(container.task.id)
 
     async def _write(self, container: LocalContainer, transaction: str) -> bool:
         """Whether that is done, or needless.  The next renewal tries again."""
@@ -119,9 +152,3 @@ class FenceKeeper:
             log.warning("could not write a task's fence, trying again", extra=extra)
             return False
         return True
-
-
-def _is_stopping(worker: Worker, task_id: TaskID) -> bool:
-    """Such a task keeps its fence: it may have a successor on another node."""
-    tasks = (local for local in worker.tasks() if local.task.id == task_id)
-    return all(local.memory.stopping or not local.is_wanted for local in tasks)

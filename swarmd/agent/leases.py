@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import partial
 
 from swarmd.agent.records import ClockOrigin
-from swarmd.agent.state import load_leases, write_leases
+from swarmd.agent.state import load_fence_ids, load_leases, write_leases
 from swarmd.agent.task import fenced
 from swarmd.agent.worker import Worker
 from swarmd.lib.bell import Bell
@@ -39,6 +39,10 @@ class LeaseKeeper:
         self._unsaved = Bell()
         #: the home labels of leases with a fence that ended unnoticed, as while this process hung
         self._missed: set[str] = set()
+        #: the leases whose fences are all written, for the node's description
+        self.fence_ids: tuple[str, ...] = ()
+        #: called when leases are learned or saved, and when those with a fence are renewed
+        self.on_change: Callable[[], None] = lambda: None
 
     def load(self, now: Timestamp, origin: ClockOrigin | None = None) -> None:
         """Read the file.  Blocks; raises OSError."""
@@ -48,10 +52,20 @@ class LeaseKeeper:
             renewed_at = 0
         self.renewed_at = self._saved_at = min(renewed_at, now)
         self._saved_leases = self._leases
+        # The fences of the last process stand, and close by themselves unless this one renews them.
+        self.fence_ids = load_fence_ids(self._disk, self._cluster_id)
 
     def learn(self, leases: Leases) -> bool:
         """Take what the leader tells; returns whether that is new."""
         is_new, self._leases = leases != self._leases, leases
+        if is_new:
+            self._unsaved.ring()
+            self.on_change()
+        return is_new
+
+    def confirm(self, fence_ids: tuple[str, ...]) -> bool:
+        """Set and save `fence_ids`; returns whether they have changed."""
+        is_new, self.fence_ids = fence_ids != self.fence_ids, fence_ids
         if is_new:
             self._unsaved.ring()
         return is_new
@@ -78,6 +92,8 @@ class LeaseKeeper:
         self.renewed_at = max(self.renewed_at, sent_at)
         if self._leases and sent_at - self._saved_at > self._shortest() // _SAVED_PART:
             self._unsaved.ring()
+        if self.has_fences:
+            self.on_change()
 
     def _shortest(self) -> int:
         return min(lease.stop_after for lease in self._leases.values())
@@ -101,15 +117,14 @@ class LeaseKeeper:
         )
         return now + min(left) if self._leases else None
 
-    async def run(self, on_saved: Callable[[], None] = lambda: None) -> None:
+    async def run(self) -> None:
         """Keep the file up to date, until cancelled.  An outdated file only ends a lease sooner."""
         while True:
             await self._unsaved.wait()
             leases, at = self._leases, self.renewed_at
+            write = partial(write_leases, self._disk, self._cluster_id, leases, at, self._origin)
             try:
-                await self._disk.run(
-                    partial(write_leases, self._disk, self._cluster_id, leases, at, self._origin)
-                )
+                await self._disk.run(partial(write, fence_ids=self.fence_ids))
             except OSError as error:
                 log.warning(
                     "could not write the leases of this node's slots to the disk",
@@ -117,7 +132,7 @@ class LeaseKeeper:
                 )
             else:
                 self._saved_at, self._saved_leases = at, leases
-                on_saved()
+                self.on_change()
 
 
 def _get_home_label(spec: ServiceSpec, slot: int) -> str:

@@ -10,7 +10,16 @@ from swarmd.model.container_options import options_of
 from swarmd.model.ids import TaskID
 from swarmd.model.names import is_mutable
 from swarmd.model.spec import ContainerSpec, ServiceSpec
-from swarmd.model.task import HostPort, PortState, Task, TaskState, TaskStatus, task_name
+from swarmd.model.task import (
+    EXITED,
+    UNREACHABLE,
+    HostPort,
+    PortState,
+    Task,
+    TaskState,
+    TaskStatus,
+    task_name,
+)
 from swarmd.ports import Container, Timestamp
 from swarmd.wire.task_networks import TaskNetworks
 
@@ -162,8 +171,12 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     def unreadiness(self) -> str:
         """Why its readiness probe fails.  Without a verdict, what was last reported holds."""
         verdict, status = self.memory.readiness, self.memory.status
-        is_unready = status.is_unready and not status.has_lost_port  # that is the leader's verdict
-        return (status.err if is_unready else "") if verdict is None else verdict
+        is_of_probe = not status.has_lost_port and status.err not in (UNREACHABLE, EXITED)
+        return (
+            (status.err if status.is_unready and is_of_probe else "")
+            if verdict is None
+            else verdict
+        )
 
     @property
     def lacks_files(self) -> bool:

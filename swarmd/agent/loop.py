@@ -132,7 +132,7 @@ class Agent:
                 group.create_task(self._save(worker, clock))
                 group.create_task(self._sweep(worker, files))
                 group.create_task(self._homes.run())
-                group.create_task(self._leases.run(self._fences.bell.ring))
+                group.create_task(self._leases.run())
                 group.create_task(self._fences.run(worker, clock.now, self.describe_anew))
                 pulls = Pulls(self._hooks.fetch_image, config, group)
                 folders = None
@@ -357,7 +357,6 @@ class Agent:
         elif self._takes_tasks():
             self._leases.renew(sent_at)
             self._bell.ring()
-            self._fences.bell.ring()
 
     def _check_health(self) -> NodeHealth:
         now = asyncio.get_running_loop().time()
@@ -372,7 +371,6 @@ class Agent:
             self._homes.learn(message.homes)
             if self._leases.learn(message.leases):
                 self._bell.ring()
-                self._fences.bell.ring()
 
     def _heard(self) -> None:
         """The watch told the worker something."""
@@ -393,7 +391,7 @@ class Agent:
     def _describe(self) -> NodeDescription:
         description = describe(self._watch.info, self._hooks.facts())
         return msgspec.structs.replace(
-            description, homes=self._homes.changes, fence_ids=self._fences.fence_ids
+            description, homes=self._homes.changes, fence_ids=self._leases.fence_ids
         )
 
     def _place(self) -> ContainerHost | None:

@@ -68,6 +68,8 @@ class SavedLeases(Record, frozen=True, kw_only=True):
     renewed_at: Timestamp
     #: of `renewed_at`; version 0.3 wrote none
     origin: ClockOrigin | None = None
+    #: the leases whose fences were all written
+    fence_ids: tuple[str, ...] = ()
 
 
 class Saved(Record, frozen=True, kw_only=True):

@@ -69,16 +69,29 @@ def load_leases(
     return found.leases, found.renewed_at
 
 
+def load_fence_ids(disk: Disk, cluster_id: ClusterID) -> tuple[str, ...]:
+    """Read which fences were confirmed.  Blocks; raises OSError."""
+    found = _read(disk, LEASES_FILE, SavedLeases, cluster_id)
+    return found.fence_ids if found else ()
+
+
 def write_leases(
     disk: Disk,
     cluster_id: ClusterID,
     leases: Leases,
     at: Timestamp,
     origin: ClockOrigin | None = None,
+    *,
+    fence_ids: tuple[str, ...] = (),
 ) -> None:
     """Replace that file.  Blocks; raises OSError."""
     saved = SavedLeases(
-        format=FORMAT, cluster_id=cluster_id, leases=leases, renewed_at=at, origin=origin
+        format=FORMAT,
+        cluster_id=cluster_id,
+        leases=leases,
+        renewed_at=at,
+        origin=origin,
+        fence_ids=fence_ids,
     )
     disk.write(LEASES_FILE, msgspec.msgpack.encode(saved))
 

@@ -3,7 +3,7 @@
 import msgspec
 
 from swarmd.agent.local import Local, Memory
-from swarmd.model.task import ContainerStatus, Task, TaskState, TaskStatus
+from swarmd.model.task import EXITED, ContainerStatus, Task, TaskState, TaskStatus
 from swarmd.ports import Container, Timestamp
 
 UNHEALTHY = "dockerexec: unhealthy container"
@@ -31,6 +31,14 @@ def ended(local: Local, state: TaskState, err: str, container: Container | None 
     return with_status(
         local, TaskStatus(state=state, message=before.message, err=err, container=seen)
     )
+
+
+def note_exit(local: Local) -> Local:
+    """The task marked unready if it has exited, while its engine is gone and cannot confirm that."""
+    if not local.is_cut_off or local.exit_code is None or local.state is not TaskState.RUNNING:
+        return local
+    status = msgspec.structs.replace(local.memory.status, is_unready=True, err=EXITED)
+    return with_status(local, status)
 
 
 def with_status(local: Local, status: TaskStatus) -> Local:

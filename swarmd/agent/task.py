@@ -36,7 +36,7 @@ from swarmd.agent.folders.local import list_folder_versions
 from swarmd.agent.local import Image, Local, Memory, Stopping, container_spec, list_host_ports
 from swarmd.agent.port_wait import awaits_port, describe_closed_port
 from swarmd.agent.probes import describe_slow_start, slow_start_ends_at
-from swarmd.agent.statuses import UNHEALTHY, at_least, ended, with_memory, with_status
+from swarmd.agent.statuses import UNHEALTHY, at_least, ended, note_exit, with_memory, with_status
 from swarmd.defaults import STOP_GRACE
 from swarmd.engine.archive import pinned_digest
 from swarmd.model.base import Record
@@ -190,7 +190,7 @@ def _pull(local: Local) -> Pull | None:
 def _run(local: Local, now: Timestamp, rules: Rules) -> Step:
     """STARTING and RUNNING."""
     if local.sighting is None:
-        return _step(local, Inspect(reference=local.reference))
+        return _step(note_exit(local), Inspect(reference=local.reference))
     container = local.container
     is_untried = local.is_unstarted and local.state is TaskState.STARTING
     if is_untried and (container is None or is_going(container)):

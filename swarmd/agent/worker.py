@@ -186,6 +186,7 @@ class Worker:
         for task_id, local in self._tasks.items():
             if local.state.rank >= TaskState.STARTING.rank:
                 self._tasks[task_id] = msgspec.structs.replace(local, is_cut_off=True)
+                self._due[task_id] = None
 
     def look_again(self) -> None:
         """Schedule an inspection of every container, because events may have been missed."""

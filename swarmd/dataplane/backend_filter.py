@@ -1,12 +1,14 @@
 """A core that removes dead backends from the data plane that the leader sent.
 
-Three sources can remove backends: gossip reports a node dead, a node withdraws its own tasks, or
-the local agent sees a container exit.  Only the leader adds backends.  So if a message is late or
-lost, the leader's next plane corrects the result.
+Two sources can remove backends: a node withdraws its own tasks, or the local agent sees a container
+exit.  Only the leader adds backends.  So if a message is late or lost, the leader's next plane
+corrects the result.
 
 Backends on nodes that are unreachable over the overlay are skipped if others exist.  A service
 never loses all backends that way, because a probe may be wrong.  The same holds for a node whose daemon
-announced its stop: its containers run on, but it could not withdraw one that exits.
+announced its stop: its containers run on, but it could not withdraw one that exits.  And for
+the leader's fallbacks.  A node that gossip reports dead comes after all these: only the leader
+checks whether its host has died too.
 """
 
 from collections.abc import Collection, Iterable, Set
@@ -125,12 +127,14 @@ class BackendFilter:
     def _fault_of(self, network_id: NetworkID, backend: Backend) -> Fault | None:
         if self._is_gone(backend):
             return Fault.GONE
+        has_left = backend.node_id in self._left
+        if backend.node_id in self._dead and not has_left:
+            return Fault.SILENT
         is_unreached = backend.node_id in self._unreached[network_id in self._encrypted]
-        return Fault.UNREACHED if is_unreached or backend.node_id in self._left else None
+        return Fault.UNREACHED if is_unreached or has_left or backend.is_fallback else None
 
     def _is_gone(self, backend: Backend) -> bool:
         if backend.node_id == self._node_id and not backend.is_plain:
             is_over = self._here is not None and backend.task_id not in self._here
             return is_over or backend.task_id in self._unready
-        is_withdrawn = (backend.node_id, backend.task_id) in self._withdrawn
-        return is_withdrawn or (backend.node_id in self._dead and backend.node_id not in self._left)
+        return (backend.node_id, backend.task_id) in self._withdrawn

@@ -24,6 +24,8 @@ class Fault(enum.Enum):
     """Why a backend should get no connections."""
 
     GONE = enum.auto()
+    #: gossip reports its node dead, which may be only the daemon: it stays if all others are too
+    SILENT = enum.auto()
     #: it stays if the service has no better one in that network
     UNREACHED = enum.auto()
 
@@ -114,9 +116,15 @@ class FilteredPlane:
 
 
 def _filtered(part: ServiceNetwork, faults: Mapping[Backend, Fault]) -> ServiceNetwork:
-    if len(faults) < len(part.backends):
-        return _without(part, faults)
-    return _without(part, [backend for backend, fault in faults.items() if fault is Fault.GONE])
+    """The part with only its best backends.  Those that may still run keep their own names."""
+    tolerable = (Fault.UNREACHED,) if part.has_lease else (Fault.UNREACHED, Fault.SILENT)
+    kept = None
+    if len(faults) == len(part.backends):
+        kept = next((fault for fault in tolerable if fault in faults.values()), None)
+    unwanted = [backend for backend, fault in faults.items() if fault is not kept]
+    avoided = [backend for backend in unwanted if faults[backend] in tolerable]
+    part = _without(part, unwanted)
+    return replace(part, avoided=tuple(sorted(avoided, key=_TASK_ID))) if avoided else part
 
 
 def _without(part: ServiceNetwork, unwanted: Collection[Backend]) -> ServiceNetwork:

@@ -51,6 +51,10 @@ class Witness(Protocol):
         """The nodes that gossip currently reports dead."""
         ...
 
+    def is_alive(self, node_id: NodeID, /) -> bool:
+        """Whether gossip currently reports the node alive."""
+        ...
+
     async def ask(self, node: Node) -> Answer:
         """Probe the node's port; takes CONFIRM_S at most."""
         ...

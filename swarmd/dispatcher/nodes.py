@@ -6,12 +6,13 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
+from swarmd.dispatcher.sessions import Cause
 from swarmd.dispatcher.statuses import accepted
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import int64_or_zero
 from swarmd.lib.printable import one_line
 from swarmd.model.assignment import SessionRequest
-from swarmd.model.features import NOTED_LEAVES_LEVEL
+from swarmd.model.features import NOTED_LEAVES_LEVEL, SPARED_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import (
     MOST_OTHER_ADDRESSES,
@@ -79,6 +80,7 @@ def registered(
         addr=host or before.addr,
         engine_reachable=request.engine_reachable,
         since=before.since if is_as_before else now,
+        is_host_up=False,
     )
     _check_data_path(view, node, request.description, status.addr)
     description = _readable(view, node, request.description, status.addr)
@@ -200,16 +202,34 @@ def engine_health(
         state=NodeState.READY if is_reachable else node.status.state,
         message="" if is_reachable else ENGINE_AWAY,
         since=now,
+        is_host_up=node.status.is_host_up and not is_reachable,
     )
     return _put(node, status=status)
 
 
-def down(view: View, node_id: NodeID, message: str, now: Timestamp) -> Sequence[Change]:
+def down(
+    view: View, node_id: NodeID, message: str, now: Timestamp, *, is_host_up: bool = False
+) -> Sequence[Change]:
     """The changes that mark a node DOWN, so that its tasks are replaced elsewhere."""
     node = view.node(node_id)
     if node is None or node.status.state is NodeState.DOWN:
         return ()
-    status = msgspec.structs.replace(node.status, state=NodeState.DOWN, message=message, since=now)
+    status = msgspec.structs.replace(
+        node.status,
+        state=NodeState.DOWN,
+        message=message,
+        since=now,
+        is_host_up=is_host_up and level_of(view.cluster) >= SPARED_LEVEL,
+    )
+    return _put(node, status=status)
+
+
+def record_silent_host(view: View, checked: Node) -> Sequence[Change]:
+    """The changes for a node that is down and whose host fell silent, unless it was back since."""
+    node = view.node(checked.id)
+    if node is None or node.status != checked.status:
+        return ()
+    status = msgspec.structs.replace(node.status, message=Cause.DEAD.value, is_host_up=False)
     return _put(node, status=status)
 
 
@@ -224,6 +244,7 @@ def left(view: View, node_id: NodeID, now: Timestamp) -> Sequence[Change]:
         message="node left the swarm",
         since=now,
         has_left=level_of(view.cluster) >= NOTED_LEAVES_LEVEL,
+        is_host_up=False,
     )
     spec = msgspec.structs.replace(node.spec, role=Role.WORKER)
     return _put(node, status=status, spec=spec, role=Role.WORKER, member=None)

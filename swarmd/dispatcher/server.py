@@ -18,6 +18,7 @@ from swarmd.dispatcher.down_checks import DownChecks, Report, Witness
 from swarmd.dispatcher.feed.digest_loop import DigestLoop
 from swarmd.dispatcher.feed.plane_log import PlaneLog
 from swarmd.dispatcher.feed.planes import PlaneFeed
+from swarmd.dispatcher.host_watch import HostWatch
 from swarmd.dispatcher.logs import LogBroker, SubscriptionFeed
 from swarmd.dispatcher.nodes import (
     ENGINE_AWAY,
@@ -25,6 +26,7 @@ from swarmd.dispatcher.nodes import (
     described,
     down,
     engine_health,
+    record_silent_host,
     registered,
     without_engine,
 )
@@ -38,7 +40,7 @@ from swarmd.dispatcher.session_facts import (
     slowdown,
     told_of,
 )
-from swarmd.dispatcher.sessions import TICK_S, Sessions
+from swarmd.dispatcher.sessions import TICK_S, Cause, Sessions
 from swarmd.dispatcher.standalone import (
     attached,
     check_attachable,
@@ -67,7 +69,7 @@ from swarmd.model.assignment import (
 )
 from swarmd.model.ids import NodeID, RequestID, id_of
 from swarmd.model.networking.standalone import Attached, AttachRequest, StandaloneContainers
-from swarmd.model.node import NodeDescription, NodeState
+from swarmd.model.node import Node, NodeDescription, NodeState
 from swarmd.ports import Clock, Crypto, Peer, Random, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind
@@ -121,6 +123,9 @@ class Dispatcher:
         self._probed: set[NodeID] = set()
         self._is_over = False
         self._checks = DownChecks(self._sessions, witness, ports.clock, self._ask_for_beat)
+        self._hosts = HostWatch(
+            witness, lambda node_id: store.glance().node(node_id), self.has_session, self._lose_host
+        )
 
     # ---- the loop
 
@@ -137,6 +142,7 @@ class Dispatcher:
                 group.create_task(self._streams.run())
                 group.create_task(self._plane_streams.run())
                 group.create_task(self._checks.run())
+                group.create_task(self._hosts.run())
         finally:
             unwatch()
 
@@ -149,6 +155,8 @@ class Dispatcher:
             self.forewarn(manager.node_id)
         for node_id in self._witness.dead():
             self.suspect(node_id)
+        for node_id in view.nodes():
+            self._hosts.watch(node_id)
 
     def end(self) -> None:
         """The term is over: every stream ends with NoLeaderError."""
@@ -195,8 +203,14 @@ class Dispatcher:
                 for node_id, cause in gone:
                     log.warning("marked a node down", extra={"node": node_id, "cause": cause})
                     group.create_task(self._write_retried(partial(_down, node_id, cause)))
+            for node_id, _ in gone:
+                self._hosts.watch(node_id)
             if any(forgotten(view, self._store.now())):
                 await self._write_retried(lambda view, now: tuple(forgotten(view, now)))
+
+    async def _lose_host(self, node: Node) -> None:
+        log.warning("the host of a node that is down no longer answers", extra={"node": node.id})
+        await self._write_retried(lambda view, _: record_silent_host(view, node))
 
     def _period_s(self, view: View) -> float:
         self._slowdown = max(self._slowdown, slowdown(view))
@@ -447,7 +461,8 @@ class Dispatcher:
 
 
 def _down(node_id: NodeID, message: str, view: View, now: Timestamp) -> Sequence[Change]:
-    return down(view, node_id, message, now)
+    """A host counts as up until a check says otherwise: see `HostWatch`."""
+    return down(view, node_id, message, now, is_host_up=message != Cause.DEAD.value)
 
 
 def _session_id(payload: bytes) -> str:

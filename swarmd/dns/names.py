@@ -55,10 +55,12 @@ class NetworkNames:
         gone, come = differing(*(one[1].backends if one else () for one in (before, now)))
         if before:
             self._note_service(before, is_there=False)
+            self._note_tasks(service_id, before[1].avoided, is_there=False)
         self._note_tasks(service_id, gone, is_there=False)
         if now:
             self._members[service_id] = now
             self._note_service(now, is_there=True)
+            self._note_tasks(service_id, now[1].avoided, is_there=True)
         self._note_tasks(service_id, come, is_there=True)
         if before and now and before[0].stack != now[0].stack:
             self._answers.clear()

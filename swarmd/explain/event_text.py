@@ -50,6 +50,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.PARTNER_ENDED: "the task of {0} whose namespaces or volumes it used had ended",
     Cause.PREEMPTED: "service {0} had a higher priority and needed the room",
     Cause.REBALANCED: "node {0} had less than its share of tasks",
+    Cause.NODE_RETURNED: "node {0} returned with the task that it was to replace",
     Cause.MOVE_FAILED: "the move failed, and the old task still ran",
     Cause.WAIT_OVER: "the wait for the restart delay or the previous task was over",
     Cause.NEVER_ASSIGNED: "it was stopped before it had a node",

@@ -203,7 +203,9 @@ class _Failure:
         tasks = self._before.tasks_of(service.id).values()
         running = sorted((t for t in tasks if t.is_wanted and t.is_running), key=lambda t: t.slot)
         later = self._after.tasks_of(service.id).values()
-        wanted = sorted((t for t in later if t.is_wanted), key=lambda task: task.is_running)
+        wanted = sorted(
+            (t for t in later if t.is_wanted), key=lambda task: (task.is_running, task.created_at)
+        )
         successors = {task.slot_key: task for task in wanted}
         has_lease = self.loses_quorum and lease_of(self._before, service) is not None
         idle = {slot: fate for slot, fate in self._fates.items() if slot[0] == service.name}

@@ -28,7 +28,7 @@ from swarmd.model.service import Awaited, CheckState, Service, UpdateState
 from swarmd.model.settings import TIME_ZONE
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.migration import find_written_data
-from swarmd.model.task import FAILED_STATES, Task, TaskState
+from swarmd.model.task import FAILED_STATES, UNREACHABLE, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
@@ -130,7 +130,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
     """Explain the state of a service `now`; by default, at the view's last change."""
-    tasks = view.tasks_of(service.id).values()
+    tasks = [task for task in view.tasks_of(service.id).values() if task.status.err != UNREACHABLE]
     wanted = [task for task in tasks if task.is_wanted]
     waiting = [task for task in wanted if task.status.state is TaskState.PENDING]
     nodes = refusing_nodes(view, service, waiting)
@@ -141,7 +141,7 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
     is_stopped = status and status.shown_state.is_paused and status.awaits is not Awaited.PROMOTION
     return Explanation(
         service=service.name,
-        wanted=len(wanted),
+        wanted=len({task.id for task in wanted} - {task.replaces for task in waiting}),
         running=sum(task.is_running for task in wanted),
         waiting=len(waiting),
         update=status.message if status is not None and is_stopped else "",

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
+from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.scheduler.readiness import waits
 from swarmd.dispatcher.scheduler.stateful import doubt, homes, label_of
@@ -86,6 +87,8 @@ class Examiner:
             problem = self.waiting(service, base) or self._lack(service, base, lacking)
         if problem or loops or len(ready) < wanted:
             yield problem or Undecided(base.key)
+        if problem := self._find_unattended(service, base):
+            yield problem
         if service.scaling and service.scaling.problem:
             yield Problem(
                 key=f"scaling/{service.id}",
@@ -95,6 +98,28 @@ class Examiner:
                 command=base.command,
                 grace=SLOW,
             )
+
+    def _find_unattended(self, service: Service, base: Problem) -> Problem | None:
+        """The problem of tasks that count as ready, although their node is down."""
+        view, tasks = self._view, self._view.tasks_of(service.id).values()
+        unattended = [task for task in tasks if is_serving_unattended(view, task)]
+        if not unattended:
+            return None
+        first = min(unattended, key=lambda task: (task.slot, task.id))
+        node = view.nodes()[first.node_id]
+        subject = called(view, first) + (
+            f" and {len(unattended) - 1} more" if unattended[1:] else ""
+        )
+        return replace(
+            base,
+            key=f"unattended/{service.id}",
+            severity=Severity.WARNING,
+            title=f"swarmd cannot tell whether {subject} still run{'' if unattended[1:] else 's'}",
+            cause="its node is down, but the host answers. Nothing can replace the task, so it keeps "
+            "the traffic that no other replica takes",
+            since=node.status.since,
+            follows=node_key(node.id),
+        )
 
     def _loop(self, service: Service, base: Problem, slot: Sequence[Task]) -> Finding | None:
         """`slot` has the newest task first."""

@@ -159,6 +159,8 @@ CLOCKS_LEVEL = 9
 TRAFFIC_LEVEL = 9
 #: Adds the verdict on the answers of an ordinary update, and 4xx to the figures of a canary.
 ANSWER_CHECK_LEVEL = 9
+#: Adds to a node that is down whether its host answers.  Tasks without a replacement stay there.
+SPARED_LEVEL = 9
 #: Adds fail-overs.  A node fences the tasks of such a slot in the kernel.
 FAILOVER_LEVEL = 9
 #: Adds mirrors.  A node keeps volumes in a pool, and sends and receives snapshots.

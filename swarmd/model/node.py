@@ -146,6 +146,8 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     engine_reachable: bool = True
     #: the node announced that it left the swarm for good
     has_left: bool = False
+    #: it is DOWN, but its host has answered ever since; from `SPARED_LEVEL` on
+    is_host_up: bool = False
 
 
 class Member(Record, frozen=True, kw_only=True):
@@ -221,6 +223,11 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
     def is_invalid(self) -> bool:
         """Whether the node is down or draining, so its tasks must move (swarmkit's InvalidNode)."""
         return self.status.state is NodeState.DOWN or self.spec.availability is Availability.DRAIN
+
+    @property
+    def may_serve(self) -> bool:
+        """Whether its containers may get traffic: it is not down, or its host still answers."""
+        return self.status.state is not NodeState.DOWN or self.status.is_host_up
 
     def host_subnets(self) -> tuple[str, ...]:
         """The host's own addresses and the subnets it reaches; cluster networks must avoid them."""

@@ -24,6 +24,7 @@ class Cause(StrEnum):
     TASK_ENDED = "task-ended"
     RESTART_FORBIDDEN = "restart-forbidden"
     NODE_DOWN = "node-down"
+    NODE_RETURNED = "node-returned"
     NODE_DRAINED = "node-drained"
     NODE_REMOVED = "node-removed"
     CONSTRAINT_UNMET = "constraint-unmet"

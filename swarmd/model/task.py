@@ -69,7 +69,10 @@ STOPPED = "the engine shut down and stopped the task before it finished"
 VACATED = "swarmd stopped the task because its engine or host was about to stop"
 #: How the error of a task begins whose probe fails.
 NOT_READY, NOT_LIVE = "not ready", "not live"
-#: And that of a starting task whose health check has failed, after its start period and retries.
+#: The leader's error for a task that it spares, and a node's for one that it cannot inspect.
+UNREACHABLE = f"{NOT_READY}: its node is down, and the host does not answer"
+EXITED = f"{NOT_READY}: its container has stopped with the engine"
+#: How the error begins of a starting task whose health check has failed, after its start period and retries.
 NOT_HEALTHY = "not healthy yet"
 
 
@@ -303,8 +306,14 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
 
     @property
     def is_running(self) -> bool:
-        """Whether the observed state is RUNNING."""
-        return self.status.state is TaskState.RUNNING
+        """Whether the observed state is RUNNING, unless the leader has lost its host."""
+        return self.status.state is TaskState.RUNNING and self.status.err != UNREACHABLE
+
+    @property
+    def shown_desired_state(self) -> TaskState:
+        """In Docker's API.  Its clients, such as Traefik, must not send traffic to a lost host."""
+        is_lost = self.status.err == UNREACHABLE and self.is_wanted
+        return TaskState.SHUTDOWN if is_lost else self.desired_state
 
     @property
     def is_ready(self) -> bool:

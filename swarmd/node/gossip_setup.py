@@ -45,6 +45,11 @@ def seeds(identity: Identity) -> list[Address]:
     return [join_address(host, GOSSIP_PORT) for host in hosts if host != identity.host]
 
 
+def is_live(gossip: Gossip, node_id: NodeID) -> bool:
+    """Whether gossip knows the node, and counts it as running."""
+    return (member := gossip.member(node_id)) is not None and member.is_live
+
+
 def list_dead(gossip: Gossip) -> list[NodeID]:
     """The nodes that gossip counts as dead."""
     return [NodeID(member.node_id) for member in gossip.members() if member.status is Status.DEAD]

@@ -21,8 +21,10 @@ class LivenessProbe:
         network: Network,
         identity: Callable[[], Identity],
         dead: Callable[[], Iterable[NodeID]],
+        is_alive: Callable[[NodeID], bool] = lambda _: False,
     ) -> None:
         self._network, self._identity, self.dead = network, identity, dead
+        self.is_alive = is_alive
 
     async def ask(self, node: Node) -> Answer:
         """See `Witness`."""

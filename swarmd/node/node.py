@@ -42,7 +42,7 @@ from swarmd.node.certificate_renewal import CertificateRenewal
 from swarmd.node.container_inventory import InventoryCache, InventorySource
 from swarmd.node.facts import current_facts
 from swarmd.node.faults import NodeFaults
-from swarmd.node.gossip_setup import list_dead, new_gossip, seeds
+from swarmd.node.gossip_setup import is_live, list_dead, new_gossip, seeds
 from swarmd.node.gossip_verdicts import Liveness
 from swarmd.node.identity_writer import IdentityWriter
 from swarmd.node.liveness_probe import LivenessProbe
@@ -171,8 +171,9 @@ class Node:
         await self.keeper.before_removal(container_id)
 
     def _new_role_watcher(self) -> RoleWatcher:
+        verdicts = partial(list_dead, self.gossip), partial(is_live, self.gossip)
         hooks = RoleWatcherHooks(
-            witness=LivenessProbe(self._ports.network, self._own, partial(list_dead, self.gossip)),
+            witness=LivenessProbe(self._ports.network, self._own, *verdicts),
             believes=self.trust.believes_member,
             announce=self._announce,
             usage=self.collector.current,

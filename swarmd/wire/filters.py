@@ -97,7 +97,7 @@ def task_matches(task: Task, spec: ServiceSpec, filters: Filters) -> bool:
         _begins(filters.get("id"), task.id)
         and _begins(filters.get("name"), task_name(task, spec.name))
         and has_labels(spec.labels, filters.get("label", ()))
-        and (not states or task.desired_state in states)
+        and (not states or task.shown_desired_state in states)
         and _equals(filters.get("runtime") or None, "container", "")
     )
 

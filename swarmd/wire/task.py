@@ -105,7 +105,7 @@ class TaskEncoder:
                 slot=task.shown_slot,
                 node_id=task.node_id,
                 status=_status(task.status, spec),
-                desired_state=task.desired_state.value,
+                desired_state=task.shown_desired_state.value,
                 networks_attachments=list(self._attachments(_places(task, spec))),
                 generic_resources=encoded(task.generic_resources)
                 if task.generic_resources

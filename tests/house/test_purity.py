@@ -60,7 +60,7 @@ IO = {
     "dataplane": "loop nameservers standalone stream withdrawal_delivery withdrawals",
     "deploy": "folder_scans folders up tar_streams volume_targets files project revision",
     "deploy.take_over": "plan",
-    "dispatcher": "down_checks logs server wakeups",
+    "dispatcher": "down_checks host_watch logs server wakeups",
     "dispatcher.control": "loop",
     "dispatcher.feed": "digest_loop",
     "dns": "forward probe server sockets standby",

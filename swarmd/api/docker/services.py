@@ -28,7 +28,7 @@ from swarmd.model.autoscale import policy_of, scaled
 from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
 from swarmd.model.networking.port_addresses import opened
-from swarmd.model.node import NodeState, PoolState
+from swarmd.model.node import PoolState
 from swarmd.model.routes import ROUTE
 from swarmd.model.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
@@ -447,7 +447,7 @@ def _serving(view: View, service: Service) -> ServiceCounts:
             continue
         running += task.is_running
         node = view.node(task.node_id)
-        wanted += node is not None and node.status.state is not NodeState.DOWN
+        wanted += node is not None and node.may_serve
     slots, share = view.scaled_spec(service).slots, canary_share(view, service)
     return ServiceCounts(
         running_tasks=running,

@@ -32,7 +32,7 @@ from swarmd.model.history import (
     TaskSummary,
 )
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.task import UNPLACED_STATES, TaskState
+from swarmd.model.task import UNPLACED_STATES, UNREACHABLE, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Kind, PatchTask, PutNode
 from swarmd.store.find import find_node, find_service, find_task
@@ -169,6 +169,7 @@ def _running(objects: Objects) -> Counter[str]:
         for subject, one in objects.values()
         if isinstance(one, TaskSummary)
         and one.state is TaskState.RUNNING
+        and one.error != UNREACHABLE
         and one.desired_state.rank < TaskState.SHUTDOWN.rank
     )
 

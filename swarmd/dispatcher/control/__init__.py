@@ -17,6 +17,7 @@ rebalance        moves tasks to nodes that have less than their share
 preempt          stops tasks of lower priority to make room
 homes            binds the slots of sticky services to nodes
 restart          replaces tasks that ended
+spared           keeps the tasks of a node that is down, while nothing can replace them
 stopping         stops, starts and restarts a service on a user's order
 update           rolling updates; decides whether a failed one pauses or rolls back
 canary           starts and stops the tasks that run beside the old version

@@ -21,6 +21,7 @@ from swarmd.dispatcher.control.restart import (
     replacement,
 )
 from swarmd.dispatcher.control.slots import Roster, Slot, alone, in_order, roster, running_count
+from swarmd.dispatcher.control.spared import find_successor
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step, update_config
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
@@ -89,6 +90,8 @@ def _least(spec: ServiceSpec, listed: Roster) -> _Least:
 def _is_moving(view: View, service: Service, slot: Slot) -> bool:
     """The next task is there already, or the old one is alone and to be followed."""
     if not (slot.wanted and have_one_spec(view, service, slot.wanted)):
+        return False
+    if any(find_successor(slot.wanted, task) for task in slot.wanted):
         return False
     return len(slot.wanted) > 1 or is_leaving(view, service, slot.wanted, slot.wanted[0])
 

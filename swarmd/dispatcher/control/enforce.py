@@ -17,6 +17,7 @@ import msgspec
 from swarmd.dispatcher.control.reasons import node_reason
 from swarmd.dispatcher.control.restart import replacement
 from swarmd.dispatcher.control.slots import key_of, roster
+from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.step import NOTHING, Portion, Step, Wake, earliest
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.dispatcher.scheduler.partners import lost_partner
@@ -158,9 +159,9 @@ def orphan(view: View, tasks: Collection[Task], now: Timestamp) -> Step:
     node_ids = dict.fromkeys(task.node_id for task in tasks)
     away = {node_id: view.node(node_id) for node_id in node_ids if is_away(view, node_id)}
     for task in [task for task in tasks if task.node_id in away]:
-        if task.is_terminal:
-            continue
         node = away[task.node_id]
+        if task.is_terminal or is_serving_unattended(view, task):
+            continue
         at, why = given_up(node, now)
         if at > now:
             wake = earliest(wake, at)

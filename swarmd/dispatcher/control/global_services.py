@@ -11,6 +11,7 @@ from collections.abc import Callable
 from swarmd.dispatcher.control.reasons import node_reason
 from swarmd.dispatcher.control.restart import is_given_up
 from swarmd.dispatcher.control.slots import Slot, in_version, new_task, removal, slots_of
+from swarmd.dispatcher.control.spared import is_spared
 from swarmd.dispatcher.control.step import Portion, Step
 from swarmd.dispatcher.control.versions import slot_version
 from swarmd.dispatcher.scheduler.constraints import matches, untolerated
@@ -47,7 +48,8 @@ def on_each_node(
         changes: list[Change] = []
         reason = _ELIGIBLE
         if not fits(spec, node):
-            changes, reason = _shut_down(slot), node_reason(view, node.id, Cause.CONSTRAINT_UNMET)
+            changes = _shut_down(view, service, slot)
+            reason = node_reason(view, node.id, Cause.CONSTRAINT_UNMET)
         elif _is_open(spec, node) and not is_filled(slot):
             task = new_task(view, service, now, node_id=node.id)
             changes = [PutTask(record=in_version(view, task, slot_version(view, service, None)))]
@@ -76,6 +78,7 @@ def _is_open(spec: ServiceSpec, node: Node) -> bool:
     return is_active and not untolerated(node.spec.labels, spec.labels)
 
 
-def _shut_down(slot: Slot | None) -> list[Change]:
+def _shut_down(view: View, service: Service, slot: Slot | None) -> list[Change]:
     wanted = slot.wanted if slot else ()
-    return [PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN) for task in wanted]
+    stopped = (task for task in wanted if not is_spared(view, service, wanted, task))
+    return [PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN) for task in stopped]

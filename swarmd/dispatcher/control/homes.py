@@ -6,6 +6,7 @@ import msgspec
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.control.slots import in_version, new_task
+from swarmd.dispatcher.control.spared import find_successor
 from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest, stop_grace
 from swarmd.dispatcher.scheduler.stateful import homes, label_of, old_copies
 from swarmd.model.cluster import BEGINNING
@@ -98,7 +99,7 @@ def placed_again(view: View, now: Timestamp) -> Iterator[Change]:
         for task in (
             view.tasks_of(service.id).values() if is_sticky(view.spec(service).labels) else ()
         ):
-            if task.is_active and task.node_id and not task.is_running:
+            if task.is_active and task.node_id and task.state is not TaskState.RUNNING:
                 yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason)
                 yield PutTask(record=successor(view, service, task, now), reason=reason)
 
@@ -108,11 +109,12 @@ def evict_slots(
 ) -> Iterator[Change]:
     """Replace the node's tasks of the slots with these home labels, which a user gave another node."""
     for service in view.services().values() if labels else ():
-        for task in view.tasks_of(service.id).values():
+        wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
+        for task in wanted:
             is_here = task.is_active and task.node_id == node.id
             if is_here and label_of(view, service, task.slot) in labels:
                 yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
-                if is_one_off(view.spec(service).labels):
+                if is_one_off(view.spec(service).labels) or find_successor(wanted, task):
                     continue
                 # It is held until the old task has stopped.
                 new = successor(view, service, task, now)

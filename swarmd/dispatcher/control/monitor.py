@@ -13,6 +13,7 @@ of a canary counts however late it comes.
 from collections.abc import Iterator, Sequence
 
 from swarmd.defaults import UPDATE_MONITOR
+from swarmd.dispatcher.control.enforce import is_away
 from swarmd.dispatcher.control.restart import is_last
 from swarmd.dispatcher.control.slots import Cleanliness, current_tasks
 from swarmd.dispatcher.control.step import Wake, restart_policy, update_config
@@ -142,8 +143,10 @@ class Monitor:
     @property
     def is_in_doubt(self) -> bool:
         """Whether a watched task is on a node that may have lost it without saying so yet."""
+        view = self._view
         placed = (task for task in self.tasks if task.is_active and task.takes_room)
-        return not all(is_confirmed(self._view, task) for task in placed)
+        # A spared task must not suspend the update's deadline until its node returns.
+        return not all(is_confirmed(view, task) or is_away(view, task.node_id) for task in placed)
 
 
 def find_pending_check(view: View, service: Service) -> CheckState | None:

@@ -1,12 +1,12 @@
 """The leader's decisions: a sequence of passes over the services affected by a change.
 
-    of a service:  orphan → enforce_options → renew → enforce → prove_before_canary → stop_canaries
-                   → drain → restart → replicated | global → update → prove → release_homes
-                   → end_unplaced → release → rebalance → reap
+    of a service:  orphan → enforce_options → remove_successors → renew → enforce
+                   → prove_before_canary → stop_canaries → drain → restart → replicated | global
+                   → update → prove → release_homes → end_unplaced → release → rebalance → reap
     of a job:      orphan → enforce_options → schedule → retire → expire → enforce → restart
                    → replicated | global job → prove → end_unplaced → release → reap
-    across:        allocate (networks, then services and tasks) → place → preempt → bind_homes
-                   → allocate (nodes) → unused revisions; dismiss_claims comes first
+    across:        allocate (networks, then services and tasks) → place → preempt → settle_spared
+                   → bind_homes → allocate (nodes) → unused revisions; dismiss_claims comes first
 
 A user's order puts `stop_tasks` and `start_tasks` first.  Stopped and one-off services skip most passes.
 
@@ -40,6 +40,7 @@ from swarmd.dispatcher.control.rebalance import rebalance
 from swarmd.dispatcher.control.replicated import replicated
 from swarmd.dispatcher.control.restart import end_unplaced, release, restart
 from swarmd.dispatcher.control.revisions import renew, unused
+from swarmd.dispatcher.control.spared import remove_successors, settle_spared
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Step, earliest
 from swarmd.dispatcher.control.stopping import start_tasks, stop_tasks
 from swarmd.dispatcher.control.update import update
@@ -153,7 +154,7 @@ def _row_of_mode(view: View, service: Service) -> tuple[Pass, ...]:
     match kind := view.spec(service).mode.kind:
         case ModeKind.REPLICATED:
             fill = (renew, enforce, prove_before_canary, stop_canaries, drain, restart, replicated)
-            return (*fill, update, prove, release_homes, *tidy, rebalance, reap)
+            return (remove_successors, *fill, update, prove, release_homes, *tidy, rebalance, reap)
         case ModeKind.GLOBAL:
             return (renew, enforce, restart, global_service, update, prove, *tidy, reap)
         case ModeKind.REPLICATED_JOB:
@@ -181,6 +182,7 @@ def _allocate_and_place(
     placed = draft.add(place(draft.after, service, now, most=CHANGE_TASKS, usage=usage or {}))
     if placed < CHANGE_TASKS:
         draft.add(preempt(draft.after, service, now))
+    draft.add(settle_spared(draft.after, service))
     draft.add(bind_homes(draft.after, service, now))
     for node_id in _newcomers(draft.after, service_id):
         draft.add(allocate_node(draft.after, node_id))

@@ -2,7 +2,7 @@
 
 The restart policy (condition, delay, attempts, window) applies to tasks that *end*.  A task lost
 with its node, or stopped by its engine or host, is replaced at once and does not count as an
-attempt.  The new task records when it may run (after the delay and the old task's end), and
+attempt; but see `spared`.  The new task records when it may run (after the delay and the old task's end), and
 `release` reads that.  Each task inherits its slot's attempts, so a new leader loses nothing.
 
 A restart keeps the slot's version while the service's current one is untried (`versions`).
@@ -27,6 +27,7 @@ from swarmd.dispatcher.control.slots import (
     new_task,
     roster,
 )
+from swarmd.dispatcher.control.spared import find_successor, is_spared
 from swarmd.dispatcher.control.step import (
     OLD_TASK_WAIT,
     STOP_MARGIN,
@@ -87,10 +88,30 @@ def restart(view: View, service: Service, now: Timestamp) -> Step:
                 ended.append(task)
         if not ended:
             continue
-        changes = _replacement(view, service, slot, ended, now)
+        changes = _spare(view, service, slot, ended[0], now)
+        if changes is None:
+            changes = list(_replacement(view, service, slot, ended, now))
+        if not changes:
+            continue
         if not portion.takes(changes, _reason(view, service, ended[0], now)):
             break
     return portion.step(wake)
+
+
+def _spare(
+    view: View, service: Service, slot: Slot, task: Task, now: Timestamp
+) -> list[Change] | None:
+    """The successor that a spared task still lacks; None if the task has to stop."""
+    if not is_spared(view, service, slot.wanted, task):
+        return None
+    if len(slot.wanted) > 1:
+        return [] if find_successor(slot.wanted, task) else None
+    successors: list[Change] = [
+        PutTask(record=msgspec.structs.replace(change.record, replaces=task.id))
+        for change in replacement(view, service, task, now)
+        if isinstance(change, PutTask)
+    ]
+    return successors if successors or view.nodes()[task.node_id].status.is_host_up else None
 
 
 def _reason(view: View, service: Service, task: Task, now: Timestamp) -> Reason:
@@ -112,6 +133,8 @@ def _replacement(
     is_new = clean.is_clean(ended[0])
     like = [task for task in slot.wanted if clean.is_clean(task) is is_new]
     yield from (PatchTask(id=t.id, desired_state=TaskState.SHUTDOWN) for t in ended if t in like)
+    if find_successor(slot.wanted, ended[0]):
+        return
     is_last_of_old = not is_new and slot_version(view, service, ended[0]) == service.task_version
     if ended[0] is like[0] and not (is_last_of_old and len(like) < len(slot.wanted)):
         yield from replacement(view, service, ended[0], now)

@@ -1,6 +1,6 @@
 """The parts of the data plane: from the committed state to what nodes must know of each object.
 
-Backends are wanted, ready tasks whose node is not down.  Endpoints are all tasks that may have a
+Backends are wanted, ready tasks whose node may serve.  Endpoints are all tasks that may have a
 container, so forwarding works before a task's name resolves and after it stops resolving.
 """
 
@@ -10,6 +10,7 @@ import msgspec
 
 from swarmd.defaults import TUNNEL_PORT
 from swarmd.dispatcher.assignments import is_assigned
+from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import canary_shares
 from swarmd.dispatcher.feed.targets import list_routed_ports
 from swarmd.model.autoscale import policy_of
@@ -34,11 +35,11 @@ from swarmd.model.networking.dataplane_delta import (
 )
 from swarmd.model.networking.port_addresses import addresses_of, port_addresses
 from swarmd.model.networking.standalone import StandaloneContainer
-from swarmd.model.node import Node, NodeDescription, NodeState
+from swarmd.model.node import Node, NodeDescription
 from swarmd.model.project import container_name
 from swarmd.model.routes import is_in_mesh
 from swarmd.model.service import Service
-from swarmd.model.settings import EARLY_NAMES, has_ipv6_vip, is_stateful, port_map
+from swarmd.model.settings import EARLY_NAMES, has_ipv6_vip, is_stateful, move_after, port_map
 from swarmd.model.task import Attachment, Task, task_name
 from swarmd.store.view import View
 from swarmd.wire.container import hostname_of
@@ -125,7 +126,7 @@ def early_parts(view: View, task: Task) -> Iterator[StandalonePart]:
     if not (has_early_names(view, task.service_id) and has_endpoint(task) and task.is_wanted):
         return
     service, node = view.services()[task.service_id], view.node(task.node_id)
-    if node is None or node.status.state is NodeState.DOWN:
+    if node is None or not node.may_serve:
         return
     spec, own_id = view.spec(service), ServiceID(task.id)
     for network in spec.task_template.networks:
@@ -148,7 +149,7 @@ def early_parts(view: View, task: Task) -> Iterator[StandalonePart]:
 def standalone_parts(view: View, container: StandaloneContainer) -> Iterator[StandalonePart]:
     """A standalone container in each of its networks; it has names there while it runs."""
     node = view.node(container.node_id)
-    is_serving = container.is_running and node is not None and node.status.state != NodeState.DOWN
+    is_serving = container.is_running and node is not None and node.may_serve
     for attachment in container.attachments:
         network_id, network = attachment.network_id, view.network(attachment.network_id)
         if network is None:
@@ -195,7 +196,7 @@ def is_serving(view: View, task: Task) -> bool:
     if not (task.is_ready and task.is_wanted):
         return False
     node = view.node(task.node_id)
-    return node is not None and node.status.state is not NodeState.DOWN
+    return node is not None and node.may_serve
 
 
 def _backends(view: View, service: Service, network_id: NetworkID) -> Iterator[BackendPart]:
@@ -342,6 +343,7 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
             port_map=port_map(spec.labels),
             has_ipv6_vip=has_ipv6_vip(spec.labels),
             routed_ports=routed if network.is_ingress else (),
+            has_lease=move_after(spec.labels) is not None,
         )
         yield ServicePart(
             id=service.id,
@@ -369,6 +371,7 @@ def backend(view: View, task: Task, network_id: NetworkID) -> Backend:
         names=(task_name(task, service.name), *filter(None, _own_names(view, task, network_id))),
         canary_share=canary_shares(view, service).get(task.spec_version),
         version=task.spec_version if network and network.is_ingress else 0,
+        is_fallback=is_serving_unattended(view, task),
     )
 
 

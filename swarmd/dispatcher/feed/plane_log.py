@@ -12,6 +12,7 @@ from typing import TypeVar
 import msgspec
 
 from swarmd.defaults import VXLAN_PORT
+from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import canary_shares
 from swarmd.dispatcher.feed.build import (
     StandalonePart,
@@ -73,6 +74,7 @@ class _Shown(msgspec.Struct, frozen=True, gc=False):
     backends: tuple[NetworkID, ...] = ()
     stack: str = ""
     canary_share: int | None = None
+    is_fallback: bool = False
 
 
 _NOWHERE = _Shown(ServiceID(""))
@@ -96,8 +98,8 @@ class PlaneLog:
         self._changes: deque[_Change] = deque()
         self._kept_bytes = 0
         self._nodes: dict[NodeID, PlaneNode] = {}
-        #: node → its addresses by network, and whether it is down
-        self._standing: dict[NodeID, tuple[Mapping[NetworkID, str], bool]] = {}
+        #: node → its addresses by network, and whether it and its host are down
+        self._standing: dict[NodeID, tuple[Mapping[NetworkID, str], tuple[bool, bool]]] = {}
         self._networks: dict[NetworkID, NetworkPart] = {}
         self._services: dict[ServiceID, Mapping[NetworkID, ServicePart]] = {}
         #: of the services that have canaries
@@ -213,13 +215,14 @@ class PlaneLog:
             self._nodes[node_id] = shown
         holds = {a.network_id: a.address for a in node.addresses} if node else {}
         is_down = node is None or node.status.state is NodeState.DOWN
-        held, was_down = self._standing.pop(node_id, ({}, is_down))
+        outage = is_down, node is None or not node.may_serve
+        held, last_outage = self._standing.pop(node_id, ({}, outage))
         if node is not None:
-            self._standing[node_id] = (holds, is_down)
+            self._standing[node_id] = (holds, outage)
         for network_id in dict.fromkeys((*held, *holds)):
             if held.get(network_id) != holds.get(network_id):
                 self._add(node_part(view, node_id, network_id, holds.get(network_id)))
-        if is_down is not was_down:
+        if outage != last_outage:
             for task_id in view.tasks_on(node_id):
                 self._task(view, task_id)
             for container in view.containers().values():
@@ -267,7 +270,8 @@ class PlaneLog:
         kept = old.endpoints if old.stack == new.stack or shown is None else ()
         for network_id in _differing(kept, new.endpoints):
             self._add(endpoint_part(view, task_id, network_id, task if shown else None))
-        again = new.backends if old.canary_share != new.canary_share else ()
+        is_same = (old.canary_share, old.is_fallback) == (new.canary_share, new.is_fallback)
+        again = () if is_same else new.backends
         for network_id in dict.fromkeys((*_differing(old.backends, new.backends), *again)):
             is_in = network_id in new.backends
             self._add(
@@ -303,8 +307,9 @@ class PlaneLog:
         if backends == endpoints:
             backends = endpoints  # one tuple for both
         share = self._shares.get(task.service_id, {}).get(task.spec_version)
+        is_fallback = is_serving_unattended(view, task)
         return _Shown(
-            task.service_id, endpoints, backends, stack_of(view, task), canary_share=share
+            task.service_id, endpoints, backends, stack_of(view, task), share, is_fallback
         )
 
     # ---- reading

@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import current_tasks, key_of
+from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import Condition, awaited_names, dependencies
@@ -135,6 +136,8 @@ def _is_met(
     view: View, other: Service, condition: Condition, since: Timestamp, *, is_current: bool
 ) -> bool:
     tasks = current_tasks(view, other) if is_current else list(view.tasks_of(other.id).values())
+    if any(is_serving_unattended(view, task) for task in tasks):
+        return True
     if condition is Condition.HEALTHY:
         return any(task.is_ready and is_up(view, task) for task in tasks)
     runs_later = view.spec(other).labels.get(SCHEDULE) or (other.job and other.job.awaits_run)

@@ -92,9 +92,16 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
             later = sorted(pending, key=lambda one: (one.slot, one.id))[1:]
             why = "waiting for the first task to choose the home"
             found = {task.id: why for task in later} | found
+    found |= {task.id: _IN_USE for task in pending if _is_needless(view, task)}
     if view.open_operations():
         found |= {task.id: why for task in pending if (why := _operation_wait(view, service, task))}
     return found
+
+
+def _is_needless(view: View, task: Task) -> bool:
+    """Whether it is the successor of a task whose node is back, which the next round removes."""
+    spared = view.task(task.replaces or "")
+    return spared is not None and spared.is_wanted and may_run(view, spared)
 
 
 def _operation_wait(view: View, service: Service, task: Task) -> str:

@@ -148,6 +148,8 @@ class Backend(Record, frozen=True, kw_only=True, gc=False):
     canary_share: int | None = None
     #: of its spec, which tells routes its port; only in the ingress network, and 0 from a leader of 0.3
     version: int = 0
+    #: its node is down, but the host answers: it gets connections only if no other backend can
+    is_fallback: bool = False
 
 
 class ServiceNetwork(Record, frozen=True, kw_only=True):
@@ -170,6 +172,10 @@ class ServiceNetwork(Record, frozen=True, kw_only=True):
     has_ipv6_vip: bool = False
     #: ports of the backends to which the nodes' proxies send requests; only in the ingress network
     routed_ports: tuple[int, ...] = ()
+    #: its slots move without a fence, so a backend whose daemon is silent may have a successor
+    has_lease: bool = False
+    #: backends that this node avoids, and whose own names still resolve; the leader sends none
+    avoided: tuple[Backend, ...] = ()
 
 
 class PlanePort(Record, frozen=True, kw_only=True, gc=False):

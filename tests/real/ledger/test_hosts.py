@@ -50,10 +50,42 @@ def disk_fills(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
 
 
 def engine_hangs(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
+    """The database serves although its node is down, and is not restarted afterwards."""
     place = find_database_host(shop)
+    repairs.callback(check_is_kept, shop, shop.swarm.settled("shop_db", 1)[0].container_id)
     with observer.fault(shop.swarm.host(place), needs_person=True):
         for process in find_processes(shop, place, "dockerd"):
             freeze(process, repairs)
+    check_serves_while_down(shop, place)
+
+
+def swarmd_stays_away(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
+    swarm, place = shop.swarm, find_database_host(shop)
+    repairs.callback(check_is_kept, shop, swarm.settled("shop_db", 1)[0].container_id)
+    with observer.fault(f"{swarm.host(place)}|managers", needs_person=True):
+        swarm.daemons[place].end(signal.SIGKILL)
+        repairs.callback(swarm.start, place)
+    check_serves_while_down(shop, place)
+
+
+def check_serves_while_down(shop: Shop, place: int) -> None:
+    swarm, other = shop.swarm, place % 3 + 1
+    swarm.eventually(
+        "the node is down", lambda: swarm.node_states(other)[swarm.host(place)] == "Down"
+    )
+    swarm.eventually(
+        "no order through the other hosts fails",
+        lambda: all(seen.order for seen in shop.load.next() if seen.place != place),
+    )
+    titles = [problem["Title"] for problem in swarm.get(other, "/swarmd/problems")]
+    assert any("cannot tell whether shop_db.1" in title for title in titles), titles
+
+
+def check_is_kept(shop: Shop, container_id: str) -> None:
+    swarm = shop.swarm
+    swarm.eventually("all nodes are back", lambda: set(swarm.node_states(1).values()) == {"Ready"})
+    swarm.settled("shop_web", 3)
+    assert swarm.settled("shop_db", 1)[0].container_id == container_id
 
 
 def overlay_is_blocked(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
@@ -83,6 +115,7 @@ CASES = (
     swarmd_crashes,
     disk_fills,
     engine_hangs,
+    swarmd_stays_away,
     overlay_is_blocked,
     host_dies_and_returns,
 )

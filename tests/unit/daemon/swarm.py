@@ -2,11 +2,16 @@
 
 import asyncio
 import json
+from collections.abc import Callable
+
+import pytest
 
 from swarmd.api.message import Request
 from swarmd.ca.tokens import join_token
+from swarmd.daemon import preflight
 from swarmd.engine.version import ApiVersion
 from swarmd.model.node import Node, Role
+from swarmd.ports import Engine, EngineInfo
 from swarmd.sim.loop import SimLoop
 from swarmd.sim.world import Machine, World
 from swarmd.wire.swarm import JoinRequest
@@ -63,6 +68,22 @@ class Swarm:
         self.world.fabric.cut = {
             way for other in others for way in ((other, machine.name), (machine.name, other))
         }
+
+    def restart_and_lose_engine(self, machine: Machine, lose: Callable[[], None]) -> None:
+        """Its next daemon passes the checks at its start, and then `lose` breaks the engine."""
+        reach = preflight.reach
+
+        async def reach_once(engine: Engine) -> EngineInfo:
+            info = await reach(engine)
+            lose()
+            return info
+
+        self.world.kill(machine)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(preflight, "reach", reach_once)
+            self.loop.call_soon(self.world.start, machine)
+            self.loop.run_until_complete(asyncio.sleep(1))
+        assert machine.node_id
 
     def nodes(self) -> list[Node]:
         """As the first host knows them."""

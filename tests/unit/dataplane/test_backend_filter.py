@@ -1,5 +1,6 @@
 """Who serves, as one node knows it: what gossip, other nodes and the agent take away."""
 
+import pytest
 from msgspec.structs import replace
 
 from swarmd.dataplane.backend_filter import BackendFilter
@@ -38,6 +39,42 @@ def test_a_dead_nodes_tasks_serve_no_more_and_do_again_when_it_lives() -> None:
     assert backends(known) == {WEB_1}
     known.live(TWO, is_alive=True)
     assert backends(known) == {WEB_1, WEB_2}
+
+
+@pytest.mark.parametrize(
+    ("dead", "fallbacks", "has_lease", "kept", "avoided"),
+    [
+        ((ONE, TWO), (), False, {WEB_1, WEB_2}, set()),
+        ((ONE, TWO), (), True, set(), set()),
+        ((TWO,), (), False, {WEB_1}, {WEB_2}),
+        ((TWO,), (), True, {WEB_1}, set()),
+        ((), (WEB_2,), False, {WEB_1}, {WEB_2}),
+        ((), (WEB_1, WEB_2), False, {WEB_1, WEB_2}, set()),
+        ((ONE,), (WEB_2,), False, {WEB_2}, {WEB_1}),
+    ],
+)
+def test_the_best_backends_stay_and_those_that_may_run_keep_their_names(
+    dead: tuple[NodeID, ...],
+    fallbacks: tuple[TaskID, ...],
+    has_lease: bool,
+    kept: set[TaskID],
+    avoided: set[TaskID],
+) -> None:
+    known, told = BackendFilter(THREE), plane()
+    (service,) = told.services
+    parts = tuple(
+        replace(
+            part,
+            has_lease=has_lease,
+            backends=tuple(replace(b, is_fallback=b.task_id in fallbacks) for b in part.backends),
+        )
+        for part in service.networks
+    )
+    known.take(replace(told, services=(replace(service, networks=parts),)))
+    for node_id in dead:
+        known.live(node_id, is_alive=False)
+    assert backends(known) == kept
+    assert {b.task_id for b in known.plane().services[0].networks[0].avoided} == avoided
 
 
 def test_tasks_of_a_node_whose_daemon_restarts_serve_if_no_others_do() -> None:

@@ -42,7 +42,7 @@ from swarmd.model.spec import (
     ServiceSpec,
     TaskSpec,
 )
-from swarmd.model.task import Task, TaskState, TaskStatus
+from swarmd.model.task import UNREACHABLE, Task, TaskState, TaskStatus
 from swarmd.store.apply import Touched, apply
 from swarmd.store.entry import (
     FEATURE_LEVEL,
@@ -278,7 +278,8 @@ class Cluster:
             node = self.tables.node(task.node_id)
             if node is None or node.status.state is NodeState.DOWN or task.is_terminal:
                 continue
-            state = next_state(task)
+            # An agent corrects the leader's mark when its session begins.
+            state = TaskState.RUNNING if task.status.err == UNREACHABLE else next_state(task)
             if state is not None:
                 self.set_status(task, state)
                 moved = True

@@ -63,6 +63,9 @@ class Gossip:
     def dead(self) -> Iterable[NodeID]:
         return self._dead
 
+    def is_alive(self, _node_id: NodeID) -> bool:
+        return False
+
     async def ask(self, _node: Node) -> Answer:
         return Answer.SILENT
 

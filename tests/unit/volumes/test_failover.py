@@ -191,6 +191,16 @@ def test_a_node_that_loses_its_engine_fails_over(story: Story) -> None:
     story.check_runs_on(story.other)
 
 
+@pytest.mark.parametrize("is_hanging", [False, True], ids=["down", "hung"])
+def test_a_node_that_restarts_without_its_engine_fails_over(story: Story, is_hanging: bool) -> None:
+    def lose_engine() -> None:
+        story.home.engine.stop(containers_die=True)
+        story.home.engine.is_hanging = is_hanging
+
+    story.scene.swarm.restart_and_lose_engine(story.home, lose_engine)
+    story.check_runs_on(story.other)
+
+
 def test_a_backup_of_other_data_is_not_restored(story: Story) -> None:
     first = story.scene.last("backup").backup
     story.back_up()

@@ -49,7 +49,7 @@ def started(wanted: ServiceSpec) -> tuple[Checked, dict[int, str]]:
 
 
 def test_a_slot_waits_for_its_node_and_then_for_its_old_task() -> None:
-    cluster, homes = started(sticky())
+    cluster, homes = started(sticky(more={MOVE_AFTER: "2h"}))  # else its task would be spared
     cluster.down(homes[2])
     cluster.pass_time(3600)
     assert places(cluster).keys() == {1, 3}

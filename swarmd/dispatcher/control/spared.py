@@ -1,0 +1,125 @@
+"""Spares a running task whose node is down, until its successor has a node.
+
+    the node goes down         `restart` adds a successor to the slot, and the task stays wanted
+    the successor is placed    the task is stopped in the same commit; usually that is the first one
+    the host does not answer   the task is marked unreachable, until its node reports on it again
+    the node returns           the successor is removed
+
+So the scheduler decides what cannot be replaced: a sticky slot, a task that is pinned, or one for
+which no node has room.  A task that gets no successor is spared only while its host answers.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.control.reasons import node_reason
+from swarmd.dispatcher.control.slots import Cleanliness, Slot, roster
+from swarmd.dispatcher.control.step import CHANGE_TASKS, Portion, Step
+from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.model.features import SPARED_LEVEL
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label, is_one_off, is_sticky, move_after
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.volumes import home_slot
+from swarmd.model.task import EXITED, UNREACHABLE, Task, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PatchTask, level_of
+from swarmd.store.view import View
+
+
+def is_spared(view: View, service: Service, wanted: Sequence[Task], task: Task) -> bool:
+    """Whether the task may stay although its node is down.  `wanted` are those of its slot."""
+    node, spec = view.node(task.node_id), view.spec(service)
+    if node is None or not _may_return(node) or level_of(view.cluster) < SPARED_LEVEL:
+        return False
+    if task.state is not TaskState.RUNNING or task.status.err == EXITED:
+        return False
+    if spec.runs_to_completion or is_one_off(spec.labels):
+        return False
+    is_followed = any(other.node_id for other in wanted if other.id != task.id)
+    if is_followed or not Cleanliness(view, service).is_clean(task):
+        return False
+    if spec.mode.kind.is_per_node:
+        return node.status.is_host_up and _is_only_node(view, spec, node)
+    return not is_sticky(spec.labels) or _is_home_without_lease(view, service, task, node)
+
+
+def _may_return(node: Node) -> bool:
+    is_given_up = node.status.has_left or node.spec.availability is Availability.DRAIN
+    return node.status.state is NodeState.DOWN and not is_given_up
+
+
+def _is_only_node(view: View, spec: ServiceSpec, node: Node) -> bool:
+    others = (other for other in view.nodes().values() if not other.is_invalid)
+    return matches(spec.constraints, node) and not any(
+        matches(spec.constraints, other) for other in others
+    )
+
+
+def _is_home_without_lease(view: View, service: Service, task: Task, node: Node) -> bool:
+    """A slot with a lease is about to move, which would lose the writes that it takes now."""
+    labels = view.spec(service).labels
+    label = home_label(*home_slot(labels, service.name, task.slot))
+    failover = view.failovers().get(label)
+    return label in node.spec.labels and not (move_after(labels) or (failover and failover.lease))
+
+
+def find_successor(wanted: Sequence[Task], task: Task) -> Task | None:
+    """The task that takes over from a wanted one if it gets a node."""
+    return next((other for other in wanted if other.replaces == task.id), None)
+
+
+def is_serving_unattended(view: View, task: Task) -> bool:
+    """Whether the task gets traffic although its node is down, and would not report its end."""
+    node = view.node(task.node_id)
+    return task.is_wanted and task.is_ready and node is not None and node.status.is_host_up
+
+
+def remove_successors(view: View, service: Service, _now: Timestamp) -> Step:
+    """Remove the successors of tasks whose node has returned."""
+    portion = Portion()
+    for _, task, successor in _list_successors(view, service):
+        node = view.node(task.node_id)
+        if node and not (task.is_terminal or successor.node_id or _is_down(view, node.id)):
+            removal = PatchTask(id=successor.id, desired_state=TaskState.REMOVE)
+            if not portion.takes([removal], Reason(Cause.NODE_RETURNED, node.hostname or node.id)):
+                break
+    return portion.step()
+
+
+def settle_spared(view: View, service: Service) -> list[Change]:
+    """After placement: stop the tasks whose successor has a node, and mark those on silent hosts."""
+    node_ids = {task.node_id for task in view.tasks_of(service.id).values() if task.is_wanted}
+    if not any(_is_down(view, node_id) for node_id in node_ids):
+        return []
+    stops, marks = [], []
+    for slot, task, successor in _list_successors(view, service):
+        reason = node_reason(view, task.node_id)
+        if successor.node_id:
+            stops.append(PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason))
+        elif (
+            task.is_running
+            and is_spared(view, service, slot.wanted, task)
+            and not view.nodes()[task.node_id].status.is_host_up
+        ):
+            status = replace(task.status, is_unready=True, err=UNREACHABLE)
+            marks.append(PatchTask(id=task.id, status=status, reason=reason))
+    return [*stops, *islice(marks, CHANGE_TASKS)]
+
+
+def _is_down(view: View, node_id: NodeID) -> bool:
+    node = view.node(node_id)
+    return node is not None and node.status.state is NodeState.DOWN
+
+
+def _list_successors(view: View, service: Service) -> Iterator[tuple[Slot, Task, Task]]:
+    """Each wanted task that has a successor: its slot, itself and the successor."""
+    for slot in roster(view, service).slots.values():
+        for task in slot.wanted[1:]:
+            if successor := find_successor(slot.wanted, task):
+                yield slot, task, successor
