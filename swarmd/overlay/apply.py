@@ -22,7 +22,7 @@ from swarmd.overlay.plan import NetworkWork, Removal, Work, plan
 from swarmd.overlay.routing import write_rules
 from swarmd.overlay.unlisted import conflict, unlisted_words
 from swarmd.overlay.veths import attach_lines
-from swarmd.ports import Engine, Kernel
+from swarmd.ports import Engine, EngineNetwork, Kernel
 
 log = logging.getLogger(__name__)
 
@@ -57,7 +57,11 @@ class Outcome(msgspec.Struct, frozen=True):
 
 async def observe(engine: Engine, kernel: Kernel) -> Observed:
     """Read the node's networks from the engine and the kernel.  Raises EngineError or OSError."""
-    networks = await engine.list_networks(NETWORK_LABEL)
+    return await observe_kernel(kernel, await engine.list_networks(NETWORK_LABEL))
+
+
+async def observe_kernel(kernel: Kernel, networks: Sequence[EngineNetwork] = ()) -> Observed:
+    """The same with networks that the engine has listed already.  Raises OSError."""
     return snapshot(
         [network for network in networks if NODE_LOCAL_LABEL not in network.labels],
         await kernel.list_links(),

@@ -4,13 +4,15 @@ A changed entry is replaced, never deleted first, so a MAC address that moves to
 reachable.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 
 import msgspec
 
+from swarmd.model.ids import NetworkID
 from swarmd.model.networking.dataplane import DataPlane, Endpoint, PlaneNetwork
 from swarmd.model.networking.dataplane_diff import is_same_but_tasks, narrowed
 from swarmd.model.networking.devices import mac_of, vxlan_name
+from swarmd.overlay.observed import Observed
 
 
 def forwarding_lines(
@@ -61,6 +63,17 @@ def moved(before: DataPlane, wanted: DataPlane) -> Moved | None:
         if old != new or then.nodes != now.nodes:
             neighbours += neighbour_lines(now, new, neighbours_of(then, old))
             forwarding += forwarding_lines(now, new, forwarding_of(then, old))
+    return Moved(tuple(neighbours), tuple(forwarding))
+
+
+def plan_entries(wanted: DataPlane, observed: Observed, network_ids: Container[NetworkID]) -> Moved:
+    """The lines that bring the entries of these networks up to date, where their ports exist."""
+    neighbours, forwarding = list[str](), list[str]()
+    for network in wanted.networks:
+        port = vxlan_name(network.vni)
+        if network.id in network_ids and port in observed.links:
+            neighbours += neighbour_lines(wanted, network, observed.neighbours.get(port, {}))
+            forwarding += forwarding_lines(wanted, network, observed.forwarding.get(port, {}))
     return Moved(tuple(neighbours), tuple(forwarding))
 
 

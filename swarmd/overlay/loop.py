@@ -17,16 +17,17 @@ from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.repairs import Pace, Repairs
 from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork
+from swarmd.model.networking.devices import NETWORK_LABEL
 from swarmd.model.networking.segments import by_segment, without_segment
-from swarmd.overlay.apply import Outcome, carry_out, look_at_host, observe
+from swarmd.overlay.apply import Outcome, carry_out, look_at_host, observe, observe_kernel
 from swarmd.overlay.attach import task_endpoint, task_networks
-from swarmd.overlay.entries import moved
+from swarmd.overlay.entries import moved, plan_entries
 from swarmd.overlay.host_ranges import Host, hidden, host_addresses, host_subnets
 from swarmd.overlay.plan import Work, mended, plan
 from swarmd.overlay.quirks import Quirks, quirks_of
 from swarmd.overlay.routing import write_rules
 from swarmd.overlay.tunnel import Tunnel
-from swarmd.ports import Engine, Kernel, Seconds
+from swarmd.ports import Engine, EngineNetwork, Kernel, Seconds
 from swarmd.wire.task_networks import TaskNetworks
 
 log = logging.getLogger(__name__)
@@ -35,6 +36,9 @@ log = logging.getLogger(__name__)
 PERIOD_S = 5.0
 #: Pause after a round that failed, or left what is still in use.
 AGAIN_S = 2.0
+#: While the engine takes longer than this to answer, entries are written without it.
+ENGINE_PATIENCE_S = 0.5
+_NO_ENTRIES = "could not write neighbour and forwarding entries"
 _WHO = "the swarm's networks"
 _EXPOSED = (
     "WARNING: new tasks in network {} wait for the nftables rules that keep other hosts out; "
@@ -192,24 +196,62 @@ class OverlayLoop:
         try:
             await self._kernel.entries(lines.neighbours, lines.forwarding)
         except OSError as error:
-            log.debug(
-                "could not write neighbour and forwarding entries", extra={"reason": str(error)}
-            )
+            log.debug(_NO_ENTRIES, extra={"reason": str(error)})
             return False
         self._kept = plane
         self._tell()
         return True
 
+    async def _ask_engine(self) -> tuple[Quirks, Sequence[EngineNetwork]]:
+        quirks = self._quirks  # `resync` may forget them in the middle of the round
+        if quirks is None:
+            self._quirks = quirks = quirks_of(await self._engine.info())
+        return quirks, await self._engine.list_networks(NETWORK_LABEL)
+
+    async def _await_engine(self) -> tuple[Quirks, Sequence[EngineNetwork]]:
+        """While the engine hangs or fails, its containers may run on, and must reach new tasks."""
+        answered = asyncio.Event()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._write_entries_until(answered))
+            try:
+                return await self._ask_engine()
+            except EngineError as error:
+                failure = error  # the group would wrap it
+            finally:
+                answered.set()
+        await self._write_entries()
+        raise failure
+
+    async def _write_entries_until(self, answered: asyncio.Event) -> None:
+        written = self._kept
+        while not answered.is_set():
+            try:
+                async with asyncio.timeout(ENGINE_PATIENCE_S):
+                    await answered.wait()
+            except TimeoutError:
+                if self._plane is not written:
+                    written = await self._write_entries()
+
+    async def _write_entries(self) -> DataPlane | None:
+        """Update the entries of the standing networks; return the plane that they now follow."""
+        plane = self._plane
+        assert plane is not None
+        try:
+            lines = plan_entries(plane, await observe_kernel(self._kernel), self._standing)
+            await self._kernel.entries(lines.neighbours, lines.forwarding)
+        except OSError as error:
+            log.debug(_NO_ENTRIES, extra={"reason": str(error)})
+            return None
+        return plane
+
     async def _round(self, plane: DataPlane) -> Seconds:
         """One look and what follows from it; the pause before the next."""
         pause_s, began = AGAIN_S, asyncio.get_running_loop().time()
         try:
-            # `resync` may forget them in the middle of the round.
-            quirks = self._quirks
-            if quirks is None:
-                self._quirks = quirks = quirks_of(await self._engine.info())
+            quirks, networks = await self._await_engine()
+            plane = self._plane or plane
             started = {task.pid for task in self._tasks}
-            observed = await observe(self._engine, self._kernel)
+            observed = await observe_kernel(self._kernel, networks)
             if await self.tunnel.follow(plane, observed.links):
                 observed = await observe(self._engine, self._kernel)
             observed = msgspec.structs.replace(observed, tunnel_problem=self.tunnel.problem)

@@ -136,7 +136,8 @@ def _is_met(
     view: View, other: Service, condition: Condition, since: Timestamp, *, is_current: bool
 ) -> bool:
     tasks = current_tasks(view, other) if is_current else list(view.tasks_of(other.id).values())
-    if any(is_serving_unattended(view, task) for task in tasks):
+    # A silent node would not learn the new task's address.
+    if any(is_serving_unattended(view, t) and not view.contact.is_silent(t.node_id) for t in tasks):
         return True
     if condition is Condition.HEALTHY:
         return any(task.is_ready and is_up(view, task) for task in tasks)

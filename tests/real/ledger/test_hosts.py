@@ -58,6 +58,15 @@ def engine_hangs(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
             freeze(process, repairs)
     check_serves_while_down(shop, place)
 
+    def has_moved_replica() -> bool:
+        problems = shop.swarm.get(place % 3 + 1, "/swarmd/problems")
+        tasks = shop.swarm.running("shop_web", by=place % 3 + 1)
+        is_lacking = any("shop_web has" in problem["Title"] for problem in problems)
+        return sum(task.place != place for task in tasks) == 3 and not is_lacking
+
+    shop.swarm.eventually("the app's new replica reaches the database", has_moved_replica)
+    shop.swarm.eventually("no order fails", lambda: all(seen.order for seen in shop.load.next(45)))
+
 
 def swarmd_stays_away(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
     swarm, place = shop.swarm, find_database_host(shop)

@@ -5,7 +5,9 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from swarmd.model.networking.devices import engine_name
 from swarmd.model.node import NodeState, Role
+from swarmd.model.settings import DEPENDS_ON
 from swarmd.ports import Container
 from swarmd.sim.fakes.packets import Wire, ask, published, virtual
 from swarmd.sim.world import Machine
@@ -61,7 +63,7 @@ class Story:
         ingress = next(network for network in view.networks().values() if network.is_ingress)
         kernel, wire = self.client.host.kernel, Wire(self.world.machines)
         (app,) = self.list_containers(self.client, "app.")
-        (source,) = (address for name, address in app.addresses.items() if back.id in name)
+        source = app.addresses[engine_name(back.id)]
         resolver = view.nodes()[self.client.node_id].address_in(back.id)
         if ask(kernel, resolver, source, "db") is None:  # a container's first query is held
             self.user.wait(1)
@@ -165,6 +167,22 @@ def test_it_serves_throughout(story: Story, fault: Callable[[Story], None]) -> N
     story.repair()
     story.check_paths(ALL_PATHS, 30)
     story.check_is_untouched()
+
+
+@pytest.mark.parametrize("fault", [hang_engine, stop_engine_with_live_containers])
+def test_without_its_engine_it_answers_a_new_client_that_depends_on_it(
+    story: Story, fault: Callable[[Story], None]
+) -> None:
+    fault(story)
+    story.user.wait(70)
+    flags = f"--constraint node.hostname=={story.client.name} --label {DEPENDS_ON}=db"
+    story.run(f"{CREATE} --name late {flags} busybox")
+    story.user.wait(5)
+    (late,) = story.list_containers(story.client, "late.")
+    view = story.managers[0].daemon.view()
+    back = view.networks()[view.id_by_name("network", "back")]
+    address = late.addresses[engine_name(back.id)]
+    assert Wire(story.world.machines).bridged(story.home, back, address) == late
 
 
 @pytest.mark.parametrize("story", [{"flags": "--constraint node.hostname==h2"}], indirect=True)
