@@ -42,7 +42,7 @@ from swarmd.overlay.entries import (
     neighbours_of,
 )
 from swarmd.sim.fakes.kernel import applied
-from tests.planes import HostTables, keeping, without
+from tests.planes import HostTables, without
 from tests.unit.dns.test_zone import answers
 
 pytestmark = pytest.mark.parametrize("seed", range(4))
@@ -244,13 +244,23 @@ def test_the_same_tasks_serve(seed, search_cost, monkeypatch):
     def is_gone(backend):
         if backend.node_id == "n0":
             return backend.task_id not in here
-        return backend.node_id in dead or backend.task_id in withdrawn
+        return backend.task_id in withdrawn
+
+    def rank(backend):
+        return 2 if backend.node_id in dead else int(backend.node_id in unreached)
+
+    def choose_best(part):
+        best = min(map(rank, part.backends), default=0)
+        return replace(
+            part,
+            backends=tuple(b for b in part.backends if rank(b) == best),
+            avoided=tuple(b for b in part.backends if rank(b) > best),
+        )
 
     def expected(plane):
-        def reached(part):
-            return tuple(b for b in part.backends if b.node_id not in unreached) or part.backends
-
-        return keeping(without(plane, is_gone), reached)
+        left = without(plane, is_gone)
+        services = (replace(s, networks=tuple(map(choose_best, s.networks))) for s in left.services)
+        return replace(left, services=tuple(services))
 
     for plane in planes(draw):
         serving.take(plane)
