@@ -13,6 +13,7 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.daemon.daemon import Daemon
 from swarmd.errors import BadRequestError, NotManagerError, UnavailableError
 from swarmd.health.doctor import swarm_findings
+from swarmd.manager.recovery import SETTLED
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.node import NodeState, Role
 from swarmd.model.spec import SECOND
@@ -44,7 +45,7 @@ def last_session(machine: Machine) -> SessionMessage:
     return machine.daemon.node.session
 
 
-async def back_as_worker(swarm: Swarm, machine: Machine) -> None:
+async def back_as_worker(swarm: Swarm, machine: Machine, within_s: float = WITHIN_S) -> None:
     """It has heard of everything, and takes part."""
 
     def is_back() -> bool:
@@ -54,7 +55,7 @@ async def back_as_worker(swarm: Swarm, machine: Machine) -> None:
         is_worker = daemon.node.identity.role is Role.WORKER and not daemon.node.identity.raft_id
         return is_worker and swarm.node(machine).status.state is NodeState.READY
 
-    assert await swarm.world.until(is_back, WITHIN_S), (machine.name, swarm.node(machine))
+    assert await swarm.world.until(is_back, within_s), (machine.name, swarm.node(machine))
 
 
 def test_the_survivor_goes_on_and_the_others_come_back_as_workers(swarm: Swarm) -> None:
@@ -126,7 +127,8 @@ def test_of_two_survivors_that_begin_anew_the_later_one_counts(
         world.fabric.cut = set()
         swarm.first = second
         for machine in (first, third):
-            await back_as_worker(swarm, machine)
+            # They may refuse it as a demoted manager until it has renewed its certificate.
+            await back_as_worker(swarm, machine, SETTLED / 1e9 + 5)
         assert managers(swarm) == [second.host.address]
 
     swarm.loop.run_until_complete(story())
