@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from random import Random
 
 from swarmd.model.container_options import LIVE, READY, options_of
-from swarmd.model.task import NOT_LIVE, Task, TaskState
+from swarmd.model.task import EXITED, NOT_LIVE, UNREACHABLE, Task, TaskState
 from swarmd.ports.task_probes import ProbeRequest
 from swarmd.sim.fakes.engine_state import BROKEN, EngineState, fate_of
 from swarmd.store.apply import Touched
@@ -52,7 +52,8 @@ class Servers:
         here, answered = status.container.container_id, self._answered
         if task.is_running and (here, _READY_PORT, True) not in answered:
             return f"task {task.id} runs, but has never been ready"
-        if status.is_unready and (here, _READY_PORT, False) not in answered:
+        is_of_probe = status.err not in (UNREACHABLE, EXITED)
+        if status.is_unready and is_of_probe and (here, _READY_PORT, False) not in answered:
             return f"task {task.id} is not ready, but its probe has never failed"
         is_killed = task.state is TaskState.FAILED and status.err.startswith(NOT_LIVE)
         if is_killed and (here, _LIVE_PORT, False) not in answered:
