@@ -143,14 +143,15 @@ def _differs(view: View, service: Service, wish: ServiceWish) -> str:
 def _misplaced(view: View, task: Task) -> str:
     """A task that is wanted where it may not be; paused nodes keep what they have.
 
-    What it was made with counts: an update may have no room to go on.
+    What it was made with counts too: an update may have no room to go on.
     """
     node = view.node(task.node_id)
     if node is None or node.spec.availability is Availability.PAUSE:
         return ""
     if node.spec.availability is Availability.DRAIN:
         return f"task {task.id} is wanted on {node.hostname}, which drains"
-    if not may_be_on(view.spec_of(task), node):
+    specs = view.spec_of(task), view.spec(view.services()[task.service_id])
+    if not any(may_be_on(spec, node) for spec in specs):
         return f"task {task.id} is wanted on {node.hostname}, against the constraints"
     return ""
 
