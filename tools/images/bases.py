@@ -40,7 +40,7 @@ exec "$@"
 def python() -> Image:
     """Python 3 with gunicorn and psycopg2."""
     packages = ("gunicorn", "python3-psycopg2")
-    recipe = debian.Recipe("python", packages, "gunicorn|python3.*", _compile)
+    recipe = debian.Recipe("python", packages, "gunicorn|python3.*", compile_python)
     return Image((_busybox(), debian.layer(recipe)), {"Env": [_PATH], "Cmd": ["python3"]})
 
 
@@ -74,7 +74,7 @@ def _busybox() -> Layer:
     return Layer.of_tar(busybox_tar())
 
 
-def _compile(root: Path) -> None:
+def compile_python(root: Path) -> None:
     """Without byte code, each start of a container would compile what it imports."""
     folders = [f"/{path.relative_to(root)}" for path in root.glob("usr/lib/python3*")]
     compileall = ("-m", "compileall", "-q", "--invalidation-mode", "unchecked-hash")

@@ -21,6 +21,7 @@ from tools.images.oci import Layer
 from tools.lab.shell import LabError
 
 CACHE = Path(__file__).parents[2] / ".images"
+_APT_SUITE = Path(__file__).parents[1] / "apt-suite"
 #: Perl serves the packages' scripts, LLVM and Z3 PostgreSQL's optional compiler.
 _LIBRARY = re.compile(r"(?!lib(perl|llvm|z3|c-bin|c-l10n|pam-modules)|.*-perl$)(lib|zlib).*")
 _UNUSED = ("usr/share/doc", "usr/share/man", "usr/share/locale", "usr/lib/*/gconv")
@@ -35,12 +36,15 @@ class Recipe(NamedTuple):
     taken: str
     #: changes the unpacked tree
     finish: Callable[[Path], None]
+    #: a release of Debian, if not this machine's
+    suite: str = ""
 
 
 def layer(recipe: Recipe) -> Layer:
     """From the cache, unless the recipe, this module or the machine's release has changed.  Raises LabError."""
     texts = (Path(__file__).read_text(), Path("/etc/os-release").read_text())
-    described = (*texts, recipe.packages, recipe.taken, inspect.getsource(recipe.finish))
+    chosen = (recipe.suite, recipe.packages, recipe.taken)
+    described = (*texts, *chosen, inspect.getsource(recipe.finish))
     key = hashlib.sha256(repr(described).encode()).hexdigest()[:12]
     packed, diff_id = (CACHE / f"{recipe.name}-{key}.{end}" for end in ("tar.gz", "id"))
     CACHE.mkdir(exist_ok=True)
@@ -95,7 +99,8 @@ def _download(recipe: Recipe, folder: Path) -> list[Path]:
         f"Dir::Cache={folder}",
         "APT::Sandbox::User=root",
     )
-    apt = ("apt-get", "-q", *(f"-o{option}" for option in options))
+    program = (_APT_SUITE, folder, recipe.suite) if recipe.suite else ("apt-get", "-q")
+    apt = (*program, *(f"-o{option}" for option in options))
     run(*apt, "update")
     plan = run(*apt, "install", "--simulate", "--no-install-recommends", *recipe.packages)
     names = re.findall(r"^Inst (\S+)", plan, re.MULTILINE)
