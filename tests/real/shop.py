@@ -82,7 +82,7 @@ class Shop:
             "PORT": str(PORT),
             "DUMP_SCHEDULE": "* * * * *",
         }
-        self._push(bases.postgres(), "postgres:debian")
+        self.push_image(bases.postgres(), "postgres:debian")
         login = swarm.docker_command(1, "login", "-u", USER, "--password-stdin", registry)
         subprocess.run(
             login, input=PASSWORD.encode(), env=self.environment, capture_output=True, check=True
@@ -107,9 +107,10 @@ class Shop:
             User="nobody",
             Cmd=[*_ENV.get(fault, ()), "gunicorn", _APPS.get(fault, "web:application")],
         )
-        self._push(image, f"shop:{version}")
+        self.push_image(image, f"shop:{version}")
 
-    def _push(self, image: oci.Image, name: str) -> None:
+    def push_image(self, image: oci.Image, name: str) -> None:
+        """Upload any image as `REPOSITORY:TAG`."""
         connection = http.client.HTTPSConnection(self.registry, timeout=60, context=self._trust)
         with contextlib.closing(connection), outside(self.swarm) as thread:
             thread.submit(oci.push, image, name, connection, f"{USER}:{PASSWORD}").result()
