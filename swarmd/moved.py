@@ -368,6 +368,8 @@ OLD_NAMES = {
     "net.rtnetlink": "linux.rtnetlink",
     "net.table_writer": "linux.table_writer",
     "net.thread": "linux.thread",
+    "node.node:LOOK_S": "node.address_watch:LOOK_S",
+    "node.node:STAYS_S": "node.address_watch:STAYS_S",
     "notify": "health.notify",
     "notify.addresses": "health.notify.addresses",
     "notify.incidents": "health.notify.incidents",

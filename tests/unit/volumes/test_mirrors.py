@@ -10,7 +10,10 @@ from swarmd.model.settings import home_label
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Phase
 from swarmd.sim.fakes.engine_state import POOL_PATH
+from swarmd.sim.workloads.client import answer
 from swarmd.sim.world import Machine
+from swarmd.volumes.mirrors.plan import Round, accept_round
+from swarmd.volumes.mirrors.streams import RefusedError, Source, fetch_snapshot
 from tests.advice import terminal
 from tests.unit.volumes.scene import DUMPS, Scene
 from tests.unit.volumes.story import UPDATE, Story
@@ -383,3 +386,15 @@ def test_new_slots_get_homes_with_a_pool(story: MirrorStory) -> None:
     story.user.wait(20)
     tasks = story.scene.view.tasks_on(story.home.node_id).values()
     assert sorted(task.slot for task in tasks if task.is_running) == [1, 2, 3]
+
+
+def test_only_its_target_gets_a_snapshot_or_reports_a_round(story: MirrorStory) -> None:
+    story.await_copy(story.other)
+    mirror, stranger = story.mirror, story.scene.managers[0]
+    node = stranger.daemon.node
+    source = Source("db.1", mirror.run, mirror.source, mirror.source_address, mirror.volumes)
+    with pytest.raises(RefusedError, match="has not told it of this copy"):
+        story.complete(answer(stranger, fetch_snapshot(node._ports, node.peers, source, print)))
+    report, view = Round(id=mirror.id, run=mirror.run, problem="a lie"), story.scene.view
+    assert not accept_round(view, stranger.node_id, report, view.time)
+    assert accept_round(view, story.other.node_id, report, view.time)
