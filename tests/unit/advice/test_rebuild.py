@@ -89,7 +89,9 @@ class Blog:
     def prune(self) -> None:
         earlier = self.find_last(Action.PRUNE)
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(schedule, "_needs_prune", lambda *_: True)
+            patch.setattr(
+                schedule, "_needs_prune", lambda *_: self.find_last(Action.PRUNE) == earlier
+            )
             self.user.wait_until(lambda: self._has_ended(Action.PRUNE, earlier), 200)
         self.user.wait(10)
         assert self.find_last(Action.PRUNE).phase is Phase.DONE
