@@ -27,7 +27,7 @@ pool = LazyGroup(
 
 _FILE_COST = (
     "The file's space is taken from the engine's disk now. In it, a database's commits take about "
-    "twice as long; a device of its own costs less."
+    "three times as long, so prefer a device of its own."
 )
 _size_option = click.option(
     "--size", type=Parsed("bytes", size_bytes), help='Of the pool\'s file ("20G")'
