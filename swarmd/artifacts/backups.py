@@ -71,8 +71,8 @@ class Artifacts:
         self._listing_lock = asyncio.Lock()
         #: Each restic takes about 100 MiB.
         self._readers = asyncio.Semaphore(2)
-        self.handlers: dict[str, Handler] = {
-            methods.SEND_FOLDER: self._send_folder,
+        self.handlers: dict[str, Handler] = {methods.SEND_FOLDER: self._send_folder}
+        self.manager_handlers: dict[str, Handler] = {
             methods.RESTORE_FOLDER: self._answer_restore_folder,
             methods.RESTORE_IMAGE: self._answer_restore_image,
         }

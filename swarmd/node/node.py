@@ -347,7 +347,7 @@ class Node:
         }
         if self.manager is None:
             return own.get(method)
-        own[methods.DISCOVER] = self._hooks.api.discover
+        own |= {methods.DISCOVER: self._hooks.api.discover, **self._artifacts.manager_handlers}
         return own.get(method) or self.manager.handlers.get(method)
 
     async def _export(self) -> bytes:
