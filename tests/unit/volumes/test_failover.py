@@ -163,6 +163,15 @@ def test_a_failed_restore_is_tried_again_and_a_cancelled_one_is_not(story: Story
     story.check_runs_on(story.home)
 
 
+def test_a_restore_warns_when_the_last_backup_is_damaged(story: Story) -> None:
+    story.back_up()
+    story.back_up()
+    manager, restore = story.scene.managers[0], "swarmd volume restore --dry-run db.1"
+    assert not story.user.run(manager, restore).err
+    story.world.storage.unreadable.add(story.scene.last("backup").backup.id)
+    assert "is damaged or missing" in story.user.run(manager, restore).err
+
+
 def test_a_failed_failover_can_be_cancelled(story: Story) -> None:
     story.world.storage.is_reachable = False
     story.lose(story.home)

@@ -94,8 +94,23 @@ def restore(session: Session, args: list[str], /, *, at: str, node: str, **how: 
         raise PreconditionError(one_line(hint))
     if len(slots := sorted({one["Slot"] for one in backups})) > 1:
         raise InvalidArgumentError(f"{args[0]} has backups of {', '.join(slots)}: name one of them")
-    request = _restoring(chosen_backup(backups, at, args[0]), node)
+    request = _restoring(_choose_backup(client, backups, at, args[0]), node)
     carry_out(client, [request | ({"Action": "trial"} if is_trial else {})], **how)
+
+
+def _choose_backup(client: Client, backups: Sequence[Json], at: str, slot: str) -> Json:
+    """Choose by `--at`, and warn if the swarm has made a later backup than the newest in the list."""
+    chosen = chosen_backup(backups, at, slot)
+    for operation in () if at else client.get(OPERATIONS)["Operations"]:
+        is_own = (operation["Action"], operation["Slot"]) == ("backup", chosen["Slot"])
+        last = operation.get("Backup") if is_own else None
+        if last and last["Time"] > chosen["Time"] and last["ID"] != chosen["ID"]:
+            warning = (
+                f"WARNING: the last backup of {chosen['Slot']}, of {local_time(last['Time'])} "
+                f"({last['ID'][:8]}), is damaged or missing in the repository. An older one is taken."
+            )
+            click.echo(one_line(warning), err=True)
+    return chosen
 
 
 def explain_shared_home(client: Client, slot: str) -> str:
@@ -178,7 +193,7 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
 
 def _choose_lost_backup(client: Client, slot: str, at: str) -> Json:
     if backups := client.list("/swarmd/backups", {"of": slot}):
-        return chosen_backup(backups, at, slot)
+        return _choose_backup(client, backups, at, slot)
     raise PreconditionError(
         f"{slot} has no backup in the swarm's repository. "
         f"`swarmd service explain {slot.rpartition('.')[0]}` shows what is left to do"
