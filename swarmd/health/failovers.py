@@ -106,10 +106,12 @@ def _describe_lost_writes(record: Failover, writes: LostWrites, node: Node) -> P
     host, volumes = name_of(node), ", ".join(writes.volumes)
     state = "is down" if node.status.state is NodeState.DOWN else "is back"
     start = _format_time(writes.copied_at) if writes.copied_at else "the time of its backup"
-    if writes.fenced_at:
-        event, end = "has failed over", f"{_format_time(writes.fenced_at)} at the latest"
-    else:
-        event, end = "was restored on another node", "its task stopped"
+    event = "was restored on another node" if writes.is_manual else "has failed over"
+    end = (
+        f"{_format_time(writes.fenced_at)} at the latest"
+        if writes.fenced_at
+        else "its task stopped"
+    )
     return Problem(
         key=f"lost-writes/{record.id}/{writes.down_at}",
         topic=Topic.LOST_DATA,

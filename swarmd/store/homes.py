@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from swarmd.model.cluster import to_logical_time
+from swarmd.model.cluster import BEGINNING, to_logical_time
 from swarmd.model.features import HOME_CHANGES_LEVEL
 from swarmd.model.node import Node
 from swarmd.model.settings import home_service
@@ -77,6 +77,12 @@ def overruled(view: View, now: Timestamp) -> Iterator[Node]:
         if made := {label: lost for label, at in claims(node).items() if at < _since(view, label)}:
             changes = merged(NO_CHANGES, {**node.home_changes, **made})
             yield msgspec.structs.replace(node, home_changes=changes)
+
+
+def is_down_since_restore(view: View, node: Node) -> bool:
+    """Whether a node that is down has been so since the swarm's last restore or recovery."""
+    restored_at = view.cluster.restored_at if view.cluster else 0
+    return bool(restored_at) and node.status.since < restored_at + BEGINNING
 
 
 def homes_of(view: View, label: str) -> list[Node]:

@@ -41,7 +41,7 @@ from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phas
 from swarmd.model.task import VACATED
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutFailover, PutOperation, level_of
-from swarmd.store.homes import homes_of
+from swarmd.store.homes import homes_of, is_down_since_restore
 from swarmd.store.losses import find_last_backup, find_mirror_copy
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
@@ -52,7 +52,6 @@ from swarmd.volumes.slots import (
     best_node,
     bound_slots,
     follows_schedule,
-    is_down_since_restore,
     name_of,
     refusal,
     sharers,
@@ -374,6 +373,7 @@ def record_lost_writes(view: View, restore: Operation) -> Iterator[Change]:
         # A node that was cut off only from the leader may have been mirrored until later.
         down_at=max(source.status.since, copied_at),
         fenced_at=fenced_at and max(fenced_at, copied_at),
+        is_manual=not restore.is_failover,
     )
     lost_writes = (*record.lost_writes, writes)
     yield PutFailover(record=replace(record, node_id=NO_NODE, lease=None, lost_writes=lost_writes))

@@ -1,5 +1,6 @@
 """A node fetches the images of a slot that is moving to it, or that may fail over to it."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec.structs import replace
@@ -13,6 +14,7 @@ from swarmd.ports import Seconds
 
 #: Somebody may prune an image that no container uses.  Each attempt may cost a registry's quota.
 _CHECK_INTERVAL_S: Seconds = 600.0
+_PULL_TIMEOUT_S: Seconds = 1200.0
 
 #: Returns why the node lacks the image, or "".  Raises SwarmError.
 PrePull = Callable[[Pull], Awaitable[str]]
@@ -50,7 +52,10 @@ class StandbyImages:
             await self._bell.wait(_CHECK_INTERVAL_S)
             images = [[_skip_if_present(pull) for pull in pulls] for pulls in self._images]
             try:
-                self.problem = await fetch_images(self._pre_pull, images)
+                async with asyncio.timeout(_PULL_TIMEOUT_S):
+                    self.problem = await fetch_images(self._pre_pull, images)
+            except TimeoutError:
+                self.problem = f"its images did not arrive in {_PULL_TIMEOUT_S / 60:.0f} minutes"
             except SwarmError as error:
                 self.problem = str(error)
 

@@ -30,6 +30,7 @@ from swarmd.model.node import NodeState, Role
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_one_off, min_running
+from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import Action, Mode, Operation, Phase
 from swarmd.model.storage.volumes import old_copy_label
 from swarmd.model.task import Task, TaskState, ending
@@ -51,7 +52,14 @@ from swarmd.volumes import scratch
 from swarmd.volumes.archive_requests import check_unmounted
 from swarmd.volumes.failover import record_lost_writes
 from swarmd.volumes.mirrors.plan import restart_mirror
-from swarmd.volumes.requests import WaitError, planned, queued, sharer_names, volumes_for
+from swarmd.volumes.requests import (
+    HomeServingError,
+    WaitError,
+    planned,
+    queued,
+    sharer_names,
+    volumes_for,
+)
 from swarmd.volumes.slots import (
     absence,
     find_slot,
@@ -69,6 +77,8 @@ HOLD_LIMIT = HOUR
 _PHASE_LIMIT, _START_LIMIT = 24 * HOUR, HOUR // 4
 #: The longest that a dump's command, which may hang, keeps the operations of other services waiting.
 _COMMAND_WAIT_LIMIT = HOUR // 60
+#: Longer than the leader takes to notice a silent host.  A later silence may be a reboot that mends it.
+_SILENCE_WAIT_LIMIT = 15 * SECOND
 _ORDER = list(Action)
 _MAX_RETRIES = 3
 replace = msgspec.structs.replace
@@ -162,7 +172,7 @@ def _begun(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
             raise _wait_behind(operation, other)
     if not operation.service:
         return replace(operation, node_id=leader, mode=Mode.DUMP, ahead=(Phase.ONLINE,))
-    operation = planned(view, operation)
+    operation = _plan(view, operation, now)
     if operation.mode is Mode.STOPPED and not operation.is_unmounted:
         service, _ = find_slot(view, operation.subject)
         if why := _shortage(view, operation, service):
@@ -180,6 +190,18 @@ def _begun(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
         if is_near and other.service and (is_alike or not operation.is_requested):
             raise _wait_behind(operation, other)
     return replace(operation, ahead=_phases(operation))
+
+
+def _plan(view: View, operation: Operation, now: Timestamp) -> Operation:
+    try:
+        return planned(view, operation)
+    except HomeServingError as error:
+        if now - operation.queued_at < _SILENCE_WAIT_LIMIT:
+            raise
+        raise PreconditionError(
+            f"{error}: bring its swarmd and engine back, which keeps all data. If that host is "
+            "beyond repair, switch it off, and try again"
+        ) from error
 
 
 def _wait_behind(operation: Operation, other: Operation) -> WaitError:

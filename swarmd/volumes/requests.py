@@ -33,6 +33,7 @@ from swarmd.model.storage.operation import (
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.find import find_node
+from swarmd.store.homes import is_down_since_restore
 from swarmd.store.losses import find_mirror_copy
 from swarmd.store.view import View
 from swarmd.volumes import archive_requests, scratch
@@ -42,7 +43,6 @@ from swarmd.volumes.slots import (
     best_node,
     find_slot,
     homes_of,
-    is_down_since_restore,
     is_home_serving,
     list_dumped_volumes,
     name_of,
@@ -122,7 +122,7 @@ def requested(view: View, request: Request, run: str, now: Timestamp) -> Operati
     try:
         planned(view, operation)
     except WaitError:
-        if not request.if_lost:  # that one waits for a node to join, or for its host to go off
+        if not request.if_lost:  # that one waits for a node to join, or briefly for a silent host
             raise
     return operation
 
@@ -200,6 +200,10 @@ def _backup(request: Request, slot: int) -> Backup:
 
 class WaitError(PreconditionError):
     """The operation cannot begin now.  If it is queued already, it waits."""
+
+
+class HomeServingError(WaitError):
+    """The slot still serves clients at a home that was called lost, or has only just gone silent."""
 
 
 def planned(view: View, operation: Operation) -> Operation:
@@ -329,9 +333,8 @@ def _check_lost(view: View, restore: Operation, service: Service, home: Node) ->
         raise PreconditionError(f"{name} is back with the data of {subject}")
     # In a rebuilt swarm, a new host may answer at the old one's address.
     if is_home_serving(view, service, restore.slot) and not is_down_since_restore(view, home):
-        raise WaitError(
-            f"the host {name} answers, and {subject} still gets its traffic there: bring its swarmd "
-            "and engine back, which keeps all data. The restore begins only if that host goes off"
+        raise HomeServingError(
+            f"the host {name} answers, and {subject} still gets its traffic there"
         )
 
 

@@ -13,7 +13,6 @@ from swarmd.dispatcher.scheduler.stateful import find_project_homes
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
 from swarmd.explain.differences import volumes_of
 from swarmd.model.autoscale import scaled
-from swarmd.model.cluster import BEGINNING
 from swarmd.model.container_options import options_of
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import TaskID
@@ -167,12 +166,6 @@ def is_home_serving(view: View, service: Service, slot: int) -> bool:
         for member, number in slots_at_home(view, service, slot)
         for task in tasks_in(view, member, number)
     )
-
-
-def is_down_since_restore(view: View, node: Node) -> bool:
-    """Whether a node that is down has been so since the swarm's last restore or recovery."""
-    restored_at = view.cluster.restored_at if view.cluster else 0
-    return bool(restored_at) and node.status.since < restored_at + BEGINNING
 
 
 def volume_mounts(spec: ServiceSpec) -> Iterator[tuple[Mount, Volume]]:

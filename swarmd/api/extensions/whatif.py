@@ -21,7 +21,7 @@ from swarmd.explain.host_failure import HostFailure, count_voters, mark_down, pr
 from swarmd.lib.golang import duration_text
 from swarmd.model.ids import NodeID, id_from
 from swarmd.model.node import Availability, Node, NodeState, NodeStatus
-from swarmd.model.settings import autoscaled_hint, home_service, is_autoscaled
+from swarmd.model.settings import autoscaled_hint, home_label, home_service, is_autoscaled
 from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
@@ -122,6 +122,9 @@ def _describe_failovers(view: View, now: Timestamp) -> Iterator[tuple[Slot, str]
                 f"{service.name}.{slot} would be pending for {duration_text(outlook.delay)}, and "
                 f"then fail over to its {outlook.backup.kind}."
             )
+            mirror = view.mirrors().get(home_label(service.name, slot))
+            if outlook.backup.is_mirror and mirror and mirror.image_problem:
+                text += " It would start only if that node can fetch its image by then."
             yield (service.name, slot), text
 
 

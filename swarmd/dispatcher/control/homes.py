@@ -9,7 +9,6 @@ from swarmd.dispatcher.control.slots import in_version, new_task
 from swarmd.dispatcher.control.spared import find_successor
 from swarmd.dispatcher.control.step import NOTHING, Step, Wake, earliest, stop_grace
 from swarmd.dispatcher.scheduler.stateful import homes, label_of, old_copies
-from swarmd.model.cluster import BEGINNING
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.reason import Cause, Reason
@@ -23,7 +22,7 @@ from swarmd.model.storage.volumes import OLD_COPY, old_copy_label
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
-from swarmd.store.homes import homes_of, overruled, relabelled, whereabouts
+from swarmd.store.homes import homes_of, is_down_since_restore, overruled, relabelled, whereabouts
 from swarmd.store.losses import record_loss, record_new_home
 from swarmd.store.view import View
 from swarmd.wire.container import volume_name
@@ -204,8 +203,7 @@ def _awaits_restore(view: View, service: Service, task: Task, home: Node) -> boo
     )
     if restore and (not restore.has_ended or restore.queued_at > home.status.since):
         return True
-    begun_at = view.cluster.restored_at if view.cluster else 0
-    return bool(backup and backup.backup and begun_at and home.status.since < begun_at + BEGINNING)
+    return bool(backup and backup.backup and is_down_since_restore(view, home))
 
 
 def _labelled(

@@ -18,6 +18,8 @@ class LostWrites(Record, frozen=True, kw_only=True):
     down_at: Timestamp
     #: a node that was only cut off may have taken writes until then; 0 if it had no fence
     fenced_at: Timestamp
+    #: a user has asked for the restore
+    is_manual: bool = False
 
 
 class Failover(SlotRecord, frozen=True, kw_only=True):

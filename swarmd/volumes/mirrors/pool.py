@@ -23,7 +23,7 @@ from swarmd.model.storage.pool import (
     parse_tree,
     split_volume_path,
 )
-from swarmd.model.storage.volumes import MIRROR
+from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR
 from swarmd.ports import Seconds, Volume
 from swarmd.ports.bundle import Ports
 from swarmd.ports.pool import Pool, PoolInfo
@@ -211,7 +211,8 @@ def describe_removed_volumes(
     return (
         f"volume {', '.join(sorted(removed))} was removed, and only its mirror has the data: "
         f"`swarmd volume restore --mirror {mirror.subject}` sets the slot back to that copy. Only if "
-        f"the data is no longer wanted, remove the label {MIRROR} until the task has started"
+        f"the data is no longer wanted, remove the labels {MIRROR} and {FAILOVER_MAX_LOSS} "
+        "until the task has started"
     )
 
 

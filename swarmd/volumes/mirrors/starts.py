@@ -50,8 +50,9 @@ class TaskStarts:
         wait_s = _SESSION_WAIT_S if mirror_interval(local.spec.labels) else 0
         mirror = await self._keeper.find_mirror(subject, wait_s)
         async with self._keeper.rearranging:
-            if mirror and not self._keeper.is_busy(subject):
+            if mirror:
                 await self._check_volumes(local, mirror)
+            if mirror and not self._keeper.is_busy(subject):
                 await self._adopt(local, subject)
             await self._pass_owners(local)
             self._starting[local.task.id] += 1

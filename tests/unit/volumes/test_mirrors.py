@@ -121,16 +121,18 @@ def test_a_long_grace_period_delays_a_fail_over_only_with_move_after(story: Mirr
         assert f"has been down for {delay}" in story.run("swarmd service explain db")
 
 
+@pytest.mark.parametrize("registry", ["refuses", "is silent"])
 def test_the_mirror_keeps_the_image_so_that_a_fail_over_needs_no_registry(
-    story: MirrorStory,
+    story: MirrorStory, registry: str
 ) -> None:
     story.await_copy(story.other)
     engine = story.other.engine
     assert engine.images
     engine.images.clear()
-    usual, engine.pulling = engine.pulling, "refuses"
-    story.user.wait(620)
-    assert "db.1 could not start on its mirror: on h3: image" in story.read_problems()
+    usual, engine.pulling = engine.pulling, registry
+    story.user.wait(620 if registry == "refuses" else 1820)
+    assert "db.1 could not start on its mirror: on h3: " in story.read_problems()
+    assert "only if that node can fetch its image" in story.run("swarmd whatif --down h2")
     engine.pulling = usual
     story.user.wait(620)
     assert story.read_problems() == ""
@@ -289,11 +291,12 @@ def test_writes_of_a_spared_task_are_named_before_and_after_a_restore(story: Mir
     story.world.kill(story.home, power=False)
     story.user.wait(120)
     assert "its task still takes writes, which a restore would lose" in story.read_problems()
-    story.run("swarmd volume restore --lost --detach")
-    story.user.wait(30)
-    assert "db.1 still gets its traffic there" in story.run("swarmd volume ps")
+    refusal = story.user.refused(story.scene.managers[0], "swarmd volume restore --lost")
+    assert "db.1 still gets its traffic there: bring its swarmd" in refusal
+    story.world.kill(story.home, power=True)  # the reboot that is to mend it
+    story.user.wait(120)
     story.revive(story.home)
-    assert "h2 is back with the data" in story.scene.last("restore").problem
+    story.check_runs_on(story.home)
     story.lose(story.home)
     story.run("swarmd volume restore --lost")
     story.check_runs_on(story.other)
@@ -302,6 +305,14 @@ def test_writes_of_a_spared_task_are_named_before_and_after_a_restore(story: Mir
     assert "old copy, has lost writes" in story.run("swarmd volume ls")
     story.user.follow(story.scene.managers[0], story.read_problems())
     assert story.read_problems() == ""
+
+
+@given(labels=LABELS | {"swarmd.move-after": "10m"})
+def test_a_restore_by_hand_is_not_called_a_fail_over(story: MirrorStory) -> None:
+    story.await_copy(story.other)
+    story.lose(story.home)
+    story.run("swarmd volume restore --lost")
+    assert "db.1 was restored on another node" in story.read_problems()
 
 
 @pytest.mark.parametrize("is_wanted", [True, False])
