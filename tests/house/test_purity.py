@@ -105,7 +105,7 @@ IO = {
     "sim.workloads": "application bad_releases client data fleet jobs operators outages payloads releases rivals tenant visitors workload",
     "store": "store",
     "usage": "collector",
-    "volumes": "archives catalog local loop report runner transfer",
+    "volumes": "archives catalog images local loop report runner transfer",
     "volumes.mirrors": "keeper pool streams",
     "volumes.take_over": "installation runner",
 }

@@ -172,6 +172,13 @@ def test_a_restore_warns_when_the_last_backup_is_damaged(story: Story) -> None:
     assert "is damaged or missing" in story.user.run(manager, restore).err
 
 
+def test_a_restore_by_hand_is_not_called_a_fail_over(story: Story) -> None:
+    story.back_up()
+    story.lose(story.home)
+    story.run("swarmd volume restore --lost")
+    assert "db.1 was restored on another node" in story.read_problems()
+
+
 def test_a_failed_failover_can_be_cancelled(story: Story) -> None:
     story.world.storage.is_reachable = False
     story.lose(story.home)

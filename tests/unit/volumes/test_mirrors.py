@@ -307,14 +307,6 @@ def test_writes_of_a_spared_task_are_named_before_and_after_a_restore(story: Mir
     assert story.read_problems() == ""
 
 
-@given(labels=LABELS | {"swarmd.move-after": "10m"})
-def test_a_restore_by_hand_is_not_called_a_fail_over(story: MirrorStory) -> None:
-    story.await_copy(story.other)
-    story.lose(story.home)
-    story.run("swarmd volume restore --lost")
-    assert "db.1 was restored on another node" in story.read_problems()
-
-
 @pytest.mark.parametrize("is_wanted", [True, False])
 def test_no_task_starts_empty_beside_the_copy_of_a_pruned_volume(
     story: MirrorStory, is_wanted: bool
