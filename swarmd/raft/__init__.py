@@ -1,14 +1,18 @@
-"""Consensus on bytes, on pysyncobj; knows no model.
+"""Raft consensus on opaque bytes, built on pysyncobj; it does not know the data model.
 
-What others use is in `interface` (the `Raft` and `StateMachine` protocols, `RaftConfig`, `Status`,
-the errors), `identity` (bootstrap, join, wipe) and `member` (the one real `Raft`).
+Other packages use `interface` (the `Raft` and `StateMachine` protocols, `RaftConfig`, `Status`, the
+errors), `identity` (bootstrap, join, wipe) and `member` (which implements `Raft`).
+
+A *turn* is one iteration of a member's loop.  An *image* is a serialized snapshot, and its *head*
+is its metadata.  To *seal* is to encrypt and authenticate.  D1, D2 and so on are defects of
+pysyncobj, listed in `tests/unit/raft`; "paper" and "diss." are the sources that `guard` names.
 
     interface          what callers see
     member             loop: the turn, and the calls of the interface (I/O)
     status             what a member reports about itself and its peers
     links              connections and their frames (I/O)
     identity           a disk's Raft id: bootstrap, join, wipe (I/O)
-    recovery           a disk that begins a cluster anew (I/O)
+    recovery           forces a new cluster, or restores one (I/O)
     core               one member without I/O: everything below, put together
     guard              the filter that every message passes, out and in
     prevote_readindex  pre-votes and reads
@@ -17,17 +21,17 @@ the errors), `identity` (bootstrap, join, wipe) and `member` (the one real `Raft
     syncobj            the one importer of pysyncobj
     translate          converts its dictionaries to typed calls and back
     pinned             refuses any other version of its source
-    messages           what members say to each other
+    messages           the wire messages
     records            the log in memory, and its changes as records
     journal            records in sealed batches in segments: the format
-    journalfile        the same on a disk (I/O)
+    journalfile        the journal on a disk (I/O)
     snapshot           a snapshot as bytes
     transfers          snapshot transfers to followers
-    snapshotfile       the same on a disk (I/O)
-    reconcile          log against snapshot, after a start
+    snapshotfile       snapshots on a disk (I/O)
+    reconcile          reconciles log and snapshot at startup
     storage            journal and snapshot together, and their order (I/O)
-    snapshotter        takes and brings snapshots, beside the turns (I/O)
+    snapshotter        writes and loads snapshots in the background (I/O)
     waiting            callers that wait for a turn
-    seal               keys of segments
+    seal               encryption of the files
     keys               keys stored outside the log, so they can be destroyed (I/O)
 """

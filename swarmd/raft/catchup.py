@@ -10,6 +10,8 @@ from swarmd.raft.interface import RaftID
 
 
 class _Round:
+    """One replication round, which ends when the learner has entry `target`."""
+
     def __init__(self, target: int, began_at: Seconds) -> None:
         self.target, self.began_at = target, began_at
         self.is_quick = False
@@ -19,7 +21,7 @@ class CatchUp:
     """The leader's record of each learner's replication rounds."""
 
     def __init__(self, patience_s: Seconds) -> None:
-        self._patience_s = patience_s
+        self._round_timeout_s = patience_s
         self._rounds: dict[RaftID, _Round] = {}
 
     def reset(self) -> None:
@@ -32,10 +34,10 @@ class CatchUp:
         if current is None:
             self._rounds[learner] = _Round(last, now)
         elif match >= current.target:
-            finished = _Round(last, now)
-            finished.is_quick = now - current.began_at < self._patience_s
-            self._rounds[learner] = finished
-        elif now - current.began_at >= self._patience_s:
+            next_round = _Round(last, now)
+            next_round.is_quick = now - current.began_at < self._round_timeout_s
+            self._rounds[learner] = next_round
+        elif now - current.began_at >= self._round_timeout_s:
             current.is_quick = False
 
     def is_caught_up(self, learner: RaftID) -> bool:

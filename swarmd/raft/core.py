@@ -1,8 +1,8 @@
 """One member without I/O: pysyncobj, guard, log and snapshots put together.
 
-Driven by hand, one turn after the other: `receive` what has come, `tick`, send `take_early`, make
+The caller drives it in turns: `receive` the incoming messages, `tick`, send `take_early`, make
 `log.take` durable, send `take_late`.  The same core runs under asyncio (`member.py`) and in the
-seeded simulator (`tests/sim/raft`).  Nothing may touch it between `tick` and the durable log.
+seeded simulator (`tests/sim/raft`).  Nothing may change it between `tick` and the log's sync.
 
 In the tick in which a lone voter elects itself, pysyncobj counts its first entry before the sync.
 That entry is empty, everything before it was read from the disk, and no message or result leaves
@@ -47,14 +47,14 @@ _REGULAR = bytes((REGULAR,))
 class CoreHooks(msgspec.Struct, frozen=True):
     """The callbacks that the driver provides to a core."""
 
-    #: a random number between two others
+    #: returns a random number within the given bounds
     uniform: Callable[[float, float], float]
-    #: bytes that wait in the connection to a peer
+    #: returns the number of bytes queued on the connection to a peer
     unsent_bytes: Callable[[RaftID], int]
 
 
 class Core:
-    """One member.  Its log is in agreement with its snapshot (`reconcile.reconcile`)."""
+    """A member's Raft state.  Its log must match its snapshot (`reconcile.reconcile`)."""
 
     def __init__(
         self,
@@ -67,17 +67,17 @@ class Core:
     ) -> None:
         self.me, self.log, self._machine, self._config = me, log, machine, config
         self._uniform = hooks.uniform
-        #: the newest snapshot and its way to others
-        self.transfers = Transfers(config, head, self._takes_bulk)
+        #: the newest snapshot and its transfers to peers
+        self.transfers = Transfers(config, head, self._can_send_bulk)
         self.guard = Guard(me, log, self.transfers, config, hooks.unsent_bytes)
         self._catch_up = CatchUp(config.election_min_s)
-        #: connected peers and what pysyncobj takes each for: "voter", "learner", "" (a stranger)
-        self._links: dict[RaftID, str] = {}
-        self._seen: Configuration | None = None
+        #: connected peers and their role in pysyncobj: "voter", "learner", or "" for a non-member
+        self._peer_roles: dict[RaftID, str] = {}
+        self._synced_configuration: Configuration | None = None
 
     def start(self, now: Seconds, image: bytes | None) -> None:
         """Start from the snapshot `image`, or from an empty state if it is None."""
-        self._enter(now)
+        self._set_clock(now)
         translator = Translator(self.guard, cache(Peer))
         self.guard.translator = translator
         self.syncobj = SyncObjAdapter(
@@ -88,10 +88,11 @@ class Core:
             self.syncobj.start_at(self.transfers.index)
             self._machine.install(self.transfers.index, slices(image))
 
-    def _takes_bulk(self, peer: RaftID) -> bool:
+    def _can_send_bulk(self, peer: RaftID) -> bool:
         return self.guard.takes_bulk(peer)
 
-    def _enter(self, now: Seconds) -> None:
+    def _set_clock(self, now: Seconds) -> None:
+        """Give the guard and pysyncobj this member's time and random source."""
         self.guard.now = now
         SyncObjAdapter.enter(now, self._uniform)
 
@@ -104,29 +105,29 @@ class Core:
 
     def link_up(self, now: Seconds, peer: RaftID) -> None:
         """Handle a new connection to a peer, member or not."""
-        self._enter(now)
+        self._set_clock(now)
         self.guard.connected(peer)
-        self._links[peer] = ""
-        self._classify()
+        self._peer_roles[peer] = ""
+        self._sync_peer_roles()
 
     def link_down(self, now: Seconds, peer: RaftID) -> None:
         """Handle the end of the connection to a peer."""
-        self._enter(now)
+        self._set_clock(now)
         self.guard.disconnected(peer)
-        self._take_down(peer, self._links.pop(peer, ""))
+        self._report_disconnect(peer, self._peer_roles.pop(peer, ""))
 
     def receive(self, now: Seconds, peer: RaftID, message: m.Message) -> None:
         """Handle a message from the current connection to `peer`."""
-        self._enter(now)
+        self._set_clock(now)
         self.guard.receive(peer, message)
-        self._reclassify()
+        self._sync_peer_roles_if_changed()
         self.guard.restore_withheld()
 
     def tick(self, now: Seconds) -> None:
         """Advance the timers and process the queued proposals."""
-        self._enter(now)
+        self._set_clock(now)
         self.syncobj.tick()
-        self._reclassify()
+        self._sync_peer_roles_if_changed()
         self.guard.restore_withheld()
         if self.syncobj.leads:
             self.guard.ask_again()
@@ -142,41 +143,42 @@ class Core:
         """Take the messages that may be sent only after this turn's log is durable."""
         return self.guard.take_late()
 
-    def _reclassify(self) -> None:
-        if self.configuration is not self._seen:
-            self._classify()
+    def _sync_peer_roles_if_changed(self) -> None:
+        if self.configuration is not self._synced_configuration:
+            self._sync_peer_roles()
 
-    def _classify(self) -> None:
-        """Bring pysyncobj's view of who is connected in line with links and configuration."""
-        self._seen = configuration = self.configuration
-        for peer, kind in list(self._links.items()):
+    def _sync_peer_roles(self) -> None:
+        """Tell pysyncobj which connected peers are now voters, learners or neither."""
+        self._synced_configuration = configuration = self.configuration
+        for peer, role in list(self._peer_roles.items()):
             if peer in configuration.voters:
-                wanted = "voter"
+                new_role = "voter"
             else:
-                wanted = "learner" if peer in configuration.learners else ""
-            if wanted == kind:
+                new_role = "learner" if peer in configuration.learners else ""
+            if new_role == role:
                 continue
-            self._take_down(peer, kind)
-            self._links[peer] = wanted
-            if wanted == "voter":
+            self._report_disconnect(peer, role)
+            self._peer_roles[peer] = new_role
+            if new_role == "voter":
                 self.syncobj.voter_up(peer)
-            elif wanted == "learner":
+            elif new_role == "learner":
                 self.syncobj.learner_up(peer)
 
-    def _take_down(self, peer: RaftID, kind: str) -> None:
-        if kind == "voter":
+    def _report_disconnect(self, peer: RaftID, role: str) -> None:
+        """Tell pysyncobj that the peer is no longer connected in this role."""
+        if role == "voter":
             self.syncobj.voter_down(peer)
-        elif kind == "learner":
+        elif role == "learner":
             self.syncobj.learner_down(peer)
 
     # ---- proposals --------------------------------------------------------------------------------
 
     def propose(self, command: bytes, done: Done) -> None:
         """Queue a command for the next tick.  Raises NotLeaderError, TooLargeError."""
-        self._demand_lead()
+        self._require_leader()
         if len(command) > self._config.max_command_bytes:
-            most = self._config.max_command_bytes
-            raise TooLargeError(f"a command of {len(command)} bytes; the limit is {most}")
+            limit = self._config.max_command_bytes
+            raise TooLargeError(f"a command of {len(command)} bytes; the limit is {limit}")
         self.syncobj.propose(_REGULAR + command, done)
 
     def change(self, change: Change, done: Done) -> None:
@@ -185,47 +187,50 @@ class Core:
         Raises NotLeaderError, NotFoundError, NotCaughtUpError, PreconditionError or
         ChangeInProgressError; `done` may still say that it was refused, for the last reason.
         """
-        self._demand_lead()
+        self._require_leader()
         if change.verb == "add" and not self._catch_up.is_caught_up(change.member):
             raise NotCaughtUpError(f"raft member {change.member} has not caught up yet")
         if change.verb == "rem":
-            self._demand_removable(change.member)
+            self._require_removable(change.member)
         if change.verb in ("add", "rem") and not self.may_change():
             raise ChangeInProgressError("another membership change is not finished yet")
         self.syncobj.propose(change.command(), done)
 
-    def _demand_lead(self) -> None:
+    def _require_leader(self) -> None:
         if not self.syncobj.leads:
             raise NotLeaderError(self.syncobj.leader)
 
-    def _demand_removable(self, member: RaftID) -> None:
+    def _require_removable(self, member: RaftID) -> None:
+        """Raise unless `member` is another voter, and a majority stays reachable without it."""
         if member == self.me:
             raise PreconditionError("the leader cannot remove itself: transfer leadership first")
         if member not in self.configuration.voters:
             raise NotFoundError("raft member", member)
-        rest = self.configuration.after(Change("rem", member))
-        reachable = [voter for voter in rest.voters if voter == self.me or voter in self._links]
-        if not rest.is_majority(reachable):
+        remaining = self.configuration.after(Change("rem", member))
+        reachable = [
+            voter for voter in remaining.voters if voter == self.me or voter in self._peer_roles
+        ]
+        if not remaining.is_majority(reachable):
             raise PreconditionError(
                 f"removing raft member {member} would leave {len(reachable)} of "
-                f"{len(rest.voters)} voters reachable, too few for a majority"
+                f"{len(remaining.voters)} voters reachable, too few for a majority"
             )
 
     def successor(self, to: RaftID | None) -> RaftID:
         """The voter to hand leadership to.  Raises NotLeaderError, NotFoundError, PreconditionError."""
-        self._demand_lead()
+        self._require_leader()
         others = [voter for voter in self.configuration.voters if voter != self.me]
         if to is not None:
             if to not in others:
                 raise NotFoundError("raft voter", to)
             return to
-        linked = [voter for voter in others if voter in self._links]
-        if not linked:
+        connected = [voter for voter in others if voter in self._peer_roles]
+        if not connected:
             raise PreconditionError("no other voter is reachable")
-        return max(linked, key=self.syncobj.match_index)
+        return max(connected, key=self.syncobj.match_index)
 
     def hand_over(self, to: RaftID) -> bool:
-        """Ask `to` to take over if it holds the whole log; False: not yet."""
+        """Ask `to` to take over leadership; return False if it still lacks entries."""
         if self.syncobj.match_index(to) != self.log.last_index:
             return False
         self.syncobj.hand_over(to)
@@ -234,15 +239,15 @@ class Core:
     # ---- reads: also between the steps of a turn -----------------------------------------------------
 
     def hear(self, peer: RaftID, message: m.Read | m.ReadOk) -> bool:
-        """See `Guard.hear`."""
+        """Handle a Read or ReadOk message; see `Guard.hear`."""
         return self.guard.hear(peer, message)
 
     def start_read(self) -> int | None:
-        """A linearizable read's id; None until we lead and have committed our first entry."""
+        """Start a linearizable read; return its id, or None until we have committed as leader."""
         return self.guard.start_read()
 
     def take_read(self, read: int) -> bool | None:
-        """True: read the state machine now.  False: leadership was lost.  None: ask again."""
+        """Poll a read: True if confirmed, False if leadership was lost, None while pending."""
         return self.guard.reads.take(
             read,
             term=self.syncobj.term if self.syncobj.leads else 0,
@@ -279,14 +284,14 @@ class Core:
         }
 
     def begin_snapshot(self) -> tuple[Head, Iterable[bytes]] | None:
-        """Head and slices of the state as it is now; None if there is nothing new to keep."""
+        """Return the head and slices of a new snapshot, or None if nothing new was applied."""
         index = self.syncobj.applied
         if index <= self.transfers.index or self.log.term_at(index - 1) is None:
             return None
         configuration = self.log.membership.at(index)
         head = Head(FORMAT, self.log.entry(index - 1), self.log.entry(index), configuration)
         parts = iter(self._machine.snapshot())
-        # Drawn at once, so that a generator has seen the state of this moment.
+        # Fetch the first slice at once, so that a generator captures the current state.
         first = list(itertools.islice(parts, 1))
         return head, itertools.chain(first, parts)
 
@@ -299,7 +304,7 @@ class Core:
         # Two entries stay at least: pysyncobj looks at both ends of the log (D16).
         self.log.deleteEntriesTo(max(0, head.index - self.log.first_index - 1 - keep_entries))
 
-    # ---- what pysyncobj asks -----------------------------------------------------------------------
+    # ---- hooks that pysyncobj calls --------------------------------------------------------------
 
     def apply(self, index: int, command: bytes) -> object:
         """Apply a committed command.  Raises only StateError, which stops the member.
@@ -319,7 +324,7 @@ class Core:
             return ApplyFailedError(f"the state machine failed at entry {index}: {error!r}")
 
     def may_campaign(self) -> bool:
-        """See `Guard.may_campaign`."""
+        """Return whether the pre-vote allows an election; see `Guard.may_campaign`."""
         return self.guard.may_campaign()
 
     def won_election(self) -> None:

@@ -1,4 +1,4 @@
-"""The guard: sees every message on its way out and in; stamps, corrects, answers or drops.
+"""Filters every Raft message, in both directions, to correct the defects of pysyncobj.
 
 pysyncobj's own exchange breaks its promises under delayed, doubled or stale messages, and under
 what a restart leaves behind.  Each rule here names the defect that it repairs (D-numbers are those
@@ -33,15 +33,15 @@ Post = tuple[RaftID, m.Message]
 
 
 class _PeerState:
-    """The numbers of one connection to one peer."""
+    """The sequence numbers of one connection to one peer."""
 
     def __init__(self) -> None:
         #: number of the peer's append that we are answering
-        self.answered = 0
-        #: our appends up to it were sent before we handled their last reset
+        self.last_append_number = 0
+        #: our appends up to this number were sent before we handled the peer's last reset
         self.reset_handled = 0
         #: the peer requested acknowledged entries up to this index again, and got the later ones
-        self.insisted = 0
+        self.ignored_reset_index = 0
 
 
 class Guard:
@@ -59,7 +59,7 @@ class Guard:
         unsent_bytes: Callable[[RaftID], int],
     ) -> None:
         self._me, self._log, self._transfers, self._config = me, log, transfers, config
-        #: set by the core before it drives anything
+        #: the current time; the core sets it before each call
         self.now: Seconds = 0.0
         #: appends and messages for reads, which may be sent at once
         self.early: list[Post] = []
@@ -67,23 +67,23 @@ class Guard:
         self.late: list[Post] = []
         self.canvass = Canvass(me, config.election_min_s)
         self.reads = Reads(me)
-        #: when voters were last asked for the sake of a read
-        self._asked_at: Seconds = 0.0
-        #: when a message of a present leader last came
+        #: when all voters were last asked to confirm a read
+        self._read_broadcast_at: Seconds = 0.0
+        #: when the last message from a current leader arrived
         self.leader_heard_at: Seconds = float("-inf")
-        #: by peer, since its connection began
+        #: the state of each peer's current connection
         self._peers: dict[RaftID, _PeerState] = {}
         #: number of the last append sent to a peer, over all connections
-        self._sent: dict[RaftID, int] = {}
+        self._last_sent_number: dict[RaftID, int] = {}
         #: (term, voter) counted since the last campaign
-        self._counted: dict[tuple[int, RaftID], None] = {}
+        self._counted_votes: dict[tuple[int, RaftID], None] = {}
         #: bytes handed to the connection of a peer and not yet taken by the kernel
         self.unsent_bytes = unsent_bytes
-        #: bulk in `early`, by peer
+        #: bytes of entries and snapshot pieces in `early`, by peer
         self._bulk_bytes: dict[RaftID, int] = {}
         #: first entry that was held back from a peer since the last `restore_withheld`
         self._withheld: dict[RaftID, int] = {}
-        #: what was encoded last, for the next peer that gets the same
+        #: the last encoded entries, cached for the next peer that gets the same ones
         self._encoded_key = (0, 0, 0)
         self._encoded = m.encode_entries([])
 
@@ -96,13 +96,13 @@ class Guard:
         self._peers.pop(peer, None)
         self._transfers.cancel(peer)
 
-    def _peer(self, peer: RaftID) -> _PeerState:
+    def _peer_state(self, peer: RaftID) -> _PeerState:
         return self._peers.setdefault(peer, _PeerState())
 
-    # ---- out ------------------------------------------------------------------------------------
+    # ---- outgoing messages -----------------------------------------------------------------------
 
     def post(self, to: RaftID, message: m.Message) -> None:
-        """Queue a message of our own."""
+        """Queue a message that the guard itself originates, to be sent after the sync."""
         self.late.append((to, message))
 
     def send_entries(
@@ -110,21 +110,24 @@ class Guard:
     ) -> None:
         """Queue entries in small appends, so that a heartbeat does not wait behind a backlog."""
         index, previous_term = previous
-        for part in _parts(entries, self._config.piece_bytes):
-            is_held = bool(part) and not self.takes_bulk(to)
-            if is_held:  # not queued without bound; the heartbeat goes nevertheless
-                self._hold_back(to, part[0][1])
-            number = self._sent[to] = self._sent.get(to, 0) + 1
-            raw = self._encode([] if is_held else part)
+        for part in _split_entries(entries, self._config.piece_bytes):
+            is_withheld = bool(part) and not self.takes_bulk(to)
+            if is_withheld:  # keep the send queue bounded, but still send the heartbeat
+                self._withhold(to, part[0][1])
+            number = self._last_sent_number[to] = self._last_sent_number.get(to, 0) + 1
+            raw = self._encode_cached([] if is_withheld else part)
             self.early.append((to, m.Append(term, index, previous_term, commit, number, raw)))
-            if is_held:
+            if is_withheld:
                 return
             if part:
                 index, previous_term = part[-1][1], part[-1][2]
                 self._bulk_bytes[to] = self._bulk_bytes.get(to, 0) + len(bytes(raw))
 
-    def _encode(self, part: list[Entry]) -> msgspec.Raw:
-        """Once for all peers: the last entry's index and term name all that is before it."""
+    def _encode_cached(self, part: list[Entry]) -> msgspec.Raw:
+        """Encode entries once for all peers.
+
+        The cache key is safe because an entry's index and term identify all entries before it.
+        """
         key = (part[0][1], part[-1][1], part[-1][2]) if part else (0, 0, 0)
         if key != self._encoded_key:
             self._encoded_key, self._encoded = key, m.encode_entries(part)
@@ -137,46 +140,49 @@ class Guard:
 
     def take_early(self) -> list[Post]:
         """Take the messages that may be sent before the journal is synced."""
-        posts, self.early = self.early, []
+        messages, self.early = self.early, []
         self._bulk_bytes.clear()
-        return posts
+        return messages
 
     def take_late(self) -> list[Post]:
         """Take the messages that may be sent once this turn's journal is synced."""
-        posts, self.late = self.late, []
-        return posts
+        messages, self.late = self.late, []
+        return messages
 
-    def _hold_back(self, to: RaftID, first: int) -> None:
-        """Let pysyncobj believe that everything is sent, or its loop would not end, until restored."""
+    def _withhold(self, to: RaftID, first: int) -> None:
+        """Postpone the entries from `first` on; `restore_withheld` schedules them again.
+
+        Until then pysyncobj must believe that they were sent, or its send loop would not end.
+        """
         self._withheld[to] = min(first, self._withheld.get(to, first))
         self.syncobj.set_next_index(to, self._log.last_index + 1)
 
     def restore_withheld(self) -> None:
         """Rewind pysyncobj's next indexes to the entries held back, which it counts as sent."""
         for peer, first in self._withheld.items():
-            following = self.syncobj.next_index(peer)
-            if following is not None and following > first:
+            next_index = self.syncobj.next_index(peer)
+            if next_index is not None and next_index > first:
                 self.syncobj.set_next_index(peer, first)
         self._withheld.clear()
 
     def send_piece(self, to: RaftID, term: int, piece: m.Piece | None, commit: int) -> None:
         """Queue a piece of a snapshot, numbered like an append."""
-        number = self._sent[to] = self._sent.get(to, 0) + 1
+        number = self._last_sent_number[to] = self._last_sent_number.get(to, 0) + 1
         self.early.append((to, m.Chunk(term, commit, number, piece)))
         if piece is not None:
             self._bulk_bytes[to] = self._bulk_bytes.get(to, 0) + len(piece.data)
             return
-        following = self.syncobj.next_index(to)
-        assert following is not None
-        self._hold_back(to, following)
+        next_index = self.syncobj.next_index(to)
+        assert next_index is not None
+        self._withhold(to, next_index)
 
     def send_ack(self, to: RaftID, next_index: int, *, success: bool, reset: bool) -> None:
         """Queue an acknowledgement with the term added: else a stale one would count (D4)."""
         syncobj = self.syncobj
         if reset:
-            # Back to what is certainly equal, the committed, not one entry per round trip (D7).
+            # Rewind to the commit index, which must match, not by one entry per round trip (D7).
             next_index = min(next_index, syncobj.commit + 1)
-        number = self._peer(to).answered
+        number = self._peer_state(to).last_append_number
         self.late.append((to, m.Ack(syncobj.term, number, next_index, success, reset)))
 
     def send_request_vote(self, to: RaftID, term: int, last: tuple[int, int]) -> None:
@@ -198,13 +204,13 @@ class Guard:
     def voters_changed(self) -> None:
         """Do nothing: `core.Core` compares the voters after every call."""
 
-    # ---- our own questions ------------------------------------------------------------------------
+    # ---- pre-votes and reads ---------------------------------------------------------------------
 
     def may_campaign(self) -> bool:
-        """True once a majority said that it would vote for us.  Asked at every tick (D10)."""
+        """Run a pre-vote; return True once a majority has granted it.  Called every tick (D10)."""
         syncobj, configuration = self.syncobj, self._log.membership.current
         if self._me not in configuration.voters:
-            return False  # D13: a joiner, or one that was removed
+            return False  # D13: we have not been added yet, or were removed
         others = syncobj.voters_but_me()
         if not others:
             return True
@@ -222,30 +228,30 @@ class Guard:
         if not syncobj.leads or syncobj.commit < syncobj.first_own_index():
             return None
         read = self.reads.ask(syncobj.term, syncobj.commit)
-        self._ask_voters(read)
+        self._request_read_confirmation(read)
         return read
 
-    def _ask_voters(self, read: int) -> None:
+    def _request_read_confirmation(self, read: int) -> None:
         """Ask all voters once a heartbeat, and in between only the majority that answered first."""
         peers, quickest = self.syncobj.voters_but_me(), self.reads.quickest
-        if self._are_all_due or not self._log.membership.current.is_majority(quickest):
-            self._asked_at = self.now
+        if self._is_read_broadcast_due or not self._log.membership.current.is_majority(quickest):
+            self._read_broadcast_at = self.now
         else:
             peers = [peer for peer in peers if peer in quickest]
         for peer in peers:
             self.early.append((peer, m.Read(self.syncobj.term, read)))
 
     @property
-    def _are_all_due(self) -> bool:
-        return self.now - self._asked_at >= self._config.heartbeat_s
+    def _is_read_broadcast_due(self) -> bool:
+        return self.now - self._read_broadcast_at >= self._config.heartbeat_s
 
     def ask_again(self) -> None:
         """Resend the pending read: it is lost if a link drops or a voter knows no leader yet."""
         read = self.reads.newest
-        if read is not None and self._are_all_due:
-            self._ask_voters(read)
+        if read is not None and self._is_read_broadcast_due:
+            self._request_read_confirmation(read)
 
-    # ---- in ---------------------------------------------------------------------------------------
+    # ---- incoming messages -----------------------------------------------------------------------
 
     def receive(self, peer: RaftID, message: m.Message) -> None:
         """Handle a message from the current connection to `peer`."""
@@ -281,13 +287,14 @@ class Guard:
         return True
 
     def _adopt_term(self, peer: RaftID, term: int) -> None:
-        """Any message with a higher term makes us a follower of it (paper §5.1).
+        """Step down to follower in a higher term that a message carried (paper §5.1).
 
         A vote request with an impossibly old log does exactly this in pysyncobj, and no more.
         """
         self.translator.deliver_request_vote(peer, term, (-1, -1))
 
     def _on_prevote(self, peer: RaftID, message: m.PreVote | m.PreVoteYes | m.Behind) -> None:
+        """Handle a pre-vote message.  Grant one only to an up-to-date log, with no live leader."""
         syncobj = self.syncobj
         if isinstance(message, m.PreVoteYes):
             self.canvass.heard(message.term, peer)
@@ -302,6 +309,7 @@ class Guard:
                 self.post(peer, m.PreVoteYes(message.term))
 
     def _on_election(self, peer: RaftID, message: m.RequestVote | m.Vote | m.TimeoutNow) -> None:
+        """Pass an election message to pysyncobj, but answer a stale candidate with our term."""
         if isinstance(message, m.TimeoutNow):
             self.translator.deliver_timeout_now(peer, message.term)
         elif isinstance(message, m.Vote):
@@ -313,18 +321,18 @@ class Guard:
             self.translator.deliver_request_vote(peer, message.term, last)
 
     def _on_vote(self, peer: RaftID, message: m.Vote) -> None:
-        """Pysyncobj counts messages, not voters (D8)."""
+        """Deliver each voter's vote only once: pysyncobj counts messages, not voters (D8)."""
         vote = (message.term, peer)
-        if vote in self._counted or peer not in self._log.membership.current.voters:
+        if vote in self._counted_votes or peer not in self._log.membership.current.voters:
             return
-        current = self.syncobj.term
-        self._counted = {old: None for old in self._counted if old[0] >= current}
-        self._counted[vote] = None
+        current_term = self.syncobj.term
+        self._counted_votes = {old: None for old in self._counted_votes if old[0] >= current_term}
+        self._counted_votes[vote] = None
         self.translator.deliver_vote(peer, message.term)
 
-    def _hear_leader(self, peer: RaftID, term: int, number: int) -> bool:
-        """Is this append of a present leader?  An earlier one is told that its term is over."""
-        self._peer(peer).answered = number
+    def _accept_leader_message(self, peer: RaftID, term: int, number: int) -> bool:
+        """Note an append and return True; if its term is stale, reject it and return False."""
+        self._peer_state(peer).last_append_number = number
         if term < self.syncobj.term:
             self.send_ack(peer, 0, success=False, reset=False)
             return False
@@ -332,7 +340,8 @@ class Guard:
         return True
 
     def _on_append(self, peer: RaftID, message: m.Append) -> None:
-        if not self._hear_leader(peer, message.term, message.number):
+        """Validate an append, and deliver only the entries that the log does not have yet."""
+        if not self._accept_leader_message(peer, message.term, message.number):
             return
         entries = m.decode_entries(message, self._config.max_command_bytes)
         if entries is None:
@@ -342,15 +351,15 @@ class Guard:
             # pysyncobj rejects it.
             self.translator.deliver_entries(peer, message.term, previous, entries, message.commit)
             return
-        # pysyncobj cuts everything behind prev_index, also what is equal, so a delayed message would
-        # cut entries that were acknowledged (D3; paper §5.3: only a conflict deletes).  Leave out
-        # what we hold.
-        held = 0
-        while held < len(entries) and log.term_at(entries[held][1]) == entries[held][2]:
-            held += 1
-        matched = previous[0] + held
-        if held == len(entries) and log.last_index > matched:
-            # Behind `matched` nothing is known to be the leader's.
+        # pysyncobj truncates everything after prev_index, even matching entries, so a delayed
+        # message would delete acknowledged ones (D3; paper §5.3: only a conflict deletes).  So skip
+        # the entries that we already have.
+        skip = 0
+        while skip < len(entries) and log.term_at(entries[skip][1]) == entries[skip][2]:
+            skip += 1
+        matched = previous[0] + skip
+        if skip == len(entries) and log.last_index > matched:
+            # Our entries after `matched` are not known to match the leader's.
             commit = min(message.commit, matched)
             self.translator.deliver_heartbeat(peer, message.term, commit)
             self.send_ack(peer, matched + 1, success=True, reset=False)
@@ -360,15 +369,16 @@ class Guard:
         matched_term = log.term_at(matched)
         assert matched_term is not None
         self.translator.deliver_entries(
-            peer, message.term, (matched, matched_term), entries[held:], message.commit
+            peer, message.term, (matched, matched_term), entries[skip:], message.commit
         )
 
     def _on_chunk(self, peer: RaftID, message: m.Chunk) -> None:
-        if not self._hear_leader(peer, message.term, message.number):
+        """Deliver a snapshot piece, or only acknowledge it if the log covers that snapshot."""
+        if not self._accept_leader_message(peer, message.term, message.number):
             return
         piece, commit = message.piece, self.syncobj.commit
-        if piece is not None and self._holds(piece):
-            # Keep the log behind it: it may have been acknowledged (D6).
+        if piece is not None and self._log_covers_snapshot(piece):
+            # Keep the entries after the snapshot: they may have been acknowledged (D6).
             known = max(commit, piece.index)
             self.translator.deliver_piece(peer, message.term, None, known)
             self.send_ack(peer, known + 1, success=True, reset=False)
@@ -376,67 +386,73 @@ class Guard:
         # pysyncobj would take the leader's commit index for our own, unverified tail (D5).
         self.translator.deliver_piece(peer, message.term, piece, min(message.commit, commit))
 
-    def _holds(self, piece: m.Piece) -> bool:
-        """Is all that this snapshot tells in our log, or applied?"""
+    def _log_covers_snapshot(self, piece: m.Piece) -> bool:
+        """Return whether the snapshot's last entry is already committed here, or in our log."""
         return piece.index <= self.syncobj.commit or self._log.term_at(piece.index) == piece.term
 
     def _on_ack(self, peer: RaftID, message: m.Ack) -> None:
+        """Deliver an acknowledgement to pysyncobj, unless it is stale or out of range."""
         syncobj = self.syncobj
         if message.term > syncobj.term:
             self._adopt_term(peer, message.term)
             return
         if message.term < syncobj.term:
             return
-        before = syncobj.next_index(peer)
-        if not syncobj.leads or before is None or message.next_index > self._log.last_index + 1:
+        old_next = syncobj.next_index(peer)
+        if not syncobj.leads or old_next is None or message.next_index > self._log.last_index + 1:
             return
-        following = message.next_index
+        next_index = message.next_index
         if message.reset:
-            state = self._peer(peer)
+            state = self._peer_state(peer)
             if message.number <= state.reset_handled:
                 return  # caused before we handled an earlier reset (D7)
-            state.reset_handled = self._sent.get(peer, 0)
-            following = self._after_reset(peer, state, following)
+            state.reset_handled = self._last_sent_number.get(peer, 0)
+            next_index = self._next_index_after_reset(peer, state, next_index)
         elif message.success:
-            self._peer(peer).insisted = 0
-        self.translator.deliver_ack(peer, following, success=message.success, reset=message.reset)
+            self._peer_state(peer).ignored_reset_index = 0
+        self.translator.deliver_ack(peer, next_index, success=message.success, reset=message.reset)
         if message.success:
-            self._acknowledged(peer, before)
+            self._on_successful_ack(peer, old_next)
 
-    def _after_reset(self, peer: RaftID, state: _PeerState, following: int) -> int:
-        """What to send next to a peer that asks for `following`.
+    def _next_index_after_reset(self, peer: RaftID, state: _PeerState, next_index: int) -> int:
+        """Return the index to resume from, for a peer that asks to rewind to `next_index`.
 
-        What a peer acknowledged in this term it holds: a lower reset is an old message (D6).  One that
-        then refuses what follows it has lost it: its disk was set back, by a virtual machine's snapshot
-        say.  It gets everything again, and counts for nothing that it does not acknowledge anew.
+        A peer has what it acknowledged in this term, so a reset below that is taken for a delayed
+        message (D6).  If the peer then also rejects the following entries, it has lost data: its
+        disk was rolled back, for example to a virtual machine's snapshot.  It gets the entries
+        again, and counts towards a majority only for those that it acknowledges again.
         """
-        held = self.syncobj.match_index(peer)
-        if following > held:
-            return following
-        if state.insisted != held:
-            state.insisted = held
-            return held + 1
+        match_index = self.syncobj.match_index(peer)
+        if next_index > match_index:
+            return next_index
+        if state.ignored_reset_index != match_index:
+            state.ignored_reset_index = match_index
+            return match_index + 1
         log.warning(
             "a manager has lost changes that it had acknowledged, sending them again: was its disk restored?",
-            extra={"member": peer, "had": held, "asks_for": following},
+            extra={"member": peer, "had": match_index, "asks_for": next_index},
         )
-        state.insisted = 0
+        state.ignored_reset_index = 0
         self.syncobj.forget_match(peer)
-        return following
+        return next_index
 
-    def _acknowledged(self, peer: RaftID, before: int) -> None:
-        """Pysyncobj sets the next index back at each one, and sends again what is in flight (D7)."""
+    def _on_successful_ack(self, peer: RaftID, old_next: int) -> None:
+        """Keep the peer's next index from falling, and cancel a snapshot that it no longer needs.
+
+        pysyncobj rewinds that index at each acknowledgement, and would resend entries in flight
+        (D7).
+        """
         syncobj = self.syncobj
-        following = syncobj.next_index(peer)
-        assert following is not None
-        if before > following:
-            syncobj.set_next_index(peer, before)
+        next_index = syncobj.next_index(peer)
+        assert next_index is not None
+        if old_next > next_index:
+            syncobj.set_next_index(peer, old_next)
         if syncobj.match_index(peer) >= self._transfers.index:
             self._transfers.cancel(peer)
 
 
-def _parts(entries: list[Entry], size_bytes: int) -> list[list[Entry]]:
-    """Cut where a part reaches the size; no entries are one empty part."""
+def _split_entries(entries: list[Entry], size_bytes: int) -> list[list[Entry]]:
+    """Split entries into parts of about `size_bytes`; an empty list gives one empty part."""
     parts: list[list[Entry]] = [[]]
     size = 0
     for entry in entries:

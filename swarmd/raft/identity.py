@@ -1,8 +1,8 @@
 """A disk's Raft id, and the journal that must exist with it.
 
-A raft id names one life of one disk.  It is drawn at random and never used again, since an emptied
-disk under an old id would vote a second time (D13).  For the same reason a disk with an id and
-without a journal is refused: the journal exists before the id does.
+A Raft id is valid until its disk is wiped.  It is random and never reused, since a wiped disk with
+an old id could vote twice in a term (D13).  For the same reason a disk that has an id but no
+journal is refused: the journal is written before the id.
 """
 
 import errno
@@ -15,21 +15,21 @@ from swarmd.raft.membership import founding_entries
 from swarmd.raft.records import Log, extend
 from swarmd.raft.seal import SALT_BYTES, Sealer
 
-#: All files of a member are in it.
+#: The folder with all of a member's files.
 FOLDER = "raft/"
-_NAME = "raft/id"
-#: Whose disk it was, while nothing else can say that it is so no more.
-_FORMER = "raft/former-id"
+_ID_FILE = "raft/id"
+#: Holds a retired id while a full disk prevents recording the retirement elsewhere.
+_RETIRED_ID_FILE = "raft/former-id"
 
 
 def read_id(disk: Disk) -> RaftID | None:
     """The disk's Raft id; None if it has none yet.  Blocks; raises OSError, StateError."""
-    data = disk.read(_NAME)
+    data = disk.read(_ID_FILE)
     if data is None:
         return None
     text = data.decode("ascii", "replace").strip()
     if not text.isdecimal():
-        raise StateError(f"{_NAME} does not hold a raft id")
+        raise StateError(f"{_ID_FILE} does not hold a raft id")
     return RaftID(text)
 
 
@@ -42,7 +42,7 @@ def bootstrap(disk: Disk, sealer: Sealer, random: Random, config: RaftConfig) ->
     log = Log()
     extend(log, founding_entries([me]))
     log.setCurrentTerm(1, None)
-    return _create(disk, sealer, random, config, me, log)
+    return _create_member_files(disk, sealer, random, config, me, log)
 
 
 def join(disk: Disk, sealer: Sealer, random: Random, config: RaftConfig) -> RaftID:
@@ -50,12 +50,12 @@ def join(disk: Disk, sealer: Sealer, random: Random, config: RaftConfig) -> Raft
 
     Blocks.  Raises StateError if the disk is in use, JournalError, OSError.
     """
-    return _create(disk, sealer, random, config, new_id(disk, random), Log())
+    return _create_member_files(disk, sealer, random, config, new_id(disk, random), Log())
 
 
 def wipe(disk: Disk) -> None:
     """Delete the disk's Raft id and all its Raft files.  Blocks; raises OSError."""
-    disk.delete(_NAME)
+    disk.delete(_ID_FILE)
     for name in disk.list(FOLDER):
         disk.delete(name)
 
@@ -65,16 +65,16 @@ def retire(disk: Disk) -> None:
 
     `retired_id` returns the id until the next `wipe`, so records of it can be updated later.
     """
-    if disk.read(_NAME) is not None:
-        disk.rename(_NAME, _FORMER)
+    if disk.read(_ID_FILE) is not None:
+        disk.rename(_ID_FILE, _RETIRED_ID_FILE)
     for name in disk.list(FOLDER):
-        if name != _FORMER:
+        if name != _RETIRED_ID_FILE:
             disk.delete(name)
 
 
 def retired_id(disk: Disk) -> RaftID | None:
     """The id that `retire` set aside, or None.  Blocks; raises OSError."""
-    data = disk.read(_FORMER)
+    data = disk.read(_RETIRED_ID_FILE)
     return None if data is None else RaftID(data.decode("ascii", "replace").strip())
 
 
@@ -85,13 +85,14 @@ def new_id(disk: Disk, random: Random) -> RaftID:
     """
     if read_id(disk) is not None:
         raise StateError("this disk is a raft member already")
-    wipe(disk)  # what an interrupted call left
+    wipe(disk)  # remove the leftovers of an interrupted call
     return RaftID(str(int.from_bytes(random.token(8), "big") >> 1))
 
 
-def _create(
+def _create_member_files(
     disk: Disk, sealer: Sealer, random: Random, config: RaftConfig, me: RaftID, log: Log
 ) -> RaftID:
+    """Write the journal and then the id file; return the id."""
     journal = JournalFile(
         disk,
         sealer,
@@ -110,4 +111,4 @@ def _create(
 
 def keep_id(disk: Disk, me: RaftID) -> None:
     """Store the id; the disk must already have a journal.  Blocks; raises OSError."""
-    disk.write(_NAME, me.encode() + b"\n")
+    disk.write(_ID_FILE, me.encode() + b"\n")

@@ -17,14 +17,14 @@ from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
 from swarmd.errors import StateError as _StateError
 from swarmd.ports import Connection, Seconds
 
-#: One life of one disk: a random 63-bit number in decimal digits, never used again.
+#: Identifies a member until its disk is wiped: a random 63-bit number in decimal, never reused.
 RaftID = NewType("RaftID", str)
 
 MIB = 1 << 20
 
 
 class RefusedError(UnavailableError):
-    """The command was not appended, or lost its place to another: it is not and never will be applied."""
+    """The command will never be applied: it was not appended, or another entry replaced it."""
 
 
 class NotLeaderError(RefusedError):
@@ -44,19 +44,19 @@ class QueueFullError(RefusedError):
 
 
 class DiskFullError(QueueFullError):
-    """The journal cannot grow; tried again each second."""
+    """The disk has no space for the journal; the member retries every second."""
 
 
 class TooLargeError(RefusedError, InvalidArgumentError):
-    """A command above `RaftConfig.max_command_bytes`."""
+    """The command exceeds `RaftConfig.max_command_bytes`."""
 
 
 class ChangeInProgressError(RefusedError):
-    """One membership change at a time (diss. §4.1), and none before the leader's first entry."""
+    """Another membership change (diss. §4.1), or the leader's first entry, is not applied yet."""
 
 
 class NotCaughtUpError(RefusedError):
-    """A learner gets a vote when its last round took less than an election timeout (diss. §4.2.1)."""
+    """The learner's last round did not finish within an election timeout (diss. §4.2.1)."""
 
 
 class ApplyFailedError(SwarmError):
@@ -89,11 +89,11 @@ class StateMachine(Protocol):
         ...
 
     def snapshot(self) -> Iterable[bytes]:
-        """The state at the moment of the call, encoded lazily, each slice within a millisecond.
+        """Return the current state as lazily encoded slices, each taking under a millisecond.
 
-        The first slice is drawn in the call's own moment, so a generator that copies what it needs
-        before its first `yield` will do.  Commands are applied while the others are drawn; what is
-        drawn must not change with them.
+        The caller fetches the first slice at once, so a generator may copy what it needs before its
+        first `yield`.  Commands are applied while the other slices are fetched, and must not affect
+        them.
         """
         ...
 
@@ -107,13 +107,13 @@ Witness = tuple[RaftID, int]
 
 
 class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """Bounds and times; equal on all members.  Slow links: raise all times by one factor."""
+    """Limits and timeouts, equal on all members.  For slow links, scale all times by one factor."""
 
     #: interval of the leader's heartbeats
     heartbeat_s: Seconds = 0.1
     #: a follower without a leader campaigns after a random time in this range; > 3 heartbeats
     election_min_s: Seconds = 0.5
-    #: also: a leader that hears no majority for so long steps down
+    #: a leader also steps down after this long without contact to a majority
     election_max_s: Seconds = 1.0
     #: longest pause between two turns of the loop
     turn_s: Seconds = 0.03
@@ -121,32 +121,32 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     commit_s: Seconds = 0.005
     #: timeout of `propose`; the outcome is then unknown
     proposal_s: Seconds = 10.0
-    #: committed entries that one turn applies at most, and their bytes: a long log takes many turns,
-    #: between which peers are answered; one entry is applied however large
+    #: the maximum number and size of entries applied per turn, so that peers are answered while a
+    #: long log is replayed; at least one entry is applied, however large
     turn_entries: int = 100
     turn_bytes: int = 64 << 10
     #: entries applied since the last snapshot that make the next one due
     snapshot_interval: int = 10_000
-    #: entries kept behind a snapshot for followers that lag
+    #: entries kept before a snapshot, for followers that lag
     keep_entries: int = 500
     #: older snapshots kept for the operator; the member never reads them
     old_snapshots: int = 0
     max_command_bytes: int = 3 * MIB // 2
-    #: entries of one append, before it is cut into pieces; larger than any command (D17)
+    #: the size limit of one append before it is split; larger than any command (D17)
     batch_bytes: int = 2 * MIB
-    #: bulk is cut into frames of about this size, so that heartbeats do not wait behind it
+    #: entries and snapshots are split into frames of about this size, so as not to delay heartbeats
     piece_bytes: int = 256 << 10
-    #: unsent bytes to a peer above which it gets no more bulk
+    #: a peer with this many unsent bytes gets no more entries or snapshot pieces
     unsent_bytes: int = MIB
-    #: frames that wait for the loop; above, connections are not read
+    #: limits of received frames that wait for the loop; at the limit, reading pauses
     inbox_frames: int = 10_000
     inbox_bytes: int = 64 * MIB
-    #: proposals that wait for the loop; above, QueueFullError
+    #: limits of proposals that wait for the loop; more raise QueueFullError
     queued_proposals: int = 10_000
     queued_bytes: int = 64 * MIB
-    #: the journal grows in steps of this, written with zeros beforehand
+    #: the journal is preallocated with zeros in steps of this size
     journal_step_bytes: int = 4 * MIB
-    #: a segment of the journal that has grown to this is followed by a new one
+    #: the journal starts a new segment at this size
     segment_bytes: int = 64 * MIB
     #: a snapshot announced larger than this is not received
     max_snapshot_bytes: int = 1 << 30
@@ -154,7 +154,7 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     dial_s: Seconds = 5.0
 
     def __post_init__(self) -> None:
-        """ValueError for values that pysyncobj would misunderstand."""
+        """Raise ValueError for values that pysyncobj would mishandle."""
         if not 3 * self.heartbeat_s < self.election_min_s < self.election_max_s:
             raise ValueError("election times: 3 heartbeats < minimum < maximum")
         if self.max_command_bytes + 1 >= self.batch_bytes:
@@ -162,7 +162,7 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """One member as seen from here."""
+    """What the local member knows about one member."""
 
     id: RaftID
     is_voter: bool
@@ -178,7 +178,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
     #: who leads as far as we know; None while unknown, and while this member's disk is full
     leader: RaftID | None
     is_leader: bool
-    #: False for a learner and for one that its own log does not name yet
+    #: False for a learner, and for a joining member that its own log does not name yet
     is_voter: bool
     term: int
     commit: int
@@ -192,7 +192,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Raft(Protocol):
-    """What the layers above use of a member."""
+    """The operations that a member offers to higher layers."""
 
     async def propose(self, command: bytes) -> bytes:
         """Replicate a command and return the state machine's result.
@@ -210,7 +210,7 @@ class Raft(Protocol):
         ...
 
     async def barrier(self) -> int:
-        """The applied index, once a local read is linearizable.
+        """Wait until a local read is linearizable, and return the applied index.
 
         Raises NotLeaderError, or NoQuorumError when no majority confirms in time.
         """
@@ -249,7 +249,7 @@ class Raft(Protocol):
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
         """Call back after a turn in which leader, term, applied index or membership changed.
 
-        The callback must not raise.  Returns what ends the subscription.
+        The callback must not raise.  Returns a function that unsubscribes.
         """
         ...
 

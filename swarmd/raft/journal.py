@@ -23,16 +23,16 @@ from swarmd.errors import WireError
 from swarmd.raft.interface import CorruptError
 from swarmd.raft.seal import SALT_BYTES, Sealer
 
-_HEAD = struct.Struct("<IIQ")
+_BATCH_HEADER = struct.Struct("<IIQ")
 _MAGIC = b"SWRAFT1\n"
-HEAD_BYTES = _HEAD.size
+HEAD_BYTES = _BATCH_HEADER.size
 #: where a segment's first batch begins
 FIRST_BATCH = len(_MAGIC) + SALT_BYTES
 MAX_BATCH_BYTES = 256 << 20
 
 
 class Segment(msgspec.Struct):
-    """What a segment holds."""
+    """The parsed contents of a segment."""
 
     salt: bytes
     #: the records of each intact batch
@@ -46,28 +46,28 @@ class Segment(msgspec.Struct):
 
 
 def begin_segment(salt: bytes) -> bytes:
-    """The first bytes of a segment."""
+    """Return the header of a segment with this salt."""
     return _MAGIC + salt
 
 
 def frame_batch(sealer: Sealer, salt: bytes, number: int, records: bytes) -> bytes:
     """Encrypt and frame a batch for the segment with this salt."""
     body = sealer.seal(salt, number, records)
-    return _HEAD.pack(len(body), _checksum(salt, number, body), number) + body
+    return _BATCH_HEADER.pack(len(body), _checksum(salt, number, body), number) + body
 
 
 def resealed(data: bytes, sealer: Sealer) -> bytes:
     """The segment with its batches re-encrypted; its length and any torn tail are kept."""
-    salt, at, out = data[len(_MAGIC) : FIRST_BATCH], FIRST_BATCH, bytearray(data)
-    while (found := _parse_batch(data, at, salt)) is not None:
-        number, body, end = found
-        out[at:end] = frame_batch(sealer, salt, number, _unseal(sealer, salt, number, body))
-        at = end
+    salt, offset, out = data[len(_MAGIC) : FIRST_BATCH], FIRST_BATCH, bytearray(data)
+    while (batch := _parse_batch(data, offset, salt)) is not None:
+        number, body, end = batch
+        out[offset:end] = frame_batch(sealer, salt, number, _unseal(sealer, salt, number, body))
+        offset = end
     return bytes(out)
 
 
 def _checksum(salt: bytes, number: int, body: bytes) -> int:
-    """With the salt, so that no command can carry what looks like a batch of its segment."""
+    """Return a batch's CRC-32, salted so that no command can contain a valid-looking batch."""
     return zlib.crc32(body, zlib.crc32(salt + number.to_bytes(8, "little")))
 
 
@@ -80,8 +80,8 @@ def parse_segment(data: bytes, sealer: Sealer, after: int | None) -> Segment:
         raise CorruptError("journal: not a segment of this version")
     salt = data[len(_MAGIC) : FIRST_BATCH]
     segment = Segment(salt=salt, batches=[], number=0, end=FIRST_BATCH, is_torn=False)
-    while (found := _parse_batch(data, segment.end, salt)) is not None:
-        number, body, end = found
+    while (batch := _parse_batch(data, segment.end, salt)) is not None:
+        number, body, end = batch
         expected = segment.number + 1 if segment.batches else after and after + 1
         if expected is not None and number != expected:
             raise CorruptError(f"journal: batch {expected} is missing, {number} is there")
@@ -90,35 +90,36 @@ def parse_segment(data: bytes, sealer: Sealer, after: int | None) -> Segment:
     if not segment.batches:
         raise CorruptError("journal: the first batch of a segment is damaged")
     segment.is_torn = bool(data[segment.end :].strip(b"\0"))
-    if segment.is_torn and _has_batch_behind(data, segment):
+    if segment.is_torn and _has_later_intact_batch(data, segment):
         raise CorruptError(f"journal: batch {segment.number + 1} is damaged, a later one is intact")
     return segment
 
 
 def _unseal(sealer: Sealer, salt: bytes, number: int, body: bytes) -> bytes:
+    """Decrypt a batch's body.  Raises CorruptError."""
     try:
         return sealer.unseal(salt, number, body)
     except WireError as error:
         raise CorruptError(f"journal: batch {number} cannot be decrypted with this key") from error
 
 
-def _parse_batch(data: bytes, at: int, salt: bytes) -> tuple[int, bytes, int] | None:
-    """(number, sealed body, where the next one begins), None if no intact batch begins here."""
-    if at + HEAD_BYTES > len(data):
+def _parse_batch(data: bytes, offset: int, salt: bytes) -> tuple[int, bytes, int] | None:
+    """Return (number, sealed body, end offset) of the batch at `offset`; None if not intact."""
+    if offset + HEAD_BYTES > len(data):
         return None
-    length, checksum, number = _HEAD.unpack_from(data, at)
-    end = at + HEAD_BYTES + length
+    length, checksum, number = _BATCH_HEADER.unpack_from(data, offset)
+    end = offset + HEAD_BYTES + length
     if number == 0 or length > MAX_BATCH_BYTES or end > len(data):
         return None
-    body = data[at + HEAD_BYTES : end]
+    body = data[offset + HEAD_BYTES : end]
     return (number, body, end) if _checksum(salt, number, body) == checksum else None
 
 
-def _has_batch_behind(data: bytes, segment: Segment) -> bool:
-    """Tries every offset, since lengths cannot be trusted here; needed only behind a torn batch."""
-    first, most = segment.number + 1, segment.number + (1 << 20)
-    for at in range(segment.end + 1, len(data.rstrip(b"\0"))):
-        number = int.from_bytes(data[at + 8 : at + HEAD_BYTES], "little")
-        if first <= number <= most and _parse_batch(data, at, segment.salt) is not None:
+def _has_later_intact_batch(data: bytes, segment: Segment) -> bool:
+    """Search for an intact batch after a torn one, at every offset: lengths may be damaged."""
+    first, last = segment.number + 1, segment.number + (1 << 20)
+    for offset in range(segment.end + 1, len(data.rstrip(b"\0"))):
+        number = int.from_bytes(data[offset + 8 : offset + HEAD_BYTES], "little")
+        if first <= number <= last and _parse_batch(data, offset, segment.salt) is not None:
             return True
     return False

@@ -1,13 +1,13 @@
 """The journal on a disk: segments that grow in steps of zeros, synced once per batch.
 
-All calls block: make them inside `Disk.run`, one at a time.  The file grows in steps written with
-zeros beforehand, so that the sync of a batch has no metadata to write.  Whole segments are deleted
-when the log begins behind them, so trimming copies nothing.
+All calls block: make them inside `Disk.run`, one at a time.  The file is preallocated with zeros,
+so that syncing a batch writes no metadata.  Whole segments are deleted once the log starts after
+them, so trimming copies nothing.
 
-A disk that is full before the sync has lost nothing: `NoSpaceError`, write the same batch again
-later.  Any error behind that, of a sync above all, is `JournalError`: the system may
-have dropped the pages, so the file is never synced again by this process; a restart reads what is
-there.
+If the disk is full before the sync, nothing is lost: the caller gets `NoSpaceError`, and writes the
+same batch again later.  Any other error, above all a failed sync, is a `JournalError`.  The kernel
+may have dropped the dirty pages, so this process never syncs the file again; a restart reads what
+is on disk.
 """
 
 from swarmd.ports import Disk, DiskFile
@@ -30,7 +30,7 @@ class NoSpaceError(Exception):
 
 
 class JournalFile:
-    """The segments under `raft/journal-`."""
+    """Reads and writes the segment files `raft/journal-*`."""
 
     def __init__(self, disk: Disk, sealer: Sealer, *, step_bytes: int, segment_bytes: int) -> None:
         self._disk, self._sealer = disk, sealer
@@ -39,12 +39,12 @@ class JournalFile:
         self._segments: dict[str, int] = {}
         self._file: DiskFile | None = None
         self._salt = b""
-        #: number of the last batch, where the next one goes, and how far the zeros reach
-        self._number, self._end, self._reserved = 0, 0, 0
+        #: the last batch's number, the next write offset, and the end of the preallocated space
+        self._last_batch_number, self._end, self._reserved = 0, 0, 0
         self._is_torn = False
         #: why the open file may no longer be the last segment; nothing is written then
         self._failure: JournalError | None = None
-        #: the next step could not be reserved: there is room for what is under way, not for more
+        #: preallocation failed: there is space for the writes in progress, but not for more
         self.is_short = False
         #: the last batch is empty, so corruption of the one before it would be detected
         self.is_confirmed = True
@@ -52,16 +52,16 @@ class JournalFile:
         self.sync_count = 0
 
     def wants_segment(self, batch: Batch) -> bool:
-        """Should `write` begin a segment with this batch?  Then it needs a salt."""
-        return self._file is None or self._is_torn or batch.is_trim or self._is_long
+        """Return whether this batch must start a new segment, for which `write` needs a salt."""
+        return self._file is None or self._is_torn or batch.is_trim or self._is_segment_full
 
     @property
-    def _sizes(self) -> tuple[int, ...]:
-        """The steps to try: smaller ones when the disk is nearly full, so that others may write."""
-        return tuple(self._step_bytes // part for part in (1, 4, 16))
+    def _step_sizes(self) -> tuple[int, ...]:
+        """The sizes to try preallocating; smaller ones leave others space on a nearly full disk."""
+        return tuple(self._step_bytes // divisor for divisor in (1, 4, 16))
 
     @property
-    def _is_long(self) -> bool:
+    def _is_segment_full(self) -> bool:
         return self._end >= self._segment_bytes
 
     # ---- opening --------------------------------------------------------------------------------
@@ -77,18 +77,18 @@ class JournalFile:
         log, names = Log(), segments(self._disk)
         if not names:
             raise CorruptError("the journal is gone: this node must rejoin under a new raft id")
-        after: int | None = None
+        previous_number: int | None = None
         for name in names:
             data = self._disk.read(name)
             assert data is not None
             try:
-                segment = parse_segment(data, self._sealer, after)
+                segment = parse_segment(data, self._sealer, previous_number)
             except CorruptError as error:
                 raise CorruptError(f"{name}: {error}") from error
             self._segments[name] = max(map(log.replay, segment.batches))
-            after = segment.number
+            previous_number = segment.number
             self._salt, self._end, self._reserved = segment.salt, segment.end, len(data)
-            self._number, self._is_torn = segment.number, segment.is_torn
+            self._last_batch_number, self._is_torn = segment.number, segment.is_torn
         self._file = self._disk.open(names[-1])
         # What was read may have been written but not synced, by a process that was killed.
         self._file.sync()
@@ -104,7 +104,7 @@ class JournalFile:
         if self._failure is not None:
             raise self._failure
         if salt is not None:
-            self._begin(batch, salt)
+            self._start_segment(batch, salt)
         else:
             self._append(batch)
         name = next(reversed(self._segments))
@@ -112,12 +112,13 @@ class JournalFile:
         self.is_confirmed = not batch.records
         self.sync_count += 1
         if salt is not None:
-            self._delete_before(batch.first_index)
+            self._delete_segments_before(batch.first_index)
         self._reserve_ahead()
 
     def _append(self, batch: Batch) -> None:
+        """Write a batch at the end of the open segment, and sync it."""
         assert self._file is not None
-        data = frame_batch(self._sealer, self._salt, self._number + 1, batch.records)
+        data = frame_batch(self._sealer, self._salt, self._last_batch_number + 1, batch.records)
         while self._reserved < self._end + len(data):
             self._grow()
         try:
@@ -125,18 +126,19 @@ class JournalFile:
         except OSError as error:
             if not is_full(error):
                 raise JournalError(f"journal: {error}") from error
-            # What was reserved is no room on a file system that never writes in place (btrfs, ZFS).
+            # Preallocation guarantees no space on a copy-on-write file system (btrfs, ZFS).
             self._is_torn = True
             raise NoSpaceError from error
         try:
             self._file.sync()
         except OSError as error:
             raise JournalError(f"journal: {error}") from error
-        self._number += 1
+        self._last_batch_number += 1
         self._end += len(data)
 
-    def _begin(self, batch: Batch, salt: bytes) -> None:
-        number = self._number + 1
+    def _start_segment(self, batch: Batch, salt: bytes) -> None:
+        """Create and open the next segment, starting with the term, the vote and this batch."""
+        number = self._last_batch_number + 1
         data = begin_segment(salt)
         data += frame_batch(self._sealer, salt, number, batch.state() + batch.records)
         last = next(reversed(self._segments), PREFIX + "0")
@@ -148,13 +150,13 @@ class JournalFile:
             raise JournalError(f"journal: {error}") from error
         if self._file is not None:
             self._file.close()
-        self._file, self._salt, self._number, self._is_torn = file, salt, number, False
+        self._file, self._salt, self._last_batch_number, self._is_torn = file, salt, number, False
         self._end, self._reserved = len(data), reserved
         self._segments[name] = 0
 
     def _write_segment(self, name: str, data: bytes) -> int:
-        """How long the file is, zeros included.  Raises NoSpaceError, OSError."""
-        for size in self._sizes:
+        """Write a preallocated segment and return its size.  Raises NoSpaceError, OSError."""
+        for size in self._step_sizes:
             try:
                 self._disk.write(name, data + bytes(size))
             except OSError as error:
@@ -164,8 +166,8 @@ class JournalFile:
                 return len(data) + size
         raise NoSpaceError
 
-    def _delete_before(self, first_index: int) -> None:
-        """Oldest first, so that numbers have no gap whenever a crash comes."""
+    def _delete_segments_before(self, first_index: int) -> None:
+        """Delete segments that end before `first_index`, oldest first: a crash leaves no gap."""
         for name in list(self._segments)[:-1]:
             if self._segments[name] >= first_index:
                 return
@@ -176,9 +178,9 @@ class JournalFile:
             del self._segments[name]
 
     def _reserve_ahead(self) -> None:
-        """The next step before it is needed, so that a full disk is known in time."""
+        """Preallocate space before it is needed, so that a full disk is noticed in time."""
         self.is_short = False
-        while not self._is_long and self._reserved - self._end < self._step_bytes // 2:
+        while not self._is_segment_full and self._reserved - self._end < self._step_bytes // 2:
             try:
                 self._grow()
             except NoSpaceError:
@@ -190,9 +192,10 @@ class JournalFile:
         self._reserve_ahead()
 
     def _grow(self) -> None:
+        """Preallocate and sync the largest step that fits.  Raises NoSpaceError, JournalError."""
         assert self._file is not None
         try:
-            size = next(size for size in self._sizes if self._has_reserved(size))
+            size = next(size for size in self._step_sizes if self._try_reserve(size))
         except StopIteration:
             raise NoSpaceError from None
         try:
@@ -201,8 +204,8 @@ class JournalFile:
             raise JournalError(f"journal: {error}") from error
         self._reserved += size
 
-    def _has_reserved(self, size: int) -> bool:
-        """Whether there was room for so many zeros; if not, none of it is kept from others."""
+    def _try_reserve(self, size: int) -> bool:
+        """Append `size` zeros; if the disk is full, free those written and return False."""
         assert self._file is not None
         try:
             self._file.pwrite(bytes(size), self._reserved)
@@ -214,6 +217,7 @@ class JournalFile:
         return True
 
     def _release_partial_step(self) -> None:
+        """Truncate the zeros that a failed preallocation left."""
         assert self._file is not None
         try:
             self._file.truncate(self._reserved)
@@ -233,7 +237,7 @@ class JournalFile:
         """
         data = self._disk.read(name)
         if data is None:
-            return  # nothing in it was needed any more
+            return  # the segment was trimmed meanwhile
         data = resealed(data, self._sealer)
         if name != next(reversed(self._segments)) or self._file is None:
             self._disk.write(name, data)

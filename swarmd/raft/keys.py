@@ -7,9 +7,9 @@ destroyed.  A command or slice with keys begins with them:
 
     MARK | u16 count | (u8 length | name | key of 32 bytes)* | body
 
-No body begins with MARK, which msgpack never writes.  On the way to other members the keys are in
-their place, so that who has an entry has its keys.  All calls of `KeyFile` block: make them inside
-`Disk.run`.
+No body begins with MARK, which msgpack never writes.  Entries are sent to other members with their
+keys, so every member that has an entry has its keys.  All calls of `KeyFile` block: make them
+inside `Disk.run`.
 """
 
 import hashlib
@@ -29,7 +29,7 @@ NO_KEY = bytes(KEY_BYTES)
 
 _COUNT = struct.Struct("<H")
 _PREFIX = "raft/keys-"
-_SHARD = re.compile(f"{_PREFIX}[0-9a-f]{{2}}")
+_SHARD_PATTERN = re.compile(f"{_PREFIX}[0-9a-f]{{2}}")
 
 Keys = Mapping[str, bytes]
 NO_KEYS: Keys = {}
@@ -51,50 +51,50 @@ def parted(data: bytes) -> tuple[Keys, bytes]:
     """Split a command or slice into its keys and its body.  Raises WireError."""
     if data[:1] != MARK:
         return {}, data
-    found, end = _found(data, 0)
-    return {name: data[at : at + KEY_BYTES] for name, at in found}, data[end:]
+    offsets, end = _locate_keys(data, 0)
+    return {name: data[offset : offset + KEY_BYTES] for name, offset in offsets}, data[end:]
 
 
 def taken_out(data: bytes, start: int = 0) -> tuple[Keys, bytes]:
-    """The keys that begin at `start`, and the data with zeros in their place."""
+    """Extract the keys at offset `start`; return them, and the data with the keys zeroed."""
     if data[start : start + 1] != MARK:
         return {}, data
-    rest, keys = bytearray(data), {}
-    for name, at in _found(data, start)[0]:
-        keys[name] = data[at : at + KEY_BYTES]
-        rest[at : at + KEY_BYTES] = NO_KEY
-    return keys, bytes(rest)
+    stripped, keys = bytearray(data), {}
+    for name, offset in _locate_keys(data, start)[0]:
+        keys[name] = data[offset : offset + KEY_BYTES]
+        stripped[offset : offset + KEY_BYTES] = NO_KEY
+    return keys, bytes(stripped)
 
 
 def put_back(data: bytes, keys: Keys, start: int = 0) -> bytes:
-    """Undo `taken_out`; keys missing from `keys` stay zero."""
+    """Restore the keys that `taken_out` zeroed; those missing from `keys` stay zero."""
     if data[start : start + 1] != MARK:
         return data
-    whole = bytearray(data)
-    for name, at in _found(data, start)[0]:
-        whole[at : at + KEY_BYTES] = keys.get(name, NO_KEY)
-    return bytes(whole)
+    restored = bytearray(data)
+    for name, offset in _locate_keys(data, start)[0]:
+        restored[offset : offset + KEY_BYTES] = keys.get(name, NO_KEY)
+    return bytes(restored)
 
 
-def _found(data: bytes, start: int) -> tuple[list[tuple[str, int]], int]:
-    """Each name with the place of its key, and where the body begins.  Raises WireError."""
+def _locate_keys(data: bytes, start: int) -> tuple[list[tuple[str, int]], int]:
+    """Return each key's name and offset, and the offset of the body.  Raises WireError."""
     try:
         (count,) = _COUNT.unpack_from(data, start + 1)
-        at, found = start + 1 + _COUNT.size, []
+        offset, offsets = start + 1 + _COUNT.size, []
         for _ in range(count):
-            length = data[at]
-            name = data[at + 1 : at + 1 + length].decode()
-            at += 1 + length + KEY_BYTES
-            found.append((name, at - KEY_BYTES))
+            length = data[offset]
+            name = data[offset + 1 : offset + 1 + length].decode()
+            offset += 1 + length + KEY_BYTES
+            offsets.append((name, offset - KEY_BYTES))
     except (struct.error, IndexError, UnicodeDecodeError) as error:
         raise WireError(f"keys of a command: {error}") from error
-    if at > len(data):
+    if offset > len(data):
         raise WireError("keys of a command: cut off")
-    return found, at
+    return offsets, offset
 
 
 class KeyFile:
-    """The keys of one member, in files by the first byte of their names' digests."""
+    """Stores a member's keys, sharded into files by the first byte of each name's digest."""
 
     def __init__(self, disk: Disk, sealer: Sealer) -> None:
         self._disk, self._sealer = disk, sealer
@@ -108,8 +108,8 @@ class KeyFile:
     def open(self) -> None:
         """Load the key files.  Raises CorruptError, OSError."""
         for name in self._disk.list(_PREFIX):
-            if not _SHARD.fullmatch(name):
-                continue  # a copy that somebody left: its keys may have been destroyed since
+            if not _SHARD_PATTERN.fullmatch(name):
+                continue  # a stray copy, whose keys may have been destroyed since
             data = self._disk.read(name) or b""
             try:
                 body = self._sealer.unseal(data[:SALT_BYTES], 0, data[SALT_BYTES:])
@@ -120,29 +120,30 @@ class KeyFile:
     def reseal(self, sealer: Sealer) -> None:
         """Encrypt existing and future key files with `sealer`.  May be retried after OSError."""
         self._sealer = sealer
-        self._write(dict(self._keys), self._keys)
+        self._write_shards(dict(self._keys), self._keys)
 
     def keep(self, keys: Keys) -> None:
         """Store keys durably.  Raises OSError, after which it may be tried again."""
         new = {n: key for n, key in keys.items() if key != NO_KEY and self._keys.get(n) != key}
-        self._write({**self._keys, **new}, new)
+        self._write_shards({**self._keys, **new}, new)
 
     def retain(self, names: Collection[str]) -> None:
         """Destroy all keys but these.  Raises OSError, after which it may be tried again."""
         kept = {name: key for name, key in self._keys.items() if name in names}
-        self._write(kept, self._keys.keys() - kept.keys())
+        self._write_shards(kept, self._keys.keys() - kept.keys())
 
-    def _write(self, keys: dict[str, bytes], changed: Iterable[str]) -> None:
-        content: dict[str, dict[str, bytes]] = {_shard(name): {} for name in sorted(changed)}
-        if not content:
+    def _write_shards(self, keys: dict[str, bytes], changed: Iterable[str]) -> None:
+        """Make `keys` the stored keys, rewriting only the files with a `changed` name."""
+        shards: dict[str, dict[str, bytes]] = {_shard_file(name): {} for name in sorted(changed)}
+        if not shards:
             return
         for name, key in keys.items():
-            if (shard := _shard(name)) in content:
-                content[shard][name] = key
-        for shard, held in content.items():
-            if held:
-                body = with_keys(held, b"")
-                # The same salt only for the same content: so a nonce is used for one text alone.
+            if (shard := _shard_file(name)) in shards:
+                shards[shard][name] = key
+        for shard, shard_keys in shards.items():
+            if shard_keys:
+                body = with_keys(shard_keys, b"")
+                # Derive the salt from the content, so that no nonce encrypts two plaintexts.
                 salt = hashlib.sha256(body).digest()[:SALT_BYTES]
                 self._disk.write(shard, salt + self._sealer.seal(salt, 0, body))
             else:
@@ -150,7 +151,7 @@ class KeyFile:
         self._keys = keys
 
 
-def _shard(name: str) -> str:
+def _shard_file(name: str) -> str:
     return f"{_PREFIX}{hashlib.sha256(name.encode()).hexdigest()[:2]}"
 
 
@@ -158,4 +159,4 @@ def names_in(commands: Iterable[bytes], start: int = 0) -> Iterator[str]:
     """The names of all keys contained in the commands."""
     for command in commands:
         if command[start : start + 1] == MARK:
-            yield from (name for name, _ in _found(command, start)[0])
+            yield from (name for name, _ in _locate_keys(command, start)[0])

@@ -38,12 +38,12 @@ Believes = Callable[[Peer], bool]
 #: Handles a message for a read without waiting for a turn; returns False if it must wait.
 Hear = Callable[[RaftID, m.Read | m.ReadOk], bool]
 
-#: A connection with so many frames that nobody can read is closed.
-_MOST_MALFORMED = 16
-#: Whether a peer is to be dialled is looked at so often.
-_LOOK_S = 0.2
-#: So long a voter waits for another one that should dial it.
-_AWAITED_S: Seconds = 3.0
+#: A connection is closed after this many malformed frames.
+_MAX_MALFORMED_FRAMES = 16
+#: How often the dialler checks which peers need a connection.
+_DIAL_CHECK_INTERVAL_S = 0.2
+#: How long a voter waits to be dialled before it dials the peer itself.
+_FALLBACK_DIAL_DELAY_S: Seconds = 3.0
 
 
 class _Link:
@@ -55,15 +55,20 @@ class _Link:
 
 
 class RaftLinks:
-    """The newest connection to each peer, and what came over them."""
+    """Holds the newest connection to each peer, and the inbox of received messages."""
 
     def __init__(
         self, config: RaftConfig, wake: Callable[[], None], believes: Believes, hear: Hear
     ) -> None:
-        self._config, self._wake, self._believes, self._hear = config, wake, believes, hear
+        self._config, self._wake, self._is_authorized, self._handle_read = (
+            config,
+            wake,
+            believes,
+            hear,
+        )
         self._current: dict[RaftID, _Link] = {}
-        #: those that the core was told of
-        self._told: dict[RaftID, _Link] = {}
+        #: the links that were reported to the core
+        self._known_to_core: dict[RaftID, _Link] = {}
         self._inbox: list[tuple[_Link, m.Message]] = []
         self._inbox_bytes = 0
         self._is_closed = False
@@ -82,9 +87,9 @@ class RaftLinks:
             old.connection.close()
         self._wake()
         try:
-            while link.malformed < _MOST_MALFORMED and self._current.get(peer) is link:
+            while link.malformed < _MAX_MALFORMED_FRAMES and self._current.get(peer) is link:
                 await self._has_room.wait()
-                self._arrived(link, await connection.receive())
+                self._on_frame(link, await connection.receive())
         except ConnectionError:
             log.debug("Raft connection ended", extra={"peer": peer})
         finally:
@@ -93,13 +98,14 @@ class RaftLinks:
                 del self._current[peer]
             self._wake()
 
-    def _arrived(self, link: _Link, frame: bytes) -> None:
+    def _on_frame(self, link: _Link, frame: bytes) -> None:
+        """Decode a frame and queue it for the next turn; handle reads at once if possible."""
         message = m.decode(frame)
         if message is None:
             link.malformed += 1
             log.warning("could not read a Raft message", extra={"peer": link.peer})
             return
-        if isinstance(message, m.Read | m.ReadOk) and self._is_heard(link, message):
+        if isinstance(message, m.Read | m.ReadOk) and self._try_handle_read(link, message):
             return
         self._inbox.append((link, message))
         self._inbox_bytes += len(frame)
@@ -108,33 +114,35 @@ class RaftLinks:
             self._has_room.clear()
         self._wake()
 
-    def _is_heard(self, link: _Link, message: m.Read | m.ReadOk) -> bool:
+    def _try_handle_read(self, link: _Link, message: m.Read | m.ReadOk) -> bool:
+        """Handle a read message outside a turn; return False if it must be queued."""
         return (
-            self._told.get(link.peer) is link
-            and self._believes(link.connection.peer)
-            and self._hear(link.peer, message)
+            self._known_to_core.get(link.peer) is link
+            and self._is_authorized(link.connection.peer)
+            and self._handle_read(link.peer, message)
         )
 
     def deliver(self, core: Core, now: Seconds) -> None:
-        """Tell the core which connections ended and began, then what arrived over the present ones."""
-        self._end_disbelieved()
-        for peer, link in list(self._told.items()):
+        """Report closed and new connections to the core, then deliver the queued messages."""
+        self._close_unauthorized()
+        for peer, link in list(self._known_to_core.items()):
             if self._current.get(peer) is not link:
-                del self._told[peer]
+                del self._known_to_core[peer]
                 core.link_down(now, peer)
         for peer, link in self._current.items():
-            if peer not in self._told:
-                self._told[peer] = link
+            if peer not in self._known_to_core:
+                self._known_to_core[peer] = link
                 core.link_up(now, peer)
         inbox, self._inbox, self._inbox_bytes = self._inbox, [], 0
         self._has_room.set()
         for link, message in inbox:
-            if self._told.get(link.peer) is link:
+            if self._known_to_core.get(link.peer) is link:
                 core.receive(now, link.peer, message)
 
-    def _end_disbelieved(self) -> None:
+    def _close_unauthorized(self) -> None:
+        """Close the connections of peers that are no longer managers."""
         for peer, link in list(self._current.items()):
-            if not self._believes(link.connection.peer):
+            if not self._is_authorized(link.connection.peer):
                 log.info(
                     "closing the Raft connection of a node that is no longer a manager",
                     extra={"peer": peer},
@@ -145,7 +153,7 @@ class RaftLinks:
     def send(self, posts: Sequence[Post]) -> None:
         """Send messages; drop those whose connection has changed since the core made them."""
         for peer, message in posts:
-            link = self._told.get(peer)
+            link = self._known_to_core.get(peer)
             if link is not None and self._current.get(peer) is link:
                 link.connection.send(m.encode(message))
 
@@ -155,11 +163,11 @@ class RaftLinks:
         return link.connection.pending_bytes() if link else 0
 
     def is_up(self, peer: RaftID) -> bool:
-        """Is there a connection now?"""
+        """Return whether the peer is connected."""
         return peer in self._current
 
     def close(self) -> None:
-        """End all connections, and those that come later until `reopen`."""
+        """Close all connections, and refuse new ones until `reopen`."""
         self._is_closed = True
         self.hang_up()
 
@@ -176,21 +184,25 @@ class RaftLinks:
 def to_dial(me: RaftID, configuration: Configuration, *, leads: bool) -> Mapping[RaftID, Seconds]:
     """The peers to dial, each with how long to wait first for it to dial us.
 
-    Of two voters the one with the greater id dials, and the other one if nobody comes.  One of them
-    may have another address than the other knows, or a firewall that lets nobody in; or all others
-    were replaced while it was away, and it knows none of them.  The leader dials learners, who know
-    nobody.
+    Of two voters, the one with the greater id dials first, and the other after a delay.  The
+    fallback is needed if a voter's address has changed, if its firewall blocks incoming
+    connections, or if all its peers were replaced while it was offline.  The leader dials learners,
+    which know no peers.
     """
     if me not in configuration.voters:
         return {}
-    wanted = {peer: 0.0 if peer < me else _AWAITED_S for peer in configuration.voters if peer != me}
+    delays = {
+        peer: 0.0 if peer < me else _FALLBACK_DIAL_DELAY_S
+        for peer in configuration.voters
+        if peer != me
+    }
     if leads:
-        wanted |= dict.fromkeys(configuration.learners, 0.0)
-    return wanted
+        delays |= dict.fromkeys(configuration.learners, 0.0)
+    return delays
 
 
 class Dialler:
-    """Keeps a connection to everyone whom `wanted` names."""
+    """Maintains a connection to each peer that `wanted` returns."""
 
     def __init__(
         self,
@@ -200,31 +212,32 @@ class Dialler:
         config: RaftConfig,
         random: Random,
     ) -> None:
-        self._links, self._dial, self._wanted = links, dial, wanted
+        self._links, self._dial, self._peers_to_dial = links, dial, wanted
         self._config, self._random = config, random
-        #: the task that takes care of a peer
-        self._kept: dict[RaftID, asyncio.Task[None]] = {}
+        #: the task that maintains each peer's connection
+        self._tasks: dict[RaftID, asyncio.Task[None]] = {}
 
     async def run(self, group: asyncio.TaskGroup) -> None:
         """Dial until cancelled; each peer gets a task in `group`, cancelled with this one."""
         try:
             while True:
-                for peer in self._wanted():
-                    if peer not in self._kept:
-                        self._kept[peer] = group.create_task(self._keep(peer))
-                await asyncio.sleep(_LOOK_S)
+                for peer in self._peers_to_dial():
+                    if peer not in self._tasks:
+                        self._tasks[peer] = group.create_task(self._keep_connected(peer))
+                await asyncio.sleep(_DIAL_CHECK_INTERVAL_S)
         finally:
-            for task in self._kept.values():
+            for task in self._tasks.values():
                 task.cancel()
 
-    async def _keep(self, peer: RaftID) -> None:
-        backoff = Backoff(self._random.uniform, first_s=_LOOK_S, most_s=2.0)
-        absent_s = 0.0
-        while (awaited_s := self._wanted().get(peer)) is not None:
+    async def _keep_connected(self, peer: RaftID) -> None:
+        """Dial the peer, with backoff, whenever it is disconnected, until it is not wanted."""
+        backoff = Backoff(self._random.uniform, first_s=_DIAL_CHECK_INTERVAL_S, most_s=2.0)
+        disconnected_s = 0.0
+        while (delay_s := self._peers_to_dial().get(peer)) is not None:
             is_up = self._links.is_up(peer)
-            if is_up or absent_s < awaited_s:
-                absent_s = 0.0 if is_up else absent_s + _LOOK_S
-                await asyncio.sleep(_LOOK_S)
+            if is_up or disconnected_s < delay_s:
+                disconnected_s = 0.0 if is_up else disconnected_s + _DIAL_CHECK_INTERVAL_S
+                await asyncio.sleep(_DIAL_CHECK_INTERVAL_S)
                 continue
             try:
                 async with asyncio.timeout(self._config.dial_s):
@@ -237,4 +250,4 @@ class Dialler:
                 backoff.reset()
                 await self._links.serve(peer, connection)
             await asyncio.sleep(backoff.next_s())
-        del self._kept[peer]
+        del self._tasks[peer]

@@ -1,4 +1,4 @@
-"""One member: the loop that does what the core wants, and the calls of `interface.Raft`.
+"""A Raft member: the I/O loop around the core, and the implementation of `interface.Raft`.
 
 The turn is the whole contract between core and disk:
 
@@ -53,13 +53,13 @@ from swarmd.raft.waiting import Barriers, Proposals
 
 log = logging.getLogger(__name__)
 
-#: A full disk is tried again so often; an empty batch follows the last one after as long.
-_DISK_S: Seconds = 1.0
-#: Looks at the turn within the longest election.
-_LOOKS = 4
-#: Between two turns while a long log is applied: an answer to a peer takes several steps of the loop.
-_BREATH_S: Seconds = 0.001
-_NO_ROOM = (
+#: How often a full disk is retried; also the delay before an empty batch confirms the last one.
+_DISK_INTERVAL_S: Seconds = 1.0
+#: How many times the watchdog checks for progress per maximum election timeout.
+_WATCHDOG_CHECKS = 4
+#: The pause between turns while a long log is applied: answering a peer takes several loop steps.
+_REPLAY_PAUSE_S: Seconds = 0.001
+_DISK_FULL_MESSAGE = (
     "the disk with the state directory of this manager is full: free some space there, and it "
     "resumes automatically"
 )
@@ -70,7 +70,7 @@ class RaftPorts(msgspec.Struct, frozen=True, kw_only=True):
 
     clock: Clock
     random: Random
-    #: its `raft/` belongs to the member
+    #: the member owns the folder `raft/` on this disk
     disk: Disk
     sealer: Sealer
     dial: Dial
@@ -84,28 +84,28 @@ class RaftDriver:
         self, me: RaftID, ports: RaftPorts, machine: StateMachine, config: RaftConfig
     ) -> None:
         self._me, self._ports, self._machine, self._config = me, ports, machine, config
-        self._awake = asyncio.Event()
-        self._links = RaftLinks(config, self._awake.set, ports.believes, self._hear)
+        self._wakeup = asyncio.Event()
+        self._links = RaftLinks(config, self._wakeup.set, ports.believes, self._handle_read)
         self._storage = Storage(ports.disk, ports.sealer, ports.random, config)
         self._proposals, self._barriers = Proposals(config), Barriers()
         #: None until `run` has read the disk, and again when it has ended
         self._core: Core | None = None
         self._snapshotter: Snapshotter | None = None
-        #: who asked to be told of changes
+        #: the callbacks of `subscribe`, by subscription number
         self._subscribers: dict[int, Callable[[], None]] = {}
         self._subscribed_count = 0
         #: a batch waits for room on the disk
-        self._is_full = False
+        self._is_disk_full = False
         #: a turn has lasted for so long that others may lead by now
         self._is_hung = False
         self._turn_count = 0
-        #: whom leadership is handed to, and when it was last asked
+        #: the target of a leadership transfer, and when it was last asked to campaign
         self._successor: RaftID | None = None
-        self._asked_at: Seconds = 0.0
-        #: of the entries up to an index, for the next turn: all others are to leave the memory
+        self._transfer_sent_at: Seconds = 0.0
+        #: (names, index): the next turn erases all other keys from the entries up to that index
         self._needed_keys: tuple[Collection[str], int] | None = None
         self._written_at: Seconds = 0.0
-        self._looked_at_disk: Seconds = 0.0
+        self._disk_checked_at: Seconds = 0.0
 
     # ---- the loop ---------------------------------------------------------------------------------
 
@@ -122,15 +122,15 @@ class RaftDriver:
                 dialler = Dialler(
                     self._links,
                     self._ports.dial,
-                    self._to_dial,
+                    self._peers_to_dial,
                     self._config,
                     self._ports.random,
                 )
                 helpers = [group.create_task(dialler.run(group))]
                 helpers.append(group.create_task(cast(Snapshotter, self._snapshotter).run()))
-                helpers.append(group.create_task(self._watch(core)))
+                helpers.append(group.create_task(self._run_watchdog(core)))
                 try:
-                    await self._turns(core)
+                    await self._run_turns(core)
                 except SwarmError as error:
                     failure = error
                 for helper in helpers:
@@ -145,13 +145,14 @@ class RaftDriver:
             raise failure
 
     async def _start(self) -> Core:
-        log_, stored = await self._storage.open()
+        """Load the log and the snapshot from disk, and start a core on them."""
+        raft_log, stored = await self._storage.open()
         head = stored.head if stored else None
         hooks = CoreHooks(self._ports.random.uniform, self._links.unsent_bytes)
-        core = Core(self._me, log_, head, self._machine, self._config, hooks)
+        core = Core(self._me, raft_log, head, self._machine, self._config, hooks)
         core.start(self._ports.clock.monotonic(), stored.image if stored else None)
         self._snapshotter = Snapshotter(
-            core, self._storage, self._ports.disk, self._config, self._awake.set
+            core, self._storage, self._ports.disk, self._config, self._wakeup.set
         )
         self._core = core
         log.info(
@@ -160,41 +161,42 @@ class RaftDriver:
         )
         return core
 
-    async def _turns(self, core: Core) -> None:
-        told = self._told(core)
+    async def _run_turns(self, core: Core) -> None:
+        """Run a turn at every wake-up or timer, and notify the subscribers of changes."""
+        state = self._observed_state(core)
         while True:
-            await self._turn(core)
-            before, told = told, self._told(core)
-            if told != before:
-                self._tell()
+            await self._run_turn(core)
+            previous, state = state, self._observed_state(core)
+            if state != previous:
+                self._notify_subscribers()
             if core.syncobj.is_behind:
-                await asyncio.sleep(_BREATH_S)
-            elif not self._awake.is_set():
-                # A turn is due without news too: heartbeats, elections.
+                await asyncio.sleep(_REPLAY_PAUSE_S)
+            elif not self._wakeup.is_set():
+                # Heartbeats and elections need a turn even if nothing arrives.
                 pause_s = self._config.commit_s if core.syncobj.owes_commit else self._config.turn_s
-                timer = asyncio.get_running_loop().call_later(pause_s, self._awake.set)
-                await self._awake.wait()
+                timer = asyncio.get_running_loop().call_later(pause_s, self._wakeup.set)
+                await self._wakeup.wait()
                 timer.cancel()
-            self._awake.clear()
+            self._wakeup.clear()
 
     @staticmethod
-    def _told(core: Core) -> tuple[RaftID | None, bool, int, int, Configuration]:
-        """What subscribers are told of when it changes."""
+    def _observed_state(core: Core) -> tuple[RaftID | None, bool, int, int, Configuration]:
+        """Return the values whose changes are reported to subscribers."""
         syncobj = core.syncobj
         return syncobj.leader, syncobj.leads, syncobj.term, syncobj.applied, core.configuration
 
-    def _tell(self) -> None:
+    def _notify_subscribers(self) -> None:
         for callback in list(self._subscribers.values()):
             callback()
 
-    async def _watch(self, core: Core) -> None:
-        """Notice a turn that hangs, by looks: a process that was stopped looked once only."""
-        seen = looks = 0
+    async def _run_watchdog(self, core: Core) -> None:
+        """Detect a hung turn.  Counts checks, not time, so a paused process is not seen as hung."""
+        last_turn = stalled_checks = 0
         while True:
-            await asyncio.sleep(self._config.election_max_s / _LOOKS)
-            looks = looks + 1 if self._turn_count == seen else 0
-            seen = self._turn_count
-            is_hung = looks > _LOOKS and len(core.configuration.voters) > 1
+            await asyncio.sleep(self._config.election_max_s / _WATCHDOG_CHECKS)
+            stalled_checks = stalled_checks + 1 if self._turn_count == last_turn else 0
+            last_turn = self._turn_count
+            is_hung = stalled_checks > _WATCHDOG_CHECKS and len(core.configuration.voters) > 1
             if is_hung is not self._is_hung:
                 self._is_hung = is_hung
                 log.warning(
@@ -202,13 +204,14 @@ class RaftDriver:
                     if is_hung
                     else "the disk answers again"
                 )
-                self._tell()
+                self._notify_subscribers()
 
     @property
     def _is_stuck(self) -> bool:
-        return self._is_full or self._is_hung
+        return self._is_disk_full or self._is_hung
 
-    async def _turn(self, core: Core) -> None:
+    async def _run_turn(self, core: Core) -> None:
+        """Deliver messages and proposals, tick the core, sync the journal, and send replies."""
         self._turn_count += 1
         now = self._ports.clock.monotonic()
         if self._needed_keys is not None:
@@ -217,21 +220,22 @@ class RaftDriver:
         cast(Snapshotter, self._snapshotter).turn(now)
         self._links.deliver(core, now)
         if self._storage.journal.is_short:
-            self._make_way(core, now)
+            self._handle_low_disk(core, now)
         self._proposals.hand_over(core)
         core.tick(now)
-        self._hand_over(core, now)
+        self._advance_transfer(core, now)
         self._serve_reads(core)
         await self._save(core, now)
         self._links.send(core.take_late())
         self._serve_reads(core)
 
     def _serve_reads(self, core: Core) -> None:
-        """Ask for those who wait to read, answer those for whom a majority has: it needs no turn."""
+        """Advance the pending reads, and send the messages that need no sync; needs no turn."""
         self._barriers.turn(core)
         self._links.send(core.take_early())
 
-    def _hear(self, peer: RaftID, message: m.Read | m.ReadOk) -> bool:
+    def _handle_read(self, peer: RaftID, message: m.Read | m.ReadOk) -> bool:
+        """Handle a Read or ReadOk at once; return False if it must wait for a turn."""
         core = self._core
         if core is None or not core.hear(peer, message):
             return False
@@ -239,59 +243,64 @@ class RaftDriver:
         return True
 
     async def _save(self, core: Core, now: Seconds) -> None:
+        """Persist this turn's log changes and any received snapshot."""
         image, journal = core.transfers.take_unsaved(), self._storage.journal
-        is_due = not journal.is_confirmed and now - self._written_at >= _DISK_S
+        is_due = not journal.is_confirmed and now - self._written_at >= _DISK_INTERVAL_S
         if core.log.is_dirty or image is not None or is_due:
-            await self._write(core.log.take(), image)
+            await self._write_with_retry(core.log.take(), image)
             self._written_at = now
             if core.syncobj.leads and len(core.configuration.voters) == 1:
-                self._awake.set()  # no acknowledgement will start the turn that commits
+                self._wakeup.set()  # no acknowledgement will start the turn that commits
         core.transfers.saved()
-        if journal.is_short and now - self._looked_at_disk >= _DISK_S:
-            self._looked_at_disk = now
+        if journal.is_short and now - self._disk_checked_at >= _DISK_INTERVAL_S:
+            self._disk_checked_at = now
             await self._storage.retry_reserve()
 
-    async def _write(self, batch: Batch, image: bytes | None) -> None:
+    async def _write_with_retry(self, batch: Batch, image: bytes | None) -> None:
+        """Write a batch; while the disk is full, disconnect from all peers and retry."""
         while True:
             try:
                 await self._storage.save(batch, image)
             except NoSpaceError:
-                if not self._is_full:
+                if not self._is_disk_full:
                     log.error(  # noqa: TRY400  no trace needed
                         "the disk is full: this manager is inactive until space is freed",
-                        extra={"retry_s": _DISK_S},
+                        extra={"retry_s": _DISK_INTERVAL_S},
                     )
-                    self._is_full = True
+                    self._is_disk_full = True
                     self._links.close()  # the others see that this member takes no part
-                    self._tell()
-                self._proposals.refuse_queued(DiskFullError(_NO_ROOM))
-                await asyncio.sleep(_DISK_S)
+                    self._notify_subscribers()
+                self._proposals.refuse_queued(DiskFullError(_DISK_FULL_MESSAGE))
+                await asyncio.sleep(_DISK_INTERVAL_S)
             else:
-                if self._is_full:
-                    self._is_full = False
+                if self._is_disk_full:
+                    self._is_disk_full = False
                     self._links.reopen()
                 return
 
     # ---- leadership -------------------------------------------------------------------------------
 
-    def _make_way(self, core: Core, now: Seconds) -> None:
-        """The disk is nearly full: whoever has room should lead."""
-        self._proposals.refuse_queued(DiskFullError(_NO_ROOM))
-        if core.syncobj.leads and now - self._looked_at_disk >= _DISK_S:
+    def _handle_low_disk(self, core: Core, now: Seconds) -> None:
+        """Refuse queued proposals and try to hand over leadership: the disk is nearly full."""
+        self._proposals.refuse_queued(DiskFullError(_DISK_FULL_MESSAGE))
+        if core.syncobj.leads and now - self._disk_checked_at >= _DISK_INTERVAL_S:
             try:
                 core.hand_over(core.successor(None))
             except SwarmError:
                 log.debug("the disk is nearly full, but no other manager can lead")
 
-    def _hand_over(self, core: Core, now: Seconds) -> None:
+    def _advance_transfer(self, core: Core, now: Seconds) -> None:
+        """Ask the successor, if there is one, to campaign; at most once per election timeout."""
         if self._successor is None or not core.syncobj.leads:
             return
-        if now - self._asked_at >= self._config.election_min_s and core.hand_over(self._successor):
-            self._asked_at = now
+        if now - self._transfer_sent_at >= self._config.election_min_s and core.hand_over(
+            self._successor
+        ):
+            self._transfer_sent_at = now
 
-    def _to_dial(self) -> Mapping[RaftID, Seconds]:
+    def _peers_to_dial(self) -> Mapping[RaftID, Seconds]:
         core = self._core
-        if core is None or self._is_full:
+        if core is None or self._is_disk_full:
             return {}
         return to_dial(self._me, core.configuration, leads=core.syncobj.leads)
 
@@ -309,20 +318,21 @@ class RaftDriver:
     # ---- interface.Raft -----------------------------------------------------------------------------
 
     async def propose(self, command: bytes) -> bytes:
-        """See `interface.Raft`.  All that is proposed in one turn is one append and one sync."""
-        most = self._config.max_command_bytes
-        if len(command) > most:
-            raise TooLargeError(f"a command of {len(command)} bytes; the limit is {most}")
+        """Replicate a command; see `interface.Raft`.  A turn's proposals share append and sync."""
+        limit = self._config.max_command_bytes
+        if len(command) > limit:
+            raise TooLargeError(f"a command of {len(command)} bytes; the limit is {limit}")
         return await self._submit(command)
 
     async def _submit(self, command: bytes | Change) -> bytes:
-        core = self._leading()
-        if self._is_full or self._storage.journal.is_short:
-            raise DiskFullError(_NO_ROOM)
+        """Queue a command or membership change, and wait for its result."""
+        core = self._require_leader()
+        if self._is_disk_full or self._storage.journal.is_short:
+            raise DiskFullError(_DISK_FULL_MESSAGE)
         if self._successor is not None:
             raise NotLeaderError(None)
         future = self._proposals.add(command)
-        self._awake.set()
+        self._wakeup.set()
         try:
             async with asyncio.timeout(self._config.proposal_s):
                 return await future
@@ -336,33 +346,34 @@ class RaftDriver:
         """Tell the followers of the last commit now, because one of them waits for it."""
         if self._core is not None and self._core.syncobj.owes_commit:
             self._core.syncobj.announce_commit()
-            self._awake.set()
+            self._wakeup.set()
 
-    def _leading(self) -> Core:
+    def _require_leader(self) -> Core:
+        """Return the core if this member leads; otherwise raise NotLeaderError."""
         core = self._core
         if core is None or self._is_hung or not core.syncobj.leads:
             raise NotLeaderError(self.leader)
         return core
 
     async def retain_keys(self, names: Collection[str]) -> None:
-        """See `interface.Raft`."""
+        """Destroy the keys that are no longer needed; see `interface.Raft`."""
         core = self._core
         if core is None:
             raise UnavailableError("the raft member does not run")
         applied = core.syncobj.applied
-        ahead = (entry[0] for entry in core.log.entries if entry[1] > applied)
+        unapplied = (entry[0] for entry in core.log.entries if entry[1] > applied)
         self._needed_keys = names, applied
-        await self._storage.retain_keys({*names, *names_in(ahead, start=1)})
+        await self._storage.retain_keys({*names, *names_in(unapplied, start=1)})
 
     async def reseal(self, sealer: Sealer) -> None:
-        """See `Storage.reseal`.  Raises UnavailableError while the member does not run."""
+        """Re-encrypt all files (`Storage.reseal`).  Raises UnavailableError if not running."""
         if self._core is None:
             raise UnavailableError("the raft member does not run")
         await self._storage.reseal(sealer)
 
     async def barrier(self) -> int:
-        """See `interface.Raft`."""
-        core = self._leading()
+        """Wait until a local read is linearizable; see `interface.Raft`."""
+        core = self._require_leader()
         if core.is_confirmed_by((self._me, core.syncobj.term)):  # the only voter
             return core.syncobj.applied
         future = self._barriers.add()
@@ -374,46 +385,46 @@ class RaftDriver:
             raise NoQuorumError("no majority of raft members answers") from error
 
     def witness(self) -> Witness | None:
-        """What this member adds to a read that it forwards; None while it does not run."""
+        """Return our id and term, to send with a forwarded read; None if not running."""
         return None if self._core is None else (self._me, self._core.syncobj.term)
 
     def is_confirmed_by(self, witness: Witness) -> bool:
-        """See `Core.is_confirmed_by`; if so, the read needs no `barrier`."""
+        """Return whether the witness spares a read its `barrier`; see `Core.is_confirmed_by`."""
         return self._core is not None and self._core.is_confirmed_by(witness)
 
     async def add_learner(self, member: RaftID) -> None:
-        """See `interface.Raft`.  Nothing is done if it is a member already."""
-        configuration = self._leading().configuration
+        """Add a learner, unless it is a member already; see `interface.Raft`."""
+        configuration = self._require_leader().configuration
         if member not in configuration.voters + configuration.learners:
             await self._submit(Change("learn", member))
 
     async def promote(self, member: RaftID) -> None:
-        """See `interface.Raft`.  Nothing is done if it is a voter already."""
-        if member not in self._leading().configuration.voters:
+        """Make a learner a voter, unless it is one already; see `interface.Raft`."""
+        if member not in self._require_leader().configuration.voters:
             await self._submit(Change("add", member))
 
     async def remove(self, member: RaftID) -> None:
-        """See `interface.Raft`.  Nothing is done if it is no member."""
-        configuration = self._leading().configuration
+        """Remove a voter or learner, if it is a member; see `interface.Raft`."""
+        configuration = self._require_leader().configuration
         if member in configuration.learners:
             await self._submit(Change("forget", member))
         elif member in configuration.voters:
             await self._submit(Change("rem", member))
 
     async def transfer(self, to: RaftID | None = None) -> None:
-        """See `interface.Raft`."""
-        core = self._leading()
-        self._successor, self._asked_at = core.successor(to), float("-inf")
-        self._awake.set()
-        lost = asyncio.Event()
-        end = self.subscribe(lambda: None if core.syncobj.leads else lost.set())
+        """Transfer leadership to another voter; see `interface.Raft`."""
+        core = self._require_leader()
+        self._successor, self._transfer_sent_at = core.successor(to), float("-inf")
+        self._wakeup.set()
+        stepped_down = asyncio.Event()
+        unsubscribe = self.subscribe(lambda: None if core.syncobj.leads else stepped_down.set())
         try:
             async with asyncio.timeout(3 * self._config.election_max_s):
-                await lost.wait()
+                await stepped_down.wait()
         except TimeoutError as error:
             raise UnavailableError(f"{self._successor} did not take over") from error
         finally:
-            end()
+            unsubscribe()
             self._successor = None
 
     @property
@@ -437,10 +448,10 @@ class RaftDriver:
     @property
     def has_room(self) -> bool:
         """False while this member takes no part because its disk is full."""
-        return not self._is_full
+        return not self._is_disk_full
 
     def unapplied(self) -> Mapping[int, bytes]:
-        """See `Core.unapplied`; they may not be committed.  Empty while the member does not run."""
+        """Return the unapplied commands by index, committed or not; empty if not running."""
         return {} if self._core is None else self._core.unapplied()
 
     def hang_up(self) -> None:
@@ -449,8 +460,8 @@ class RaftDriver:
 
     def check_room(self) -> None:
         """Raise DiskFullError if the disk is full."""
-        if self._is_full:
-            raise DiskFullError(_NO_ROOM)
+        if self._is_disk_full:
+            raise DiskFullError(_DISK_FULL_MESSAGE)
 
     def leading_term(self) -> int | None:
         """The term in which this member leads, or None; as in `status`."""
@@ -460,20 +471,20 @@ class RaftDriver:
         return core.syncobj.term
 
     def status(self) -> Status:
-        """See `interface.Raft`.  Zeros while the member does not run."""
+        """Return this member's status, which is all zeros while it is not running."""
         return status_of(self._me, self._core, self._links, is_stuck=self._is_stuck)
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
-        """See `interface.Raft`."""
+        """Register a callback for state changes; see `interface.Raft`."""
         self._subscribed_count += 1
         number = self._subscribed_count
         self._subscribers[number] = callback
 
-        def end() -> None:
+        def unsubscribe() -> None:
             self._subscribers.pop(number, None)
 
-        return end
+        return unsubscribe
 
     async def attach(self, member: RaftID, connection: Connection) -> None:
-        """See `interface.Raft`.  The connection is closed when this returns."""
+        """Serve a peer's connection until it ends, then close it; see `interface.Raft`."""
         await self._links.serve(member, connection)

@@ -22,7 +22,7 @@ Entry = tuple[bytes, int, int]
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
-    """One step of membership.  pysyncobj knows "add" and "rem", which change the voters."""
+    """A membership change.  "add" and "rem" (pysyncobj's) are for voters, the rest for learners."""
 
     verb: Literal["add", "rem", "learn", "forget"]
     member: RaftID
@@ -63,7 +63,7 @@ class Configuration(msgspec.Struct, frozen=True):
         return Configuration(tuple(sorted(voters)), tuple(sorted(learners)))
 
     def is_majority(self, members: Collection[RaftID]) -> bool:
-        """Are more than half of the voters among `members`?"""
+        """Return whether `members` includes more than half of the voters."""
         return 2 * sum(map(members.__contains__, self.voters)) > len(self.voters)
 
 
@@ -71,16 +71,16 @@ class Tracker:
     """Tracks the configuration while the log is appended to and truncated."""
 
     def __init__(self) -> None:
-        #: the configuration as of entry `_index`; from a snapshot
-        self._base, self._index = Configuration(), 0
-        #: (index, change) of the entries behind it, ascending
+        #: the configuration as of entry `_base_index`; from a snapshot
+        self._base, self._base_index = Configuration(), 0
+        #: (index, change) of the later membership entries, ascending
         self._changes: list[(tuple[int, Change])] = []
-        #: in force now
+        #: the configuration in force now
         self.current = Configuration()
 
     def added(self, command: bytes, index: int) -> None:
         """Apply an appended entry, if it is a membership change."""
-        if command[:1] == b"\x02" and index > self._index:
+        if command[:1] == b"\x02" and index > self._base_index:
             change = parse_change(command)
             assert change is not None
             self._changes.append((index, change))
@@ -94,13 +94,15 @@ class Tracker:
 
     def rebase(self, index: int, base: Configuration) -> None:
         """Take a snapshot's configuration at `index` as the new base."""
-        self._base, self._index = base, index
+        self._base, self._base_index = base, index
         self._changes = [pair for pair in self._changes if pair[0] > index]
         self.current = self.at(None)
 
     def last_voter_change(self) -> int:
         """The index of the newest change of voters after the snapshot; 0 if there is none."""
-        return max((at for at, change in self._changes if change.verb in ("add", "rem")), default=0)
+        return max(
+            (index for index, change in self._changes if change.verb in ("add", "rem")), default=0
+        )
 
     def at(self, index: int | None) -> Configuration:
         """The configuration at `index`, which must not precede the snapshot; None = the latest."""

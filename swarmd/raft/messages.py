@@ -1,4 +1,4 @@
-"""What members say to each other: msgpack arrays, the kind first; msgspec checks every field.
+"""Raft's wire messages: msgpack arrays with the kind first; msgspec checks every field.
 
 A frame is untrusted until it is decoded here: unknown kinds and fields out of bounds decode to
 None and are dropped by the caller.  Fields appended to an array by a later version are ignored.
@@ -128,11 +128,11 @@ Message = (
 )
 
 #: ValueError is msgspec's for text that is not UTF-8.
-_UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError)
+_DECODE_ERRORS = (msgspec.MsgspecError, ValueError, RecursionError)
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Message)
-_entries = msgspec.msgpack.Decoder(list[tuple[bytes, Number, Number]])
+_entries_decoder = msgspec.msgpack.Decoder(list[tuple[bytes, Number, Number]])
 
 
 def encode(message: Message) -> bytes:
@@ -144,7 +144,7 @@ def decode(frame: bytes) -> Message | None:
     """Decode a frame; None if it is malformed or of an unknown kind."""
     try:
         message: Message = _decoder.decode(frame)
-    except _UNREADABLE:
+    except _DECODE_ERRORS:
         return None
     return message
 
@@ -155,27 +155,27 @@ def encode_entries(entries: list[Entry]) -> msgspec.Raw:
 
 
 def decode_entries(append: Append, max_command_bytes: int) -> list[Entry] | None:
-    """The entries, None if they are not what an honest leader sends.
+    """Decode an append's entries; return None if a correct leader could not have sent them.
 
-    Honest: consecutive behind `prev_index`, terms that do not fall and do not pass the leader's,
-    commands with a type byte and within the bound, membership changes that can be read.
+    Indexes must follow `prev_index` consecutively.  Terms must neither fall nor exceed the
+    leader's.  Commands must have a type byte and fit the limit, and membership changes must parse.
     """
     try:
-        entries = _entries.decode(append.entries)
-    except _UNREADABLE:
+        entries = _entries_decoder.decode(append.entries)
+    except _DECODE_ERRORS:
         return None
     index, term = append.prev_index, append.prev_term
-    for command, own_index, own_term in entries:
+    for command, entry_index, entry_term in entries:
         index += 1
-        if own_index != index or not term <= own_term <= append.term:
+        if entry_index != index or not term <= entry_term <= append.term:
             return None
-        if not _is_command(command, max_command_bytes):
+        if not _is_valid_command(command, max_command_bytes):
             return None
-        term = own_term
+        term = entry_term
     return entries
 
 
-def _is_command(command: bytes, max_command_bytes: int) -> bool:
+def _is_valid_command(command: bytes, max_command_bytes: int) -> bool:
     if not 1 <= len(command) <= max_command_bytes + 1 or command[0] > MEMBERSHIP:
         return False
     try:

@@ -77,14 +77,14 @@ def check(core: type, config: ModuleType, version: str) -> None:
     if version != VERSION:
         raise StateError(f"pysyncobj {version} is installed; swarmd needs exactly {VERSION}")
     try:
-        text, found = inspect.getsource(core), digest(core, config)
+        source, actual = inspect.getsource(core), digest(core, config)
     except (AttributeError, OSError) as error:
         raise StateError(f"pysyncobj {version} cannot be checked: {error}") from error
-    missing = [name for name in ATTRIBUTES if f"self.{name.removeprefix('_SyncObj')}" not in text]
+    missing = [name for name in ATTRIBUTES if f"self.{name.removeprefix('_SyncObj')}" not in source]
     if missing:
         raise StateError(f"pysyncobj {version} was changed: it has no {', '.join(missing)}")
-    if found != SHA256:
+    if actual != SHA256:
         raise StateError(
-            f"pysyncobj {version} was changed: its core has digest {found}, not {SHA256}; "
+            f"pysyncobj {version} was changed: its core has digest {actual}, not {SHA256}; "
             "reinstall it from the package index"
         )

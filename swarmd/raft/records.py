@@ -1,4 +1,4 @@
-"""What a journal is made of: records, and the log in memory that they build.
+"""The journal's records, and the in-memory log that they build.
 
     record = u32 length | u8 kind | payload
              ENTRY  u64 index | u64 term | command
@@ -24,41 +24,41 @@ from swarmd.raft.membership import Entry, Tracker
 ENTRY, STATE, CUT = 1, 2, 3
 _RECORD = struct.Struct("<IB")
 _ENTRY = struct.Struct("<IBQQ")
-_PAIR = struct.Struct("<QQ")
+_INDEX_AND_TERM = struct.Struct("<QQ")
 _INDEX = struct.Struct("<Q")
-#: Where a command begins that somebody proposed: behind its type.
-_BODY = 1
+#: The offset of a proposed command in its entry, after the type byte.
+_BODY_OFFSET = 1
 
 
 def keys_of(entry: Entry) -> Keys:
     """The keys contained in the entry's command."""
-    return taken_out(entry[0], _BODY)[0]
+    return taken_out(entry[0], _BODY_OFFSET)[0]
 
 
 def without_keys(entry: Entry) -> Entry:
     """The entry with its keys zeroed, as it is stored on disk."""
-    return taken_out(entry[0], _BODY)[1], entry[1], entry[2]
+    return taken_out(entry[0], _BODY_OFFSET)[1], entry[1], entry[2]
 
 
 def with_keys_of(keys: Keys, entry: Entry) -> Entry:
     """The entry with its keys restored from `keys`; missing ones are zero."""
-    return put_back(entry[0], keys, _BODY), entry[1], entry[2]
+    return put_back(entry[0], keys, _BODY_OFFSET), entry[1], entry[2]
 
 
 class Batch(msgspec.Struct, frozen=True, kw_only=True):
     """The changes of one turn, to be made durable together."""
 
     records: bytes
-    #: term and vote after them: a new segment begins with both
+    #: the term and vote after these records; a new segment begins with both
     term: int
     vote: RaftID | None
-    #: first entry of the log after them: segments that hold only earlier ones may go
+    #: the log's first index after these records; segments with only earlier entries may be deleted
     first_index: int
     #: highest entry among the records; 0 if none
     last_index: int
     #: entries were dropped from the front of the log
     is_trim: bool = False
-    #: what the entries among the records bring: to be durable before them (`keys`)
+    #: the keys of these entries, which must be durable before the records (see `keys.py`)
     keys: Keys = NO_KEYS
 
     def __repr__(self) -> str:
@@ -70,29 +70,29 @@ class Batch(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def encode_state(term: int, vote: RaftID | None) -> bytes:
-    """A STATE record."""
+    """Encode a term and vote as a STATE record."""
     payload = _INDEX.pack(term) + (vote or "").encode()
     return _RECORD.pack(len(payload), STATE) + payload
 
 
 def encode_entry(entry: Entry) -> bytes:
-    """An ENTRY record; without the keys of its command."""
+    """Encode an entry as an ENTRY record, with its keys zeroed."""
     command, index, term = without_keys(entry)
-    return _ENTRY.pack(_PAIR.size + len(command), ENTRY, index, term) + command
+    return _ENTRY.pack(_INDEX_AND_TERM.size + len(command), ENTRY, index, term) + command
 
 
 def parse_records(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """(kind, payload) of each record.  Raises CorruptError at a record that does not fit."""
-    at = 0
-    while at < len(data):
-        if len(data) - at < _RECORD.size:
+    """Yield (kind, payload) for each record.  Raises CorruptError at a truncated one."""
+    offset = 0
+    while offset < len(data):
+        if len(data) - offset < _RECORD.size:
             raise CorruptError("journal: half a record at the end of a batch")
-        length, kind = _RECORD.unpack_from(data, at)
-        at += _RECORD.size
-        if len(data) - at < length:
+        length, kind = _RECORD.unpack_from(data, offset)
+        offset += _RECORD.size
+        if len(data) - offset < length:
             raise CorruptError("journal: a record is longer than its batch")
-        yield kind, data[at : at + length]
-        at += length
+        yield kind, data[offset : offset + length]
+        offset += length
 
 
 class Log:
@@ -103,14 +103,14 @@ class Log:
         self.entries: list[Entry] = []
         #: the current term and whom we voted for in it
         self.term, self.vote = 0, RaftID("")
-        #: the configuration that the entries make
+        #: the configuration that results from the entries
         self.membership = Tracker()
         self._records: list[bytes] = []
         self._keys: dict[str, bytes] = {}
-        self._highest = 0
+        self._highest_index = 0
         self._is_trim = False
 
-    # ---- what everybody reads -------------------------------------------------------------------
+    # ---- reading ---------------------------------------------------------------------------------
 
     @property
     def first_index(self) -> int:
@@ -129,47 +129,47 @@ class Log:
 
     def term_at(self, index: int) -> int | None:
         """The term of entry `index`, None if it is not held."""
-        at = index - self.entries[0][1]
-        return self.entries[at][2] if 0 <= at < len(self.entries) else None
+        position = index - self.entries[0][1]
+        return self.entries[position][2] if 0 <= position < len(self.entries) else None
 
     def entry(self, index: int) -> Entry:
-        """Entry `index`, which is held."""
+        """Return the entry at `index`, which must be in the log."""
         return self.entries[index - self.entries[0][1]]
 
-    # ---- to disk and back -------------------------------------------------------------------------
+    # ---- persistence -----------------------------------------------------------------------------
 
     @property
     def is_dirty(self) -> bool:
-        """Is there anything for `take`?"""
+        """Whether the log has changed since the last `take`."""
         return bool(self._records) or self._is_trim
 
     def take(self) -> Batch:
-        """What has changed since the last call."""
+        """Return the changes since the last call as one batch, and clear the buffer."""
         batch = Batch(
             records=b"".join(self._records),
             term=self.term,
             vote=self.vote or None,
             first_index=self.first_index if self.entries else 0,
-            last_index=self._highest,
+            last_index=self._highest_index,
             is_trim=self._is_trim,
             keys=self._keys,
         )
-        self._records, self._keys, self._highest, self._is_trim = [], {}, 0, False
+        self._records, self._keys, self._highest_index, self._is_trim = [], {}, 0, False
         return batch
 
     def replay(self, data: bytes) -> int:
         """Apply the records of a batch; return the highest entry index among them."""
         highest = 0
         for kind, payload in parse_records(data):
-            if kind == ENTRY and len(payload) > _PAIR.size:
-                index, term = _PAIR.unpack_from(payload)
-                self._replay_entry((payload[_PAIR.size :], index, term))
+            if kind == ENTRY and len(payload) > _INDEX_AND_TERM.size:
+                index, term = _INDEX_AND_TERM.unpack_from(payload)
+                self._replay_entry((payload[_INDEX_AND_TERM.size :], index, term))
                 highest = max(highest, index)
             elif kind == STATE and len(payload) >= _INDEX.size:
                 self.term = _INDEX.unpack_from(payload)[0]
                 self.vote = RaftID(payload[_INDEX.size :].decode())
             elif kind == CUT and len(payload) == _INDEX.size:
-                self._cut(_INDEX.unpack(payload)[0])
+                self._truncate_from(_INDEX.unpack(payload)[0])
             else:
                 raise CorruptError(f"journal: record of kind {kind}: written by a newer version?")
         return highest
@@ -180,7 +180,7 @@ class Log:
         self.entries.append(entry)
         self.membership.added(entry[0], entry[1])
 
-    def _cut(self, first: int) -> None:
+    def _truncate_from(self, first: int) -> None:
         if self.entries:
             del self.entries[max(0, first - self.entries[0][1]) :]
         self.membership.cut(first)
@@ -191,12 +191,12 @@ class Log:
 
     def destroy_keys(self, needed: Collection[str], last: int) -> None:
         """Zero all but the `needed` keys in entries up to `last`, so no other member gets them."""
-        for at, entry in enumerate(self.entries):
-            if entry[1] <= last and entry[0].startswith(MARK, _BODY):
-                left = {name: key for name, key in keys_of(entry).items() if name in needed}
-                self.entries[at] = with_keys_of(left, entry)
+        for position, entry in enumerate(self.entries):
+            if entry[1] <= last and entry[0].startswith(MARK, _BODY_OFFSET):
+                kept = {name: key for name, key in keys_of(entry).items() if name in needed}
+                self.entries[position] = with_keys_of(kept, entry)
 
-    # ---- what pysyncobj calls -----------------------------------------------------------------------
+    # ---- the journal interface that pysyncobj calls ----------------------------------------------
 
     def add(self, command: bytes, index: int, term: int) -> None:
         """Append an entry."""
@@ -205,7 +205,7 @@ class Log:
         self.membership.added(command, index)
         self._records.append(encode_entry(entry))
         self._keys.update(keys_of(entry))
-        self._highest = max(self._highest, index)
+        self._highest_index = max(self._highest_index, index)
 
     def clear(self) -> None:
         """Drop all entries, to restart the log after a snapshot."""
@@ -214,10 +214,10 @@ class Log:
     def deleteEntriesFrom(self, at: int) -> None:  # noqa: N802  pysyncobj's name
         """Drop the entries from position (not index) `at` on."""
         if at < len(self.entries):
-            # All: also those that were dropped from the front and are still in an old segment.
+            # Index 0 also voids entries that were trimmed, but are still in an old segment.
             first = self.entries[at][1] if at else 0
             self._records.append(_RECORD.pack(_INDEX.size, CUT) + _INDEX.pack(first))
-            self._cut(first)
+            self._truncate_from(first)
 
     def deleteEntriesTo(self, at: int) -> None:  # noqa: N802  pysyncobj's name
         """Drop the entries before position `at`; their segments go when nothing else is in them."""
@@ -226,7 +226,7 @@ class Log:
             self._is_trim = True
 
     def setCurrentTerm(self, term: int, vote: str | None) -> None:  # noqa: N802  pysyncobj's name
-        """Term and vote change together: a vote counts in its term only."""
+        """Record the term and the vote together, since a vote counts only in its term."""
         if (term, vote or "") == (self.term, self.vote):
             return
         self.term, self.vote = term, RaftID(vote or "")
@@ -244,7 +244,7 @@ class Log:
         """Do nothing: the commit index is volatile in Raft (paper, figure 2)."""
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802  pysyncobj's name
-        """At the start only the first entry is known to be committed."""
+        """Return 1: at startup only the first entry is known to be committed."""
         return 1
 
     def onOneSecondTimer(self) -> None:  # noqa: N802  pysyncobj's name

@@ -22,7 +22,7 @@ from swarmd.raft.storage import Storage
 
 
 async def go_alone(me: RaftID, storage: Storage, first_term: int) -> None:
-    """Make the disk's member the one voter.  Nothing is done if it is that already.
+    """Force a new cluster with this member as its only voter; idempotent.
 
     The member must not run.  Raises CorruptError, JournalError, NoSpaceError, and StateError if the
     log does not name it.
@@ -54,7 +54,7 @@ def depart(log: Log, me: RaftID, first_term: int) -> bool:
 
 
 def departures(configuration: Configuration, me: RaftID) -> Sequence[Change]:
-    """The changes after which only `me` is left."""
+    """Return the membership changes that remove every member except `me`."""
     return [
         *(Change("rem", voter) for voter in configuration.voters if voter != me),
         *(Change("forget", learner) for learner in configuration.learners),

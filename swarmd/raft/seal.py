@@ -29,29 +29,31 @@ class Sealer(Protocol):
 class KeySealer:
     """AES-256-GCM through the Crypto port, under keys derived by HKDF (RFC 5869) with SHA-256.
 
-    It also opens what a former key has sealed, while files are written anew (`Storage.reseal`).
+    It also decrypts with the former key, while files are being rewritten (`Storage.reseal`).
     """
 
     def __init__(self, crypto: Crypto, key: bytes, former_key: bytes = b"") -> None:
         self._crypto, self._key, self._former_key = crypto, key, former_key
-        #: (key, salt) → what is derived; the files in use are the last segment and the snapshot
+        #: derived keys by (key, salt); few are needed, for the last segment and the snapshot
         self._derived: dict[tuple[bytes, bytes], bytes] = {}
 
     def seal(self, salt: bytes, number: int, data: bytes) -> bytes:
-        """See `Sealer`."""
-        return self._crypto.seal(self._for(self._key, salt), number.to_bytes(12, "little"), data)
+        """Encrypt `data` with the current key; see `Sealer`."""
+        return self._crypto.seal(
+            self._derive_key(self._key, salt), number.to_bytes(12, "little"), data
+        )
 
     def unseal(self, salt: bytes, number: int, data: bytes) -> bytes:
-        """See `Sealer`."""
+        """Decrypt `data` with the current key, or else the former one; see `Sealer`."""
         nonce = number.to_bytes(12, "little")
         try:
-            return self._crypto.unseal(self._for(self._key, salt), nonce, data)
+            return self._crypto.unseal(self._derive_key(self._key, salt), nonce, data)
         except WireError:
             if not self._former_key:
                 raise
-            return self._crypto.unseal(self._for(self._former_key, salt), nonce, data)
+            return self._crypto.unseal(self._derive_key(self._former_key, salt), nonce, data)
 
-    def _for(self, key: bytes, salt: bytes) -> bytes:
+    def _derive_key(self, key: bytes, salt: bytes) -> bytes:
         derived = self._derived.get((key, salt))
         if derived is None:
             if len(self._derived) > 4:

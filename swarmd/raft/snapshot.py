@@ -63,13 +63,16 @@ def decode_head(part: bytes) -> Head:
     return head
 
 
-def _with_entries(head: Head, change: Callable[[Entry], Entry]) -> Head:
-    return msgspec.structs.replace(head, previous=change(head.previous), last=change(head.last))
+def _map_entries(head: Head, transform: Callable[[Entry], Entry]) -> Head:
+    """Return the head with `transform` applied to both of its entries."""
+    return msgspec.structs.replace(
+        head, previous=transform(head.previous), last=transform(head.last)
+    )
 
 
 def bare_head(head: Head) -> Head:
     """The head without its entries' keys, as it is stored on disk."""
-    return _with_entries(head, without_keys)
+    return _map_entries(head, without_keys)
 
 
 def keys_in(image: bytes) -> Keys:
@@ -87,7 +90,7 @@ def keys_in(image: bytes) -> Keys:
 def filled(image: bytes, keys: Keys) -> bytes:
     """An image from the disk, with the keys that still exist put back."""
     parts = split(image)
-    head = _with_entries(decode_head(next(parts)), lambda entry: with_keys_of(keys, entry))
+    head = _map_entries(decode_head(next(parts)), lambda entry: with_keys_of(keys, entry))
     return join((encode_head(head), *(put_back(part, keys) for part in parts)))
 
 
@@ -97,17 +100,17 @@ def join(parts: Iterable[bytes]) -> bytes:
 
 
 def split(image: bytes) -> Iterator[bytes]:
-    """The parts of an image.  Raises WireError at one that does not fit."""
-    at = 0
-    while at < len(image):
-        if len(image) - at < _LENGTH.size:
+    """Yield the parts of an image.  Raises WireError at a truncated one."""
+    offset = 0
+    while offset < len(image):
+        if len(image) - offset < _LENGTH.size:
             raise WireError("snapshot: half a part")
-        (length,) = _LENGTH.unpack_from(image, at)
-        at += _LENGTH.size
-        if len(image) - at < length:
+        (length,) = _LENGTH.unpack_from(image, offset)
+        offset += _LENGTH.size
+        if len(image) - offset < length:
             raise WireError("snapshot: a part is longer than the image")
-        yield image[at : at + length]
-        at += length
+        yield image[offset : offset + length]
+        offset += length
 
 
 def slices(image: bytes) -> Iterator[bytes]:
@@ -118,7 +121,7 @@ def slices(image: bytes) -> Iterator[bytes]:
 
 
 def head_of(image: bytes) -> Head:
-    """The head of a whole image, whose parts are all there.  Raises WireError."""
+    """Return an image's head, after checking that no part is truncated.  Raises WireError."""
     parts = split(image)
     first = next(parts, None)
     if first is None:

@@ -1,12 +1,12 @@
-"""Snapshots on a disk: `raft/snapshot`, written beside and renamed over; sealed part by part.
+"""The snapshot file `raft/snapshot`: replaced atomically, and encrypted part by part.
 
     file   = magic | salt | record* ;  record = u32 length | u32 crc32 | sealed body
     body   = u8 kind | payload ;  HEAD, then SLICEs, then END with the image's SHA-256
 
-The record's place is its nonce, so none can be left out or moved, and a file without END is
-damaged.  A member needs the newest alone, since the log in front of it is gone; older ones are kept
-as `raft/snapshot.<index>` for as many as the operator wants to look back.  All calls block: make
-them inside `Disk.run`.
+A record's position is its nonce, so none can be omitted or moved, and a file without END is
+damaged.  A member needs only the newest snapshot, since the log before it is gone.  The operator
+may choose to keep older ones, as `raft/snapshot.<index>`.  All calls block: make them inside
+`Disk.run`.
 """
 
 import hashlib
@@ -36,7 +36,7 @@ NAME = "raft/snapshot"
 _MAGIC = b"SWSNAP1\n"
 _RECORD = struct.Struct("<II")
 _HEAD, _SLICE, _END = b"\x01", b"\x02", b"\x03"
-#: synced in portions, so that the journal's syncs never wait for much
+#: A snapshot is synced after this many bytes, so that it never delays the journal's syncs long.
 _SYNC_BYTES = 4 << 20
 
 
@@ -49,63 +49,66 @@ class Stored(msgspec.Struct, frozen=True):
 
 
 class SnapshotWriter:
-    """Writes one snapshot, without the keys in it (`keys`); call `begin`, `add` as often as there are parts, then `finish` or `abort`.
+    """Writes one snapshot, with its keys zeroed (see `keys.py`).
 
-    Every call raises OSError, after which only `abort` makes sense.
+    Call `begin`, then `add` for the parts, then `finish` or `abort`.  Every call may raise OSError,
+    after which only `abort` is valid.
     """
 
     def __init__(self, disk: Disk, sealer: Sealer, salt: bytes, *, name: str) -> None:
         self._disk, self.sealer, self._salt = disk, sealer, salt
-        #: the name until it is finished
-        self._name = f"{NAME}.{name}"
+        #: the file's name until `finish` renames it
+        self._temp_name = f"{NAME}.{name}"
         self._file: DiskFile | None = None
         self._digest = hashlib.sha256()
-        self._count, self._end, self._unsynced = 0, 0, 0
+        self._record_count, self._end, self._unsynced = 0, 0, 0
 
     def begin(self, head: Head) -> None:
         """Create the file, replacing a half-written one, and write the head."""
-        self._disk.delete(self._name)
-        self._file = self._disk.open(self._name)
-        self._put(_MAGIC + self._salt)
-        self._add(_HEAD, encode_head(bare_head(head)))
+        self._disk.delete(self._temp_name)
+        self._file = self._disk.open(self._temp_name)
+        self._write_bytes(_MAGIC + self._salt)
+        self._write_part(_HEAD, encode_head(bare_head(head)))
 
     def add(self, parts: Iterable[bytes]) -> None:
         """Append slices of the state."""
         for part in parts:
-            self._add(_SLICE, taken_out(part)[1])
+            self._write_part(_SLICE, taken_out(part)[1])
 
     def set_aside(self, index: int, keep: int) -> None:
         """Before `finish`, archive the current snapshot as `index`; retain `keep` archives."""
-        if keep and (present := self._disk.read(NAME)) is not None:
-            self._disk.write(f"{NAME}.{index:020}", present)
-        old = [name for name in names(self._disk) if name != NAME]
-        for name in old[: max(0, len(old) - keep)]:
+        if keep and (current := self._disk.read(NAME)) is not None:
+            self._disk.write(f"{NAME}.{index:020}", current)
+        archives = [name for name in names(self._disk) if name != NAME]
+        for name in archives[: max(0, len(archives) - keep)]:
             self._disk.delete(name)
 
     def finish(self) -> None:
         """Sync the file and rename it over the previous snapshot."""
         assert self._file is not None
-        self._record(_END, self._digest.digest())
+        self._write_record(_END, self._digest.digest())
         self._file.sync()
         self._file.close()
-        self._disk.rename(self._name, NAME)
+        self._disk.rename(self._temp_name, NAME)
 
     def abort(self) -> None:
         """Close and delete the unfinished file."""
         if self._file is not None:
             self._file.close()
-        self._disk.delete(self._name)
+        self._disk.delete(self._temp_name)
 
-    def _add(self, kind: bytes, part: bytes) -> None:
+    def _write_part(self, kind: bytes, part: bytes) -> None:
+        """Write a part of the image as a record, and add it to the digest."""
         self._digest.update(join((part,)))
-        self._record(kind, part)
+        self._write_record(kind, part)
 
-    def _record(self, kind: bytes, payload: bytes) -> None:
-        body = self.sealer.seal(self._salt, self._count, kind + payload)
-        self._count += 1
-        self._put(_RECORD.pack(len(body), zlib.crc32(body)) + body)
+    def _write_record(self, kind: bytes, payload: bytes) -> None:
+        """Encrypt, frame and append one record."""
+        body = self.sealer.seal(self._salt, self._record_count, kind + payload)
+        self._record_count += 1
+        self._write_bytes(_RECORD.pack(len(body), zlib.crc32(body)) + body)
 
-    def _put(self, data: bytes) -> None:
+    def _write_bytes(self, data: bytes) -> None:
         assert self._file is not None
         self._file.pwrite(data, self._end)
         self._end += len(data)
@@ -128,10 +131,10 @@ def reseal(disk: Disk, sealer: Sealer, name: str) -> None:
     """Rewrite a snapshot with the current key.  Raises WireError, OSError."""
     data = disk.read(name)
     if data is None:
-        return  # it was one too many meanwhile
+        return  # the archive was pruned meanwhile
     salt = data[len(_MAGIC) : len(_MAGIC) + SALT_BYTES]
     parts = [_MAGIC, salt]
-    for number, body in enumerate(_bodies(data, sealer)):
+    for number, body in enumerate(_decrypt_records(data, sealer)):
         sealed = sealer.seal(salt, number, body)
         parts += (_RECORD.pack(len(sealed), zlib.crc32(sealed)), sealed)
     disk.write(name, b"".join(parts))
@@ -139,15 +142,15 @@ def reseal(disk: Disk, sealer: Sealer, name: str) -> None:
 
 def names(disk: Disk) -> list[str]:
     """The file names of complete snapshots: the newest, then the archived ones."""
-    aside = [name for name in disk.list(f"{NAME}.") if name[len(NAME) + 1 :].isdecimal()]
-    return [name for name in disk.list(NAME) if name == NAME] + aside
+    archives = [name for name in disk.list(f"{NAME}.") if name[len(NAME) + 1 :].isdecimal()]
+    return [name for name in disk.list(NAME) if name == NAME] + archives
 
 
 def clear(disk: Disk) -> None:
     """Delete half-written snapshots: their key may have been stored unencrypted."""
-    whole = names(disk)
+    complete = names(disk)
     for name in disk.list(NAME):
-        if name not in whole:
+        if name not in complete:
             disk.delete(name)
 
 
@@ -157,12 +160,12 @@ def read_snapshot(disk: Disk, sealer: Sealer, keys: Keys = NO_KEYS) -> Stored | 
     if data is None:
         return None
     try:
-        return _with_keys(_parse(data, sealer), keys)
+        return _restore_keys(_parse(data, sealer), keys)
     except WireError as error:
         raise CorruptError(f"{NAME}: the raft snapshot is damaged: {error}") from error
 
 
-def _with_keys(stored: Stored, keys: Keys) -> Stored:
+def _restore_keys(stored: Stored, keys: Keys) -> Stored:
     image = filled(stored.image, keys)
     if image == stored.image:
         return stored
@@ -170,9 +173,10 @@ def _with_keys(stored: Stored, keys: Keys) -> Stored:
 
 
 def _parse(data: bytes, sealer: Sealer) -> Stored:
+    """Decrypt a snapshot file and verify its digest.  Raises CorruptError, WireError."""
     if len(data) < len(_MAGIC) + SALT_BYTES or data[: len(_MAGIC)] != _MAGIC:
         raise CorruptError(f"{NAME}: not a raft snapshot of this version")
-    bodies = list(_bodies(data, sealer))
+    bodies = list(_decrypt_records(data, sealer))
     if len(bodies) < 2 or bodies[0][:1] != _HEAD or bodies[-1][:1] != _END:
         raise WireError("its beginning or end is missing")
     if any(body[:1] != _SLICE for body in bodies[1:-1]):
@@ -184,16 +188,16 @@ def _parse(data: bytes, sealer: Sealer) -> Stored:
     return Stored(decode_head(bodies[0][1:]), image, digest)
 
 
-def _bodies(data: bytes, sealer: Sealer) -> Iterator[bytes]:
-    at, count = len(_MAGIC) + SALT_BYTES, 0
-    salt = data[len(_MAGIC) : at]
-    while at < len(data):
-        if len(data) - at < _RECORD.size:
+def _decrypt_records(data: bytes, sealer: Sealer) -> Iterator[bytes]:
+    offset, count = len(_MAGIC) + SALT_BYTES, 0
+    salt = data[len(_MAGIC) : offset]
+    while offset < len(data):
+        if len(data) - offset < _RECORD.size:
             raise WireError("half a record")
-        length, checksum = _RECORD.unpack_from(data, at)
-        at += _RECORD.size
-        body = data[at : at + length]
+        length, checksum = _RECORD.unpack_from(data, offset)
+        offset += _RECORD.size
+        body = data[offset : offset + length]
         if len(body) != length or zlib.crc32(body) != checksum:
             raise WireError(f"record {count}")
         yield sealer.unseal(salt, count, body)
-        at, count = at + length, count + 1
+        offset, count = offset + length, count + 1

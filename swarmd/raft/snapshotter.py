@@ -18,11 +18,11 @@ from swarmd.raft.storage import Storage
 
 log = logging.getLogger(__name__)
 
-#: After a failure (a full disk, mostly) the next attempt waits.
-_RETRY_S: Seconds = 10.0
-#: The image of the snapshot is kept in memory for so long after it was last wanted.
-_KEEP_IMAGE_S: Seconds = 5.0
-_PORTION_BYTES = 256 << 10
+#: The delay after a failed attempt, which is usually due to a full disk.
+_RETRY_DELAY_S: Seconds = 10.0
+#: How long the snapshot's image stays in memory after a peer last needed it.
+_IMAGE_IDLE_TIMEOUT_S: Seconds = 5.0
+_BATCH_BYTES = 256 << 10
 
 
 class Snapshotter:
@@ -35,13 +35,13 @@ class Snapshotter:
         self._wake = wake
         #: replaced when the settings change
         self.config = config
-        self._is_due = asyncio.Event()
-        #: on disk, and the log not yet cut
+        self._has_work = asyncio.Event()
+        #: a snapshot that is on disk, and for which the log is not trimmed yet
         self._finished: Head | None = None
         #: the snapshot on disk cannot be read back
         self._failure: CorruptError | None = None
-        #: when the image in memory was last of use
-        self._lent_at: Seconds = 0.0
+        #: when a peer last needed the image in memory
+        self._image_used_at: Seconds = 0.0
 
     def turn(self, now: Seconds) -> None:
         """At the start of a turn, compact the log after a finished snapshot and start the next.
@@ -55,53 +55,55 @@ class Snapshotter:
             core.finish_snapshot(self._finished, self.config.keep_entries)
             self._finished = None
         if core.transfers.is_sending:
-            self._lent_at = now
-        elif now - self._lent_at >= _KEEP_IMAGE_S:
+            self._image_used_at = now
+        elif now - self._image_used_at >= _IMAGE_IDLE_TIMEOUT_S:
             core.transfers.unload()
-        if core.transfers.wants_image or self._has_grown():
-            self._is_due.set()
+        if core.transfers.wants_image or self._is_snapshot_due():
+            self._has_work.set()
 
-    def _has_grown(self) -> bool:
-        grown = self._core.syncobj.applied - self._core.transfers.index
-        return grown >= self.config.snapshot_interval and self._finished is None
+    def _is_snapshot_due(self) -> bool:
+        new_entries = self._core.syncobj.applied - self._core.transfers.index
+        return new_entries >= self.config.snapshot_interval and self._finished is None
 
     async def run(self) -> None:
         """Write and load snapshots until cancelled, or until a failure that `turn` will raise."""
         while self._failure is None:
-            await self._is_due.wait()
-            self._is_due.clear()
+            await self._has_work.wait()
+            self._has_work.clear()
             try:
                 if self._core.transfers.wants_image:
                     stored = await self._storage.read_snapshot()
                     if stored is not None:
                         self._core.transfers.load(stored.image, stored.sha256)
-                if self._has_grown():
-                    await self._write()
+                if self._is_snapshot_due():
+                    await self._write_snapshot()
             except CorruptError as error:
                 self._failure = error
                 self._wake()
             except OSError as error:
-                extra = {"reason": str(error), "retry_s": _RETRY_S}
+                extra = {"reason": str(error), "retry_s": _RETRY_DELAY_S}
                 log.warning("could not write a snapshot, trying again", extra=extra)
-                await asyncio.sleep(_RETRY_S)
+                await asyncio.sleep(_RETRY_DELAY_S)
 
-    async def _write(self) -> None:
-        begun = self._core.begin_snapshot()
-        if begun is None:
+    async def _write_snapshot(self) -> None:
+        snapshot = self._core.begin_snapshot()
+        if snapshot is None:
             return
-        head, parts = begun
+        head, parts = snapshot
         writer, run = self._storage.snapshot_writer(), self._disk.run
         try:
             await run(partial(writer.begin, head))
-            for portion in _portions(parts):
-                await run(partial(writer.add, portion))
+            for batch in _batch_parts(parts):
+                await run(partial(writer.add, batch))
                 await asyncio.sleep(0)
-            aside = partial(writer.set_aside, self._core.transfers.index, self.config.old_snapshots)
-            await run(aside)
-            # Nothing is awaited between this look and the rename.
+            archive = partial(
+                writer.set_aside, self._core.transfers.index, self.config.old_snapshots
+            )
+            await run(archive)
+            # Nothing is awaited between this check and the rename.
             is_newest = head.index > self._core.transfers.index
             if not is_newest or not self._storage.is_current(writer):
-                # A later one was received meanwhile, or there is another key: it is taken anew then.
+                # A newer snapshot arrived, or the key changed and this one must be retaken.
                 await run(writer.abort)
                 return
             await run(writer.finish)
@@ -113,15 +115,15 @@ class Snapshotter:
         self._wake()
 
 
-def _portions(parts: Iterable[bytes]) -> Iterator[list[bytes]]:
-    """The parts in lists of about `_PORTION_BYTES`."""
-    portion: list[bytes] = []
+def _batch_parts(parts: Iterable[bytes]) -> Iterator[list[bytes]]:
+    """Group the parts into lists of about `_BATCH_BYTES`."""
+    batch: list[bytes] = []
     size = 0
     for part in parts:
-        portion.append(part)
+        batch.append(part)
         size += len(part)
-        if size >= _PORTION_BYTES:
-            yield portion
-            portion, size = [], 0
-    if portion:
-        yield portion
+        if size >= _BATCH_BYTES:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch

@@ -59,12 +59,12 @@ class Storage:
         return log, stored
 
     async def save(self, batch: Batch, image: bytes | None) -> None:
-        """Received snapshot first, then the journal; both durable when it returns.
+        """Durably write the received snapshot `image`, if any, and then the batch.
 
         Raises JournalError; NoSpaceError if all of it may be tried again.
         """
-        salt = self._salt() if self.journal.wants_segment(batch) else None
-        image_salt = self._salt()
+        salt = self._new_salt() if self.journal.wants_segment(batch) else None
+        image_salt = self._new_salt()
         await self._disk.run(partial(self._save, batch, salt, image, image_salt))
 
     def _save(
@@ -119,11 +119,11 @@ class Storage:
 
     def snapshot_writer(self) -> SnapshotWriter:
         """A writer for a local snapshot; call its methods inside `Disk.run`."""
-        return SnapshotWriter(self._disk, self._sealer, self._salt(), name="own")
+        return SnapshotWriter(self._disk, self._sealer, self._new_salt(), name="own")
 
     async def close(self) -> None:
         """Close the journal, after all pending disk operations."""
         await self._disk.run(self.journal.close)
 
-    def _salt(self) -> bytes:
+    def _new_salt(self) -> bytes:
         return self._random.token(SALT_BYTES)

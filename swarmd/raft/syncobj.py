@@ -1,12 +1,12 @@
 """The one module that imports pysyncobj, and the one place for its private names.
 
-`SyncObjAdapter` is its `SyncObj` without journal, dumps, sockets, threads, clock and chance: eight private
-methods are replaced (`pinned.py` lists them and refuses any other text of the package), the rest
-is driven by hand.  Decisions are not made here but in `SyncObjHooks` (implemented by `core.Core`).
+`SyncObjAdapter` is its `SyncObj` without journal, dumps, sockets, threads, clock or randomness.
+Eight private methods are replaced (`pinned.py` lists them and refuses any other source), and the
+caller drives the rest.  Decisions are made in `SyncObjHooks`, which `core.Core` implements.
 
-pysyncobj looks `monotonicTime` and `random` up in its module at each call.  Both are replaced once,
-by the moment of the adapter that is being driven: `enter` before every call that may read them.  So
-several members in one process each have their own clock, and time stands still during a call.
+pysyncobj looks up `monotonicTime` and `random` in its module at each call.  Both are replaced once,
+by an object that `enter` must set before every call that may read them.  So several members in one
+process each have their own clock, and time stands still during a call.
 
 Traps: `SyncObj.__init__` evaluates every attribute of the instance, properties too; it keeps nodes
 in sets, hence `Peer` with a hash that does not follow PYTHONHASHSEED; importing it patches the
@@ -35,8 +35,8 @@ from swarmd.raft.translate import Translator
 
 pinned.check(SyncObj, pysyncobj.config, pysyncobj.version.VERSION)
 
-#: No limit of its own: the member compacts, and bounds its queue.
-_NEVER = 10**12
+#: Disables a limit of pysyncobj: the member compacts the log and bounds its queue itself.
+_UNLIMITED = 10**12
 
 
 class Outcome(enum.Enum):
@@ -63,8 +63,8 @@ _OUTCOMES = {
 }
 
 
-class _Moment:
-    """Time and chance of the adapter that is driven now."""
+class _ClockAndRandom:
+    """The time and random source of the adapter that is currently being driven."""
 
     def __init__(self) -> None:
         self.now: Seconds = 0.0
@@ -78,10 +78,10 @@ class _Moment:
         return self.uniform(0.0, 1.0)
 
 
-_moment = _Moment()
+_environment = _ClockAndRandom()
 _create_journal = upstream.createJournal
-upstream.monotonicTime = _moment.time
-upstream.random = _moment
+upstream.monotonicTime = _environment.time
+upstream.random = _environment
 upstream.createJournal = lambda journal: (
     journal if isinstance(journal, Log) else _create_journal(journal)
 )
@@ -99,7 +99,7 @@ class Peer(Node):  # type: ignore[misc]  # pysyncobj has no types
 
 
 class SyncObjHooks(Protocol):
-    """What pysyncobj asks of its owner."""
+    """The callbacks through which the adapter's owner makes decisions."""
 
     def apply(self, index: int, command: bytes) -> object:
         """Apply a committed command of any type; the result goes to its proposer."""
@@ -110,11 +110,11 @@ class SyncObjHooks(Protocol):
         ...
 
     def won_election(self) -> None:
-        """An election was won; the first entry of the term comes next."""
+        """Handle a won election, before the term's first entry is appended."""
         ...
 
     def may_change(self) -> bool:
-        """May a change of the voters be appended now?"""
+        """Return whether a change of voters may be appended now."""
         ...
 
     def install(self) -> int:
@@ -123,7 +123,7 @@ class SyncObjHooks(Protocol):
 
 
 class SnapshotPort(Protocol):
-    """What pysyncobj calls of its snapshots, under its own names; `transfers.Transfers`."""
+    """The snapshot interface that pysyncobj calls; `transfers.Transfers` implements it."""
 
     def getTransmissionData(self, node: Node) -> tuple[object, bool, bool] | None:
         """The next (piece, is first, is last) for a peer; None if it has to wait."""
@@ -153,7 +153,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         # Before super(), which evaluates every attribute of the instance.
         self._hooks, self._log, self._config = hooks, log, config
         self._nodes: dict[RaftID, Peer] = {me: Peer(me)}
-        #: when the followers are told of the last commit at the latest; None if they were
+        #: the deadline for announcing the last commit to followers; None if it was announced
         self._announce_at: Seconds | None = None
         super().__init__(
             self._nodes[me],
@@ -171,8 +171,8 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
                 raftMaxTimeout=config.election_max_s,
                 leaderFallbackTimeout=config.election_max_s,
                 connectionTimeout=max(3.5, config.election_max_s),
-                logCompactionMinEntries=_NEVER,
-                logCompactionMinTime=_NEVER,
+                logCompactionMinEntries=_UNLIMITED,
+                logCompactionMinTime=_UNLIMITED,
                 useFork=False,
             ),
             nodeClass=Peer,
@@ -184,7 +184,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
     @staticmethod
     def enter(now: Seconds, uniform: Callable[[float, float], float]) -> None:
         """Set the time and the random source that pysyncobj uses from now on."""
-        _moment.now, _moment.uniform = now, uniform
+        _environment.now, _environment.uniform = now, uniform
 
     def _node(self, member: RaftID) -> Peer:
         node = self._nodes.get(member)
@@ -211,17 +211,17 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
 
     @property
     def is_behind(self) -> bool:
-        """Are there committed entries left for the next tick to apply?"""
+        """Whether committed entries are left for the next tick to apply."""
         return self.applied < self.commit
 
     @property
     def leads(self) -> bool:
-        """Do we believe that we lead?"""
+        """Whether this member believes that it is the leader."""
         return bool(self._isLeader())
 
     @property
     def leader(self) -> RaftID | None:
-        """Who leads as far as we know."""
+        """The last known leader, if any."""
         node = self._getLeader()
         return None if node is None else RaftID(node.id)
 
@@ -235,8 +235,8 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
 
     def next_index(self, member: RaftID) -> int | None:
         """The index of the next entry for `member`; None if it is neither voter nor learner."""
-        found: int | None = self._SyncObj__raftNextIndex.get(self._node(member))
-        return found
+        index: int | None = self._SyncObj__raftNextIndex.get(self._node(member))
+        return index
 
     def match_index(self, member: RaftID) -> int:
         """The last index that `member` acknowledged in this term; 0 for none."""
@@ -252,14 +252,14 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         """
         last, commit = self._log.last_index, self.commit
         self.doTick(0)
-        is_due = self._announce_at is not None and self._announce_at <= _moment.now
+        is_due = self._announce_at is not None and self._announce_at <= _environment.now
         if not self.leads:
             self._announce_at = None
         elif is_due or self._log.last_index != last:
             self._announce_at = None
             self._SyncObj__sendAppendEntries()  # pysyncobj alone would wait for the next heartbeat
         elif self.commit != commit and self._has_peers and not self.owes_commit:
-            self._announce_at = _moment.now + self._config.commit_s
+            self._announce_at = _environment.now + self._config.commit_s
 
     @property
     def owes_commit(self) -> bool:
@@ -283,16 +283,16 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         self._SyncObj__raftMatchIndex[self._node(member)] = 0
 
     def start_at(self, index: int) -> None:
-        """The state machine was started from a snapshot as of `index`."""
+        """Mark the entries up to `index` committed and applied, after loading a snapshot."""
         self._SyncObj__raftLastApplied = self._SyncObj__raftCommitIndex = index
 
     def propose(self, command: bytes, done: Done) -> None:
         """Queue a command, type byte first, for the next tick, which refuses it if we do not lead."""
 
-        def answered(result: object, reason: int) -> None:
+        def on_result(result: object, reason: int) -> None:
             done(_OUTCOMES[reason], result)
 
-        self._applyCommand(command, answered)
+        self._applyCommand(command, on_result)
 
     def refuse_forwarded(self, request_id: int | None) -> None:
         """Fail a command that pysyncobj would forward to the leader, so its outcome is known."""
@@ -321,47 +321,51 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
     def learner_down(self, member: RaftID) -> None:
         """Report that a learner is disconnected or no longer a learner.
 
-        pysyncobj forgets its indexes with it; a voter's, which the change has just set, stay.
+        pysyncobj then drops its next and match index.  They are restored if it has just become a
+        voter.
         """
         node = self._node(member)
         is_voter = node in self.otherNodes
-        following, match = self.next_index(member), self.match_index(member)
+        next_index, match = self.next_index(member), self.match_index(member)
         self._SyncObj__onReadonlyNodeDisconnected(node)
         if is_voter:
-            self._SyncObj__raftNextIndex[node] = following
+            self._SyncObj__raftNextIndex[node] = next_index
             self._SyncObj__raftMatchIndex[node] = match
 
     def set_voters(self, voters: Iterable[RaftID]) -> None:
-        """A snapshot's configuration replaces the present one."""
+        """Replace pysyncobj's voters with those of a snapshot."""
         others = [self._node(voter) for voter in voters if voter != self.selfNode.id]
         self._SyncObj__updateClusterConfiguration(others)
 
     # ---- replaced methods ---------------------------------------------------------------------------
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> object:
-        """No pickle, no code versions (D15), and no exception, which would repeat the entry (D14)."""
+        """Apply a command through the hooks.
+
+        This avoids pickle, code versions (D15), and exceptions, which would repeat the entry (D14).
+        """
         return self._hooks.apply(self.applied + 1, command)
 
     def _SyncObj__applyLogEntries(self) -> bool:
-        """A tick's share of them; pysyncobj would apply all that are committed, however many."""
+        """Apply a bounded number of committed entries; pysyncobj would apply all at once."""
         commit = self.commit
-        self._SyncObj__raftCommitIndex = self._share()
+        self._SyncObj__raftCommitIndex = self._apply_limit()
         try:
             return bool(super()._SyncObj__applyLogEntries())
         finally:
             self._SyncObj__raftCommitIndex = commit
 
-    def _share(self) -> int:
-        """The last entry that this tick applies."""
-        most, size = min(self.commit, self.applied + self._config.turn_entries), 0
-        for index in range(self.applied + 1, most + 1):
+    def _apply_limit(self) -> int:
+        """Return the index of the last entry that this tick may apply."""
+        limit, size = min(self.commit, self.applied + self._config.turn_entries), 0
+        for index in range(self.applied + 1, limit + 1):
             size += len(self._log.entry(index)[0])
             if size >= self._config.turn_bytes:
                 return index
-        return most
+        return limit
 
     def _SyncObj__connectedToAnyone(self) -> bool:
-        """Consulted once the election deadline has passed: where a campaign can be held back."""
+        """Return whether to campaign; pysyncobj asks this once the election deadline has passed."""
         return bool(self._SyncObj__transferInProgress) or self._hooks.may_campaign()
 
     def _SyncObj__onBecomeLeader(self) -> None:
@@ -369,25 +373,27 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         super()._SyncObj__onBecomeLeader()
 
     def _SyncObj__changeCluster(self, request: Collection[object]) -> bool:
+        """Apply a change of voters if the hooks allow it; return whether it was applied."""
         return self._hooks.may_change() and bool(self._SyncObj__doChangeCluster(request))
 
     def _SyncObj__parseChangeClusterRequest(self, command: bytes) -> list[object] | None:
-        """Learners come and go without pysyncobj: they count nowhere."""
+        """Parse a change of voters, or return None: learners count in none of its quorums."""
         change: Change | None = parse_change(command)
         if change is None or change.verb not in ("add", "rem"):
             return None
         return [change.verb, change.member, self._node(change.member)]
 
     def _SyncObj__tryLogCompaction(self) -> None:
-        """The member decides when (D16, D20)."""
+        """Do nothing: the member decides when to compact (D16, D20)."""
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:  # noqa: ARG002, N803  pysyncobj's
-        """A snapshot of the leader is complete and checked: it replaces log and state (D19)."""
+        """Replace log and state with the verified snapshot from the leader (D19)."""
         index = self._hooks.install()
         self._SyncObj__raftLastApplied = index
         self._SyncObj__raftCommitIndex = max(self.commit, index)
         self.set_voters(self._log.membership.current.voters)
         waiting = self._SyncObj__commandsWaitingCommit
-        for passed in [at for at in waiting if at <= index]:  # pysyncobj would never call these
-            for _, callback in waiting.pop(passed):
+        # pysyncobj would never call back the proposals that the snapshot covers.
+        for covered in [pending for pending in waiting if pending <= index]:
+            for _, callback in waiting.pop(covered):
                 callback(None, FAIL_REASON.UNKNOWN_OUTCOME)

@@ -1,4 +1,4 @@
-"""Snapshots on their way from a leader to a follower: stands in for pysyncobj's `Serializer`.
+"""Snapshot transfers from a leader to its followers; replaces pysyncobj's `Serializer`.
 
 Every piece names its snapshot and its place in it, so pieces of two are never put together, and
 nothing is installed before the digest was checked.  The image is read from disk only while a peer
@@ -26,36 +26,36 @@ class _Node(Protocol):
 
 
 class _Outgoing:
-    """One image on its way to one peer."""
+    """The progress of sending one image to one peer."""
 
-    def __init__(self, name: Piece, image: bytes) -> None:
-        self.name, self.image, self.offset = name, image, 0
+    def __init__(self, header: Piece, image: bytes) -> None:
+        self.header, self.image, self.offset = header, image, 0
 
 
 class _Incoming:
-    """Pieces that have come so far."""
+    """The pieces of an image that have arrived so far."""
 
-    def __init__(self, name: Piece) -> None:
-        self.name, self.data, self.digest = name, bytearray(), hashlib.sha256()
+    def __init__(self, header: Piece) -> None:
+        self.header, self.data, self.digest = header, bytearray(), hashlib.sha256()
 
 
 class Transfers:
-    """The newest snapshot, who is being sent it, and what is being received."""
+    """Tracks the newest snapshot, and its outgoing and incoming transfers."""
 
     def __init__(
         self, config: RaftConfig, head: Head | None, may_send: Callable[[RaftID], bool]
     ) -> None:
         self._config = config
-        #: may this peer be sent a piece now?  The guard's answer
+        #: asks the guard whether a peer may be sent a piece now
         self._may_send = may_send
-        #: of the newest snapshot, on disk or unsaved
+        #: the head of the newest snapshot, whether on disk or unsaved
         self.head = head
-        #: a peer waits for the image: bring it with `load`
+        #: a peer waits for the image, which the caller must provide with `load`
         self.wants_image = False
-        #: received, installed, and not yet on disk
+        #: an image that was received and installed, but is not on disk yet
         self.unsaved: bytes | None = None
         self._image: bytes | None = None
-        self._name: Piece | None = None
+        self._header: Piece | None = None
         self._outgoing: dict[RaftID, _Outgoing] = {}
         self._incoming: _Incoming | None = None
 
@@ -66,7 +66,7 @@ class Transfers:
 
     @property
     def is_sending(self) -> bool:
-        """Is the image still of use?  If not, `unload` frees its memory."""
+        """Whether a peer still needs the image.  If not, `unload` frees its memory."""
         return bool(self._outgoing) or self.wants_image
 
     def load(self, image: bytes, digest: bytes) -> None:
@@ -75,16 +75,16 @@ class Transfers:
         if self.head is None or head.index != self.head.index:
             return
         self._image, self.wants_image = image, False
-        self._name = Piece(head.index, head.term, len(image), digest, 0, b"")
+        self._header = Piece(head.index, head.term, len(image), digest, 0, b"")
 
     def unload(self) -> None:
         """Forget the image; the next peer that needs it asks for it again."""
         self._image = None
 
     def took(self, head: Head) -> None:
-        """A snapshot of our own is on disk and becomes the newest."""
+        """Record that a locally taken snapshot is on disk, and is now the newest."""
         self.head, self._image = head, None
-        self.unsaved = None  # an earlier one
+        self.unsaved = None  # a received snapshot is older than this one
 
     def saved(self) -> None:
         """Note that the received snapshot is on disk."""
@@ -100,26 +100,27 @@ class Transfers:
         """The next (piece, is first, is last); None sends an empty heartbeat and retries later."""
         transfer = self._outgoing.get(node.id)
         if transfer is None:
-            transfer = self._begin()
+            transfer = self._start_transfer()
         if transfer is None or not self._may_send(node.id):
             return None
-        name, offset = transfer.name, transfer.offset
+        header, offset = transfer.header, transfer.offset
         data = transfer.image[offset : offset + self._config.piece_bytes]
         transfer.offset += len(data)
         is_last = transfer.offset == len(transfer.image)
         if is_last:
             self._outgoing.pop(node.id, None)
         else:
-            # Goes on with the old one if a newer is taken meanwhile.
+            # The transfer continues with this image even if a newer snapshot is taken.
             self._outgoing[node.id] = transfer
-        piece = Piece(name.index, name.term, name.size_bytes, name.sha256, offset, data)
+        piece = Piece(header.index, header.term, header.size_bytes, header.sha256, offset, data)
         return piece, offset == 0, is_last
 
-    def _begin(self) -> _Outgoing | None:
-        if self._image is None or self._name is None:
+    def _start_transfer(self) -> _Outgoing | None:
+        """Return a new transfer; if the image is not loaded, request it and return None."""
+        if self._image is None or self._header is None:
             self.wants_image = self.head is not None
             return None
-        return _Outgoing(self._name, self._image)
+        return _Outgoing(self._header, self._image)
 
     def cancelTransmisstion(self, node: _Node) -> None:
         """`cancel`, under pysyncobj's misspelled name."""
@@ -138,31 +139,32 @@ class Transfers:
     def setTransmissionData(self, transmission: Any) -> bool:
         """Accept a piece; True once the snapshot is verified and in `head` and `unsaved`."""
         piece: Piece = transmission
-        name = Piece(piece.index, piece.term, piece.size_bytes, piece.sha256, 0, b"")
+        header = Piece(piece.index, piece.term, piece.size_bytes, piece.sha256, 0, b"")
         if piece.offset == 0 and piece.size_bytes <= self._config.max_snapshot_bytes:
-            self._incoming = _Incoming(name)
+            self._incoming = _Incoming(header)
         incoming = self._incoming
-        if incoming is None or incoming.name != name or len(incoming.data) != piece.offset:
-            return False  # of another one, or out of order: the sender will begin again
-        if len(incoming.data) + len(piece.data) > name.size_bytes:
+        if incoming is None or incoming.header != header or len(incoming.data) != piece.offset:
+            return False  # out of order, or of another snapshot: the sender will start over
+        if len(incoming.data) + len(piece.data) > header.size_bytes:
             self._incoming = None
             return False
         incoming.data += piece.data
         incoming.digest.update(piece.data)
-        if len(incoming.data) < name.size_bytes:
+        if len(incoming.data) < header.size_bytes:
             return False
         self._incoming = None
-        return self._received(incoming)
+        return self._verify_and_accept(incoming)
 
-    def _received(self, incoming: _Incoming) -> bool:
-        if incoming.digest.digest() != incoming.name.sha256:
+    def _verify_and_accept(self, incoming: _Incoming) -> bool:
+        """Make a fully received image the newest snapshot; return False if it is invalid."""
+        if incoming.digest.digest() != incoming.header.sha256:
             return False
         image = bytes(incoming.data)
         try:
             head = head_of(image)
         except WireError:
             return False
-        if (head.index, head.term) != (incoming.name.index, incoming.name.term):
+        if (head.index, head.term) != (incoming.header.index, incoming.header.term):
             return False
         self.head, self._image, self.unsaved = head, None, image
         return True

@@ -14,7 +14,7 @@ from swarmd.raft.membership import Entry
 from swarmd.raft.messages import Piece
 
 #: pysyncobj's messages have no type of their own.
-_Dict = dict[str, Any]
+_RawMessage = dict[str, Any]
 
 
 class _Node(Protocol):
@@ -36,7 +36,7 @@ class Outgoing(Protocol):
         ...
 
     def send_ack(self, to: RaftID, next_index: int, *, success: bool, reset: bool) -> None:
-        """The answer to an append."""
+        """Send the answer to an append."""
         ...
 
     def send_request_vote(self, to: RaftID, term: int, last: tuple[int, int]) -> None:
@@ -67,11 +67,11 @@ class Translator:
 
     def __init__(self, outgoing: Outgoing, node: Callable[[RaftID], object]) -> None:
         self._outgoing, self._node = outgoing, node
-        self._deliver: Callable[[object, _Dict], None] = lambda _node, _message: None
+        self._deliver: Callable[[object, _RawMessage], None] = lambda _node, _message: None
 
     # ---- pysyncobj calls ----------------------------------------------------------------------------
 
-    def send(self, node: _Node, message: _Dict) -> bool:
+    def send(self, node: _Node, message: _RawMessage) -> bool:
         """Pass a message to `Outgoing`.  Always True: a later loss is ordinary network loss."""
         out = self._outgoing
         match message["type"]:
@@ -97,7 +97,7 @@ class Translator:
                 raise AssertionError(f"pysyncobj sends {kind}")
         return True
 
-    def _send_append(self, to: RaftID, message: _Dict) -> None:
+    def _send_append(self, to: RaftID, message: _RawMessage) -> None:
         term, commit = message["term"], message["commit_index"]
         # A single entry above the batch size would be pickled and split wrongly (D17); the bound of
         # commands is below it.
@@ -110,14 +110,14 @@ class Translator:
             self._outgoing.send_piece(to, term, None if data is None else data[0], commit)
 
     def addNode(self, _node: object) -> None:
-        """A voter was added."""
+        """Report that a voter was added."""
         self._outgoing.voters_changed()
 
     def dropNode(self, _node: object) -> None:
-        """A voter was removed."""
+        """Report that a voter was removed."""
         self._outgoing.voters_changed()
 
-    def setOnMessageReceivedCallback(self, callback: Callable[[object, _Dict], None]) -> None:
+    def setOnMessageReceivedCallback(self, callback: Callable[[object, _RawMessage], None]) -> None:
         """Set the callback that the `deliver_*` methods call."""
         self._deliver = callback
 
@@ -158,7 +158,7 @@ class Translator:
         self._deliver(self._node(sender), message)
 
     def deliver_piece(self, sender: RaftID, term: int, piece: Piece | None, commit: int) -> None:
-        """A piece of a snapshot."""
+        """Deliver a snapshot piece, or only a heartbeat if `piece` is None."""
         message = {
             "type": "append_entries",
             "term": term,
@@ -168,7 +168,7 @@ class Translator:
         self._deliver(self._node(sender), message)
 
     def deliver_ack(self, sender: RaftID, next_index: int, *, success: bool, reset: bool) -> None:
-        """The answer to an append."""
+        """Deliver the answer to an append."""
         message = {
             "type": "next_node_idx",
             "next_node_idx": next_index,

@@ -1,7 +1,6 @@
 """Callers that wait for a member's turns: proposals and read barriers.
 
-Nothing here awaits: the member resolves the futures in its turns.  A future that its caller gave up
-is passed over.
+Nothing here awaits: the member resolves the futures in its turns.  Cancelled futures are skipped.
 """
 
 import asyncio
@@ -22,18 +21,19 @@ Future = asyncio.Future[bytes]
 
 
 def _fail(future: asyncio.Future[bytes] | asyncio.Future[int], error: SwarmError) -> None:
+    """Set the future's exception, unless it is already done."""
     if not future.done():
         future.set_exception(error)
 
 
 class Proposals:
-    """Commands that wait for the next turn, bounded, and those whose outcome is awaited."""
+    """A bounded queue of commands for the next turn, and the proposals in flight."""
 
     def __init__(self, config: RaftConfig) -> None:
         self._config = config
         self._queue: deque[tuple[bytes | Change, Future]] = deque()
         self._queued_bytes = 0
-        self._open: dict[Future, None] = {}
+        self._in_flight: dict[Future, None] = {}
 
     def add(self, command: bytes | Change) -> Future:
         """Queue a command and return the future of its result.  Raises QueueFullError."""
@@ -61,15 +61,17 @@ class Proposals:
             except SwarmError as error:
                 _fail(future, error)
             else:
-                self._open[future] = None
+                self._in_flight[future] = None
 
     def _answer(self, core: Core, command: bytes | Change, future: Future) -> Done:
+        """Return the callback that resolves `future` with the command's outcome."""
+
         def done(outcome: Outcome, result: object) -> None:
-            self._open.pop(future, None)
+            self._in_flight.pop(future, None)
             if outcome is Outcome.UNKNOWN:
                 _fail(future, OutcomeUnknownError("lost track of the command's log entry"))
             elif outcome is Outcome.REFUSED:
-                _fail(future, _refusal(core, command))
+                _fail(future, _refusal_error(core, command))
             elif isinstance(result, SwarmError):
                 _fail(future, result)
             elif not future.done():
@@ -80,7 +82,7 @@ class Proposals:
 
     def forget(self, future: Future) -> None:
         """Stop tracking a proposal whose caller no longer waits."""
-        self._open.pop(future, None)
+        self._in_flight.pop(future, None)
 
     def refuse_queued(self, error: SwarmError) -> None:
         """Fail the commands that are still queued; they will never be applied."""
@@ -91,12 +93,13 @@ class Proposals:
     def close(self) -> None:
         """At shutdown, refuse queued commands and fail the others with OutcomeUnknownError."""
         self.refuse_queued(NotLeaderError(None))
-        for future in list(self._open):
+        for future in list(self._in_flight):
             _fail(future, OutcomeUnknownError("this raft member has stopped"))
-        self._open.clear()
+        self._in_flight.clear()
 
 
-def _refusal(core: Core, command: bytes | Change) -> SwarmError:
+def _refusal_error(core: Core, command: bytes | Change) -> SwarmError:
+    """Return the error that explains why pysyncobj refused the command."""
     if isinstance(command, Change) and core.syncobj.leads:
         return ChangeInProgressError("another membership change is not finished yet")
     return NotLeaderError(None if core.syncobj.leads else core.syncobj.leader)
@@ -106,54 +109,56 @@ class Barriers:
     """Reads that wait for a majority; those that arrive during one round share the next."""
 
     def __init__(self) -> None:
-        self._new: list[asyncio.Future[int]] = []
-        #: the question that is open, and who waits for its answer
-        self._read: int | None = None
-        self._asked: list[asyncio.Future[int]] = []
+        self._queued: list[asyncio.Future[int]] = []
+        #: the read being confirmed, and the futures that wait for it
+        self._read_id: int | None = None
+        self._confirming: list[asyncio.Future[int]] = []
 
     def add(self) -> asyncio.Future[int]:
-        """A future of the applied index."""
+        """Queue a read; its future resolves to the applied index once a majority confirms."""
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._new.append(future)
+        self._queued.append(future)
         return future
 
     def turn(self, core: Core) -> None:
         """Resolve the confirmed reads, and request confirmation for new ones."""
         self._answer(core)
-        if self._read is None and self._new:
-            self._ask(core)
-            self._answer(core)  # a lone voter needs nobody
+        if self._read_id is None and self._queued:
+            self._start_read(core)
+            self._answer(core)  # a sole voter confirms its own read at once
 
     def _answer(self, core: Core) -> None:
-        if self._read is None:
+        """Resolve the current read's futures once it is confirmed, or leadership is lost."""
+        if self._read_id is None:
             return
         ready: bool | None = False
-        if all(future.done() for future in self._asked):
-            core.drop_read(self._read)
+        if all(future.done() for future in self._confirming):
+            core.drop_read(self._read_id)
         else:
-            ready = core.take_read(self._read)
+            ready = core.take_read(self._read_id)
         if ready is None:
             return
-        for future in self._asked:
+        for future in self._confirming:
             if not ready:
                 _fail(future, NotLeaderError(core.syncobj.leader))
             elif not future.done():
                 future.set_result(core.syncobj.applied)
-        self._read, self._asked = None, []
+        self._read_id, self._confirming = None, []
 
-    def _ask(self, core: Core) -> None:
+    def _start_read(self, core: Core) -> None:
+        """Request one confirmation for all queued reads, or fail them if we do not lead."""
         if not core.syncobj.leads:
-            for future in self._new:
+            for future in self._queued:
                 _fail(future, NotLeaderError(core.syncobj.leader))
-            self._new = []
+            self._queued = []
             return
-        self._read = core.start_read()
-        if self._read is None:
+        self._read_id = core.start_read()
+        if self._read_id is None:
             return  # our first entry is not committed yet: ask in the next turn
-        self._asked, self._new = self._new, []
+        self._confirming, self._queued = self._queued, []
 
     def close(self) -> None:
         """At shutdown, fail all waiting reads with NotLeaderError."""
-        for future in [*self._new, *self._asked]:
+        for future in [*self._queued, *self._confirming]:
             _fail(future, NotLeaderError(None))
-        self._new, self._asked, self._read = [], [], None
+        self._queued, self._confirming, self._read_id = [], [], None

@@ -110,7 +110,7 @@ def a_joiner_that_campaigns(patch: pytest.MonkeyPatch) -> None:
 @breaks("only a conflict deletes entries (D3)", Schedule(3, 0, "crash compact reads loose"))
 def a_late_append_cuts_the_log(patch: pytest.MonkeyPatch) -> None:
     def append(guard: Guard, peer: RaftID, message: m.Append) -> None:
-        if guard._hear_leader(peer, message.term, message.number):
+        if guard._accept_leader_message(peer, message.term, message.number):
             entries = m.decode_entries(message, guard._config.max_command_bytes)
             assert entries is not None
             previous = (message.prev_index, message.prev_term)
@@ -178,10 +178,10 @@ def the_last_entry_of_a_snapshot_applied_again(patch: pytest.MonkeyPatch) -> Non
 )
 def a_snapshot_over_a_newer_log(patch: pytest.MonkeyPatch) -> None:
     """With a leader that never believes that a peer has lost entries: one that does heals the loss."""
-    patch.setattr(Guard, "_holds", lambda _guard, _piece: False)
+    patch.setattr(Guard, "_log_covers_snapshot", lambda _guard, _piece: False)
     patch.setattr(
         Guard,
-        "_after_reset",
+        "_next_index_after_reset",
         lambda guard, peer, _state, following: max(following, guard.syncobj.match_index(peer) + 1),
     )
 
@@ -225,7 +225,7 @@ def an_old_reset_and_an_old_snapshot(patch: pytest.MonkeyPatch) -> None:
         return piece.index <= guard.syncobj.commit
 
     patch.setattr(Guard, "_on_ack", forget)
-    patch.setattr(Guard, "_holds", holds)
+    patch.setattr(Guard, "_log_covers_snapshot", holds)
 
 
 # ---- members --------------------------------------------------------------------------------------
@@ -276,7 +276,7 @@ def a_configuration_as_applied(patch: pytest.MonkeyPatch) -> None:
 )
 def a_read_that_asks_nobody(patch: pytest.MonkeyPatch) -> None:
     def take(reads: Reads, read: int, *, term: int, applied: int, **_: object) -> bool:
-        asked = reads._asked.pop(read)
+        asked = reads._pending.pop(read)
         return asked.term == term and applied >= asked.index
 
     patch.setattr(Reads, "take", take)

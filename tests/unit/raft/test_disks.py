@@ -14,7 +14,7 @@ from tests.virtual import in_virtual_time, until
 
 
 @in_virtual_time
-async def test_a_full_disk_hands_leadership_on_and_recovers_by_itself() -> None:
+async def test_a_leader_with_a_full_disk_steps_down_and_recovers_by_itself() -> None:
     cluster = Cluster(RaftConfig(journal_step_bytes=4096, segment_bytes=1 << 14))
     nodes = await cluster.grow(3)
     nodes[0].disk.is_full = True
@@ -43,7 +43,7 @@ def _sees(viewer: Node, other: Node) -> bool:
 
 
 @in_virtual_time
-async def test_a_lone_member_on_a_full_disk_refuses_and_goes_on_when_there_is_room() -> None:
+async def test_a_sole_member_refuses_writes_on_a_full_disk_and_resumes_with_free_space() -> None:
     node = Cluster().found()
     await until(lambda: node.leads)
     node.disk.is_full = True
@@ -63,7 +63,7 @@ async def test_a_lone_member_on_a_full_disk_refuses_and_goes_on_when_there_is_ro
 @pytest.mark.parametrize("copies_on_write", [False, True])
 @pytest.mark.parametrize("reason", [errno.ENOSPC, errno.EDQUOT])
 @in_virtual_time
-async def test_a_full_disk_ends_no_member_whatever_file_system_it_has(
+async def test_a_full_disk_stops_no_member_on_any_file_system(
     reason: int, copies_on_write: bool
 ) -> None:
     node = Cluster().found()
@@ -86,7 +86,7 @@ async def test_a_full_disk_ends_no_member_whatever_file_system_it_has(
 
 
 @in_virtual_time
-async def test_copies_that_somebody_left_beside_the_files_are_not_read() -> None:
+async def test_stray_copies_of_files_are_ignored() -> None:
     """An editor's, or those that an operator made before he tried something."""
     node = Cluster().found()
     await until(lambda: node.leads)
@@ -108,7 +108,7 @@ async def test_copies_that_somebody_left_beside_the_files_are_not_read() -> None
 
 
 @in_virtual_time
-async def test_a_leader_whose_disk_hangs_says_that_it_leads_no_more_and_goes_on_later() -> None:
+async def test_a_leader_whose_disk_hangs_steps_down_and_resumes_later() -> None:
     """A controller that resets its bus for half a minute; a network disk whose server is away."""
     cluster = Cluster()
     nodes = await cluster.grow(3)
@@ -131,7 +131,7 @@ async def test_a_leader_whose_disk_hangs_says_that_it_leads_no_more_and_goes_on_
 
 
 @in_virtual_time
-async def test_a_lone_member_leads_on_while_its_disk_hangs() -> None:
+async def test_a_sole_member_stays_leader_while_its_disk_hangs() -> None:
     """Nobody else can: its nodes need not look for another leader."""
     node = Cluster().found()
     await until(lambda: node.leads)
@@ -145,7 +145,7 @@ async def test_a_lone_member_leads_on_while_its_disk_hangs() -> None:
 
 
 @in_virtual_time
-async def test_a_member_whose_disk_was_set_back_gets_again_what_it_has_lost() -> None:
+async def test_a_member_whose_disk_was_rolled_back_gets_the_lost_entries_again() -> None:
     """The snapshot of a virtual machine was restored, under a leader that had its word for more."""
     cluster = Cluster()
     leader, restored, other = await cluster.grow(3)

@@ -31,7 +31,7 @@ def _append(world: World, previous: int, entries: list[tuple[bytes, int, int]]) 
     )
 
 
-def test_an_append_that_comes_late_cuts_nothing_and_is_acknowledged() -> None:
+def test_a_delayed_append_truncates_nothing_and_is_acknowledged() -> None:
     """D3: only a conflict deletes."""
     world = _led()
     core = world.cores[N1]
@@ -73,7 +73,7 @@ def test_a_leader_gives_no_pre_vote_however_long_it_leads() -> None:
     assert core.take_late() == []
 
 
-def test_a_piece_of_a_snapshot_commits_nothing_of_the_own_tail() -> None:
+def test_a_snapshot_piece_does_not_commit_the_unverified_tail() -> None:
     """D5: the leader's commit index says nothing about entries that it did not send."""
     world = _led()
     world.cut_off(N0)
@@ -89,7 +89,7 @@ def test_a_piece_of_a_snapshot_commits_nothing_of_the_own_tail() -> None:
     assert len(world.acknowledged) == 10
 
 
-def test_a_snapshot_of_what_is_held_is_not_installed() -> None:
+def test_a_snapshot_that_the_log_covers_is_not_installed() -> None:
     """D6: what lies behind it may have been acknowledged."""
     world = _led()
     world.step(N1)
@@ -105,7 +105,7 @@ def test_a_snapshot_of_what_is_held_is_not_installed() -> None:
     assert len(world.machines[N1].ops) == 10
 
 
-def test_a_follower_far_behind_is_told_to_begin_at_its_commit_index_at_once() -> None:
+def test_a_follower_far_behind_asks_to_resume_at_its_commit_index() -> None:
     """D7: not one entry back per round trip."""
     world = _led()
     core = world.cores[N1]
@@ -119,7 +119,7 @@ def test_a_follower_far_behind_is_told_to_begin_at_its_commit_index_at_once() ->
     assert ack == m.Ack(core.syncobj.term, 7, core.syncobj.commit + 1, False, True)
 
 
-def test_an_acknowledgement_does_not_send_again_what_is_under_way() -> None:
+def test_an_acknowledgement_does_not_resend_entries_in_flight() -> None:
     """D7: pysyncobj sets the next index back at each one."""
     world = _led()
     core = world.cores[N0]
@@ -138,7 +138,7 @@ def test_a_second_reset_for_the_same_loss_is_ignored() -> None:
     """D7: it was caused before the first one was handled."""
     world = _led()
     core = world.cores[N0]
-    number, term, last = core.guard._sent[N1], core.syncobj.term, core.log.last_index
+    number, term, last = core.guard._last_sent_number[N1], core.syncobj.term, core.log.last_index
     world.propose(N0)
     world.step(N0)
     now = world.time(N0)
@@ -161,7 +161,7 @@ def test_an_acknowledgement_of_entries_that_we_do_not_have_is_ignored() -> None:
     world.step(N0)
 
 
-def test_a_vote_of_a_stranger_does_not_count() -> None:
+def test_a_vote_of_a_non_member_does_not_count() -> None:
     """D8."""
     world = World(3, 3)
     world.now += 3
@@ -191,7 +191,7 @@ def test_a_command_is_never_forwarded() -> None:
     assert all(isinstance(message, m.Ack | m.PreVote) for _, message in core.take_late())
 
 
-def test_a_backlog_leaves_in_pieces_and_stops_while_the_peer_does_not_read() -> None:
+def test_a_backlog_is_sent_in_pieces_and_pauses_while_the_peer_does_not_read() -> None:
     """A heartbeat must not wait behind megabytes; and nothing is lost by holding back."""
     world = _led()
     core = world.cores[N0]
@@ -209,7 +209,7 @@ def test_a_backlog_leaves_in_pieces_and_stops_while_the_peer_does_not_read() -> 
     assert core.syncobj.match_index(N1) == core.log.last_index
 
 
-def test_two_entries_are_enough_to_go_on() -> None:
+def test_a_log_compacted_to_two_entries_keeps_working() -> None:
     """D16: pysyncobj looks at both ends of its log."""
     world = _led()
     for _ in range(3):

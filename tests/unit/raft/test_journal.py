@@ -77,7 +77,7 @@ def test_what_was_synced_is_read_back(sealer: Sealer) -> None:
 
 
 @sealed_or_not
-def test_a_torn_last_batch_was_never_promised_and_is_cut(sealer: Sealer) -> None:
+def test_a_torn_last_batch_is_truncated(sealer: Sealer) -> None:
     """Power fails during a write: any part of the batch may be missing."""
     disk, starts = filled(sealer)
     last, end = starts[-2:]
@@ -107,7 +107,7 @@ def test_after_a_torn_batch_the_journal_goes_on_in_a_new_segment(sealer: Sealer)
 
 
 @sealed_or_not
-def test_damage_with_an_intact_batch_behind_it_is_refused(sealer: Sealer) -> None:
+def test_damage_before_an_intact_batch_is_refused(sealer: Sealer) -> None:
     """Bit rot in what was promised: this member must not vote on what is left."""
     disk, starts = filled(sealer)
     whole = bytes(disk.files[FIRST])
@@ -191,7 +191,7 @@ def test_any_history_of_a_log_is_read_back(sealer: Sealer, seed: int) -> None:
 
 
 @sealed_or_not
-def test_segments_go_when_the_log_begins_behind_them(sealer: Sealer) -> None:
+def test_segments_before_the_start_of_the_log_are_deleted(sealer: Sealer) -> None:
     disk = MemoryDisk()
     writer = Writer(disk, sealer, segment_bytes=600)
     for index in range(1, 100):
@@ -230,7 +230,7 @@ def test_a_full_disk_loses_nothing_and_the_batch_is_written_later() -> None:
     assert not Writer(disk, SEALERS[0]).journal.is_short
 
 
-def test_a_nearly_full_disk_is_used_in_smaller_steps_and_nothing_is_held_in_vain() -> None:
+def test_a_nearly_full_disk_is_preallocated_in_smaller_steps_without_waste() -> None:
     """What the journal cannot use, the agent on the same disk can."""
     disk = MemoryDisk()
     writer = Writer(disk, SEALERS[0])
@@ -304,7 +304,7 @@ def test_a_sync_that_fails_ends_the_journal() -> None:
         writer.sync()
 
 
-def test_an_unread_sync_of_the_process_before_is_made_up_at_the_start() -> None:
+def test_opening_syncs_what_a_killed_process_left_unsynced() -> None:
     """Kill -9 between write and sync: what is read from the page cache is not yet on the disk."""
     disk, _ = filled(SEALERS[0])
     disk.syncs = 0

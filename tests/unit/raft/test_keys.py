@@ -19,7 +19,7 @@ def where(node: Node, data: bytes = KEY) -> set[str]:
     return {name.split("-")[0] for name, content in disk.files.items() if data in content}
 
 
-def test_keys_are_taken_out_and_put_back_and_nothing_else_changes() -> None:
+def test_extracting_and_restoring_keys_round_trips() -> None:
     assert parted(COMMAND) == ({"pw": KEY}, b"sealed with it")
     assert taken_out(b"\0" + COMMAND, 1) == ({"pw": KEY}, b"\0" + WITHOUT)
     assert put_back(WITHOUT, {"pw": KEY, "other": NO_KEY}) == COMMAND
@@ -31,13 +31,13 @@ def test_keys_are_taken_out_and_put_back_and_nothing_else_changes() -> None:
 
 
 @pytest.mark.parametrize("length", range(1, len(COMMAND) - len(b"sealed with it")))
-def test_keys_that_are_cut_off_are_refused(length: int) -> None:
+def test_truncated_keys_are_refused(length: int) -> None:
     with pytest.raises(WireError):
         parted(COMMAND[:length])
 
 
 @in_virtual_time
-async def test_a_key_is_beside_the_journal_and_survives_a_kill() -> None:
+async def test_a_key_is_stored_outside_the_journal_and_survives_a_kill() -> None:
     node = Cluster().found()
     await until(lambda: node.leads)
     await node.member.propose(COMMAND)
@@ -50,7 +50,7 @@ async def test_a_key_is_beside_the_journal_and_survives_a_kill() -> None:
 
 
 @in_virtual_time
-async def test_a_key_that_is_destroyed_is_nowhere_and_the_log_goes_on() -> None:
+async def test_a_destroyed_key_leaves_no_copy_and_the_log_keeps_working() -> None:
     node = Cluster().found()
     await until(lambda: node.leads)
     await node.member.propose(COMMAND)
@@ -143,7 +143,7 @@ async def test_a_full_disk_keeps_the_command_waiting_and_loses_no_key() -> None:
     await until(lambda: node.leads)
     node.disk.full_names = ("raft/keys",)
     proposal = node.member._proposals.add(COMMAND)
-    await until(lambda: node.member._is_full)
+    await until(lambda: node.member._is_disk_full)
     assert where(node, b"sealed with it") == set()
     node.disk.full_names = ()
     await proposal

@@ -68,7 +68,7 @@ async def test_what_was_acknowledged_is_there_after_a_kill() -> None:
 
 
 @in_virtual_time
-async def test_proposals_of_one_moment_share_one_sync() -> None:
+async def test_concurrent_proposals_share_one_sync() -> None:
     node = Cluster().found()
     await until(lambda: node.leads)
     await node.member.barrier()
@@ -98,7 +98,7 @@ async def test_three_members_agree_and_survive_the_leader() -> None:
 
 
 @in_virtual_time
-async def test_a_follower_names_the_leader_and_takes_nothing() -> None:
+async def test_a_follower_refuses_proposals_and_names_the_leader() -> None:
     nodes = await Cluster().grow(3)
     await until(lambda: nodes[1].member.status().leader == nodes[0].me)
     for call in (nodes[1].member.propose(b"x"), nodes[1].member.barrier()):
@@ -126,7 +126,7 @@ async def test_a_command_without_a_majority_is_unknown_at_its_deadline() -> None
 
 
 @in_virtual_time
-async def test_a_member_stops_in_front_of_a_command_that_only_newer_versions_know() -> None:
+async def test_a_member_stops_before_a_command_that_only_newer_versions_know() -> None:
     """An upgrade of the managers one by one, and the new ones write what the old cannot read."""
     cluster = Cluster()
     nodes = await cluster.grow(3)
@@ -153,7 +153,7 @@ async def test_a_command_that_fails_to_apply_fails_once_and_stops_nobody() -> No
 
 
 @in_virtual_time
-async def test_too_much_is_refused_before_it_is_queued() -> None:
+async def test_oversized_commands_and_a_full_queue_are_refused() -> None:
     config = RaftConfig(journal_step_bytes=4096, queued_proposals=3)
     node = Cluster(config).found()
     await until(lambda: node.leads)
@@ -209,7 +209,7 @@ async def test_a_dead_learner_delays_nothing_and_gets_no_vote() -> None:
 
 
 @pytest.mark.parametrize("seed", [1, 20, 40, 60])
-def test_a_voter_that_was_away_while_all_others_were_replaced_is_led_again(seed: int) -> None:
+def test_a_voter_catches_up_after_all_others_were_replaced_in_its_absence(seed: int) -> None:
     """It knows none of them, whichever of two voters it is that dials the other."""
 
     @in_virtual_time
@@ -263,7 +263,7 @@ async def test_removing_one_of_the_last_reachable_majority_is_refused() -> None:
 
 
 @in_virtual_time
-async def test_leadership_goes_where_it_is_sent_and_no_command_is_lost() -> None:
+async def test_a_leadership_transfer_reaches_its_target_and_loses_no_command() -> None:
     cluster = Cluster()
     nodes = await cluster.grow(3)
     began = _now()
@@ -325,7 +325,7 @@ async def test_a_snapshot_that_cannot_be_written_is_tried_again_later() -> None:
 
 
 @in_virtual_time
-async def test_a_disk_that_fails_to_sync_ends_the_member_and_the_waiting_learn_nothing() -> None:
+async def test_a_failed_sync_stops_the_member_and_leaves_outcomes_unknown() -> None:
     cluster = Cluster()
     nodes = await cluster.grow(3)
     nodes[0].disk.fails_sync = True
@@ -351,7 +351,7 @@ async def test_a_damaged_journal_keeps_the_member_from_starting() -> None:
 
 
 @in_virtual_time
-async def test_frames_that_nobody_can_read_end_their_connection_and_nothing_else() -> None:
+async def test_malformed_frames_close_only_their_connection() -> None:
     cluster = Cluster()
     nodes = await cluster.grow(3)
     near, far = pair()
@@ -364,7 +364,7 @@ async def test_frames_that_nobody_can_read_end_their_connection_and_nothing_else
 
 
 @in_virtual_time
-async def test_a_former_manager_is_not_heard_however_long_it_is_connected() -> None:
+async def test_a_former_manager_is_ignored_even_on_an_existing_connection() -> None:
     """With an old certificate it would lead all who have never heard of its member."""
     cluster = Cluster()
     nodes = await cluster.grow(3)
@@ -384,7 +384,7 @@ async def test_a_former_manager_is_not_heard_however_long_it_is_connected() -> N
 
 
 @in_virtual_time
-async def test_a_member_that_has_ended_takes_nothing_and_says_nothing() -> None:
+async def test_a_stopped_member_refuses_connections_and_proposals() -> None:
     node = Cluster().found()
     await until(lambda: node.leads)
     await node.stop()
@@ -396,7 +396,7 @@ async def test_a_member_that_has_ended_takes_nothing_and_says_nothing() -> None:
 
 
 @in_virtual_time
-async def test_subscribers_hear_of_leadership_and_progress() -> None:
+async def test_subscribers_are_notified_of_leadership_and_progress() -> None:
     node, heard = Cluster().found(), []
     end = node.member.subscribe(lambda: heard.append(node.member.status()))
     await until(lambda: node.leads)
@@ -437,7 +437,7 @@ async def test_writes_in_a_row_cost_one_round_trip_each(monkeypatch) -> None:
     assert follower.member.status().applied == leader.member.status().applied
 
 
-def test_a_disk_has_one_life() -> None:
+def test_a_disk_keeps_its_id_until_wiped_and_then_gets_a_new_one() -> None:
     disk, random = MemoryDisk(), SeededRandom(1)
     me = identity.join(disk, PlainSealer(), random, CONFIG)
     assert identity.read_id(disk) == me

@@ -56,7 +56,7 @@ def test_the_configuration_is_a_function_of_snapshot_and_log() -> None:
         assert tracker.current == expected
 
 
-def test_every_log_begins_alike_so_a_joiners_fits_the_founders() -> None:
+def test_the_logs_of_joiners_and_founders_have_the_same_first_entry() -> None:
     assert founding_entries([A])[0] == founding_entries([])[0] == (b"\x01", 1, 0)
     assert parse_change(founding_entries([A])[1][0]) == Change("add", A)
 

@@ -33,12 +33,12 @@ def test_a_message_is_decoded_as_it_was_encoded(message: m.Message) -> None:
     assert m.decode(m.encode(message)) == message
 
 
-def test_entries_come_back_as_they_were() -> None:
+def test_entries_round_trip() -> None:
     assert m.decode_entries(APPEND, 1000) == ENTRIES
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_a_damaged_frame_is_a_message_or_nothing(seed: int) -> None:
+def test_decoding_a_damaged_frame_never_raises(seed: int) -> None:
     """And the entries of what is left are consecutive, or nothing."""
     rng = random.Random(seed)
     for _ in range(300):
@@ -56,7 +56,7 @@ def test_a_damaged_frame_is_a_message_or_nothing(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_noise_is_nothing_or_a_message(seed: int) -> None:
+def test_decoding_random_bytes_never_raises(seed: int) -> None:
     rng = random.Random(seed)
     for size in range(200):
         m.decode(rng.randbytes(size))
@@ -81,7 +81,7 @@ def test_noise_is_nothing_or_a_message(seed: int) -> None:
     ],
     ids=str,
 )
-def test_a_frame_with_wrong_fields_is_nothing(value: object) -> None:
+def test_a_frame_with_invalid_fields_is_rejected(value: object) -> None:
     assert m.decode(msgspec.msgpack.encode(value)) is None
 
 
@@ -89,7 +89,7 @@ def test_a_field_that_a_later_version_appends_is_ignored() -> None:
     assert m.decode(msgspec.msgpack.encode([5, 3, "new"])) == m.Vote(3)
 
 
-def test_a_pickle_is_nothing() -> None:
+def test_a_pickle_is_rejected() -> None:
     """Pysyncobj would run it (D21)."""
 
     class Bomb:
@@ -114,7 +114,7 @@ def test_a_pickle_is_nothing() -> None:
     ],
     ids=["gap", "hole", "future", "falling", "empty", "version", "change", "large"],
 )
-def test_entries_that_no_honest_leader_sends_are_nothing(
+def test_entries_that_no_honest_leader_sends_are_rejected(
     entries: list[tuple[bytes, int, int]],
 ) -> None:
     append = m.Append(3, 5, 2, 4, 1, m.encode_entries(entries))

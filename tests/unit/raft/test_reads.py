@@ -55,7 +55,7 @@ async def test_a_read_survives_the_loss_of_the_quickest_voter(lost):
 
 
 @in_virtual_time
-async def test_the_only_voter_opens_no_question_for_a_read(monkeypatch):
+async def test_a_sole_voter_reads_without_a_confirmation_round(monkeypatch):
     leader, _ = await grown(1)
     await leader.propose(b"written")
     monkeypatch.delattr(Core, "start_read")

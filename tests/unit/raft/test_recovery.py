@@ -42,7 +42,7 @@ async def test_a_survivor_has_everything_and_leads_alone() -> None:
 
 
 @in_virtual_time
-async def test_what_the_survivor_cannot_know_to_be_committed_stays() -> None:
+async def test_the_survivor_keeps_entries_not_known_to_be_committed() -> None:
     """The lost leader may have acknowledged it."""
     cluster = Cluster()
     first, second, third = await cluster.grow(3)
@@ -58,7 +58,7 @@ async def test_what_the_survivor_cannot_know_to_be_committed_stays() -> None:
 
 
 @in_virtual_time
-async def test_to_do_it_twice_changes_nothing() -> None:
+async def test_recovery_is_idempotent() -> None:
     """The daemon ended before it could note that it was done."""
     cluster = Cluster()
     nodes = await cluster.grow(2)
@@ -71,7 +71,7 @@ async def test_to_do_it_twice_changes_nothing() -> None:
 
 
 @in_virtual_time
-async def test_a_member_without_a_vote_cannot_go_on_alone() -> None:
+async def test_a_non_voter_cannot_force_a_new_cluster() -> None:
     cluster = Cluster()
     first = cluster.found()
     await until(lambda: first.leads)
@@ -85,7 +85,7 @@ async def test_a_member_without_a_vote_cannot_go_on_alone() -> None:
 
 
 @in_virtual_time
-async def test_an_empty_disk_begins_with_a_state() -> None:
+async def test_a_state_is_restored_onto_an_empty_disk() -> None:
     """It goes on behind the last entry of that state, and others can join."""
     cluster = Cluster()
     disk, random = MemoryDisk(), SeededRandom(7)
@@ -106,7 +106,7 @@ async def test_an_empty_disk_begins_with_a_state() -> None:
 
 
 @in_virtual_time
-async def test_a_disk_that_is_in_use_does_not_begin_with_a_state() -> None:
+async def test_restoring_onto_a_disk_in_use_is_refused() -> None:
     node = Cluster().found()
     await until(lambda: node.leads)
     before = dict(node.disk.durable)

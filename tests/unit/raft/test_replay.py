@@ -33,7 +33,7 @@ async def _longest_wait(node: Node, count: int) -> float:
 
 
 @in_virtual_time
-async def test_replaying_holds_the_loop_for_a_turns_share_only() -> None:
+async def test_replay_applies_a_bounded_number_of_entries_per_turn() -> None:
     node = Cluster().found()
     await until(lambda: node.leads)
     await _write(node, 1000)
@@ -42,7 +42,7 @@ async def test_replaying_holds_the_loop_for_a_turns_share_only() -> None:
 
 
 @in_virtual_time
-async def test_large_entries_are_applied_one_in_a_turn() -> None:
+async def test_large_entries_are_applied_one_per_turn() -> None:
     node = Cluster().found()
     await until(lambda: node.leads)
     await _write(node, 20, CONFIG.turn_bytes)

@@ -60,7 +60,7 @@ async def test_half_a_snapshot_of_a_killed_process_is_not_left_under_the_old_key
 
 
 @in_virtual_time
-async def test_a_kill_between_two_files_costs_nothing_and_it_can_be_done_again() -> None:
+async def test_an_interrupted_reseal_loses_nothing_and_can_be_repeated() -> None:
     cluster, node, commands = await _with_all_kinds_of_files()
     node.disk.full_names = ("raft/snapshot",)
     with pytest.raises(OSError, match="No space") as raised:

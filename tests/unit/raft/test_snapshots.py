@@ -109,7 +109,7 @@ def test_as_many_old_snapshots_are_kept_as_the_operator_wants() -> None:
     assert read_snapshot(as_disk(disk), SEALERS[1]) is not None
 
 
-def test_a_head_that_nobody_writes_is_refused() -> None:
+def test_a_malformed_head_is_refused() -> None:
     for bad in (b"", b"\xc1", encode_head(HEAD)[:-1]):
         with pytest.raises(WireError):
             head_of(join([bad]))
@@ -147,7 +147,7 @@ def receive(receiver: Transfers, sent: list[Piece]) -> bool:
     return [receiver.setTransmissionData(piece) for piece in sent][-1]
 
 
-def test_pieces_make_the_snapshot_again() -> None:
+def test_pieces_are_reassembled_into_the_snapshot() -> None:
     receiver = Transfers(RaftConfig(), None, lambda _: True)
     assert receive(receiver, pieces())
     assert receiver.head == HEAD
@@ -219,7 +219,7 @@ def test_a_log_that_holds_the_snapshots_end_keeps_what_follows() -> None:
 
 
 @pytest.mark.parametrize("log", [log_of(1, 80, 5), log_of(1, 120, 4)], ids=["short", "other"])
-def test_another_log_begins_anew_with_the_snapshot(log: Log) -> None:
+def test_a_log_that_does_not_match_the_snapshot_is_reset(log: Log) -> None:
     """Killed between a received snapshot and the journal behind it."""
     reconcile(log, HEAD, keep_entries=10)
     assert log.entries == [HEAD.previous, HEAD.last]
@@ -262,7 +262,7 @@ async def test_commands_are_applied_while_a_snapshot_is_being_taken() -> None:
 
 
 @in_virtual_time
-async def test_a_snapshot_that_rots_under_a_leader_ends_it_when_a_peer_needs_it() -> None:
+async def test_a_corrupted_snapshot_stops_the_leader_when_a_peer_needs_it() -> None:
     """It may not go on with a log whose beginning nobody can give any more."""
     cluster = Cluster(SMALL)
     node = cluster.found()

@@ -26,17 +26,17 @@ from swarmd.raft.syncobj import SyncObjAdapter
 from tests.sim.raft.runs import run
 
 
-def test_the_installed_text_is_the_one_that_was_read() -> None:
+def test_the_installed_source_matches_the_pinned_digest() -> None:
     pinned.check(SyncObj, pysyncobj.config, pinned.VERSION)
     assert pinned.digest(SyncObj, pysyncobj.config) == pinned.SHA256
 
 
-def test_another_version_is_refused_with_a_sentence() -> None:
+def test_another_version_is_refused_with_an_explanation() -> None:
     with pytest.raises(StateError, match=r"pysyncobj 0\.3\.18 is installed; swarmd needs"):
         pinned.check(SyncObj, pysyncobj.config, "0.3.18")
 
 
-def test_another_text_of_the_same_version_is_refused() -> None:
+def test_modified_source_of_the_same_version_is_refused() -> None:
     other = types.ModuleType("config")
     other.__dict__.update(vars(pysyncobj.pickle))
     other.__file__ = pysyncobj.pickle.__file__
@@ -46,7 +46,7 @@ def test_another_text_of_the_same_version_is_refused() -> None:
         pinned.check(type("SyncObj", (), {}), pysyncobj.config, pinned.VERSION)
 
 
-def test_one_module_imports_it() -> None:
+def test_only_one_module_imports_pysyncobj() -> None:
     folder = Path(swarmd.raft.__path__[0])
     importers = [
         path.name
