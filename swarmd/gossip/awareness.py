@@ -1,4 +1,4 @@
-"""How far this node trusts itself (Lifeguard, §IV-A: local health).
+"""This node's estimate of its own health (Lifeguard, §IV-A: local health).
 
 A node whose probes fail, whose relays send not even a Nack, or that has to refute suspicions is
 probably at fault itself.  It uses longer timeouts and probes less often until its probes succeed.

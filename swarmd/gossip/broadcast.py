@@ -12,7 +12,7 @@ import msgspec
 RETRANSMIT_MULTIPLIER = 4
 
 
-class _Piece(msgspec.Struct, kw_only=True):
+class _Update(msgspec.Struct, kw_only=True):
     encoded: bytes
     is_urgent: bool
     #: order of arrival, the latest highest
@@ -24,36 +24,39 @@ class Broadcasts:
     """The queue of membership updates; at most one per node."""
 
     def __init__(self) -> None:
-        #: node id → what is to be said of it
-        self._pieces: dict[str, _Piece] = {}
-        self._number = 0
+        #: node id → the queued update about it
+        self._updates: dict[str, _Update] = {}
+        self._last_number = 0
 
     def __len__(self) -> int:
-        return len(self._pieces)
+        return len(self._updates)
 
     def put(self, node_id: str, encoded: bytes, *, is_urgent: bool) -> None:
-        """Queue news of a node.  Urgent: a death must not wait behind a hundred joins."""
-        self._number += 1
-        self._pieces[node_id] = _Piece(encoded=encoded, is_urgent=is_urgent, number=self._number)
+        """Queue an update about a node.  Urgent ones go first: a death must not wait for joins."""
+        self._last_number += 1
+        self._updates[node_id] = _Update(
+            encoded=encoded, is_urgent=is_urgent, number=self._last_number
+        )
 
     def take(self, room_bytes: int, node_count: int) -> list[bytes]:
-        """The updates that fit into `room_bytes`; `node_count` sets how often each is sent.
+        """Return updates that fit into `room_bytes`; `node_count` sets how often each is sent.
 
         Order: least often sent first, then urgent first, then newest first.
         """
         limit = RETRANSMIT_MULTIPLIER * math.ceil(math.log10(node_count + 1))
-        taken = []
-        for node_id, piece in sorted(self._pieces.items(), key=_order):
-            if len(piece.encoded) > room_bytes:
+        selected = []
+        for node_id, update in sorted(self._updates.items(), key=_send_priority):
+            if len(update.encoded) > room_bytes:
                 continue
-            room_bytes -= len(piece.encoded)
-            taken.append(piece.encoded)
-            piece.sent_count += 1
-            if piece.sent_count >= limit:
-                del self._pieces[node_id]
-        return taken
+            room_bytes -= len(update.encoded)
+            selected.append(update.encoded)
+            update.sent_count += 1
+            if update.sent_count >= limit:
+                del self._updates[node_id]
+        return selected
 
 
-def _order(item: tuple[str, _Piece]) -> tuple[int, bool, int]:
-    piece = item[1]
-    return piece.sent_count, not piece.is_urgent, -piece.number
+def _send_priority(item: tuple[str, _Update]) -> tuple[int, bool, int]:
+    """Sort key: least often sent first, then urgent, then newest."""
+    update = item[1]
+    return update.sent_count, not update.is_urgent, -update.number

@@ -3,16 +3,16 @@
 Incarnations begin as seconds since 1970 and rise by one with each refutation, so a correct one is at
 most as far ahead as its node's clock.  A node whose clock is really wrong still takes part:
 
-- Ahead: its own word counts as the next incarnation after what is known of it; what others say of
-  it in an incarnation of that kind counts for nothing.
-- Behind: it takes the others' own words likewise, and finds deaths by its own probes alone.
+If its clock is ahead, its own announcements count as the next incarnation after the known one, and
+what others report about it in such an incarnation is ignored.  If its clock is behind, it treats
+the others' announcements in the same way, and detects failures only by its own probes.
 """
 
 import msgspec
 
 from swarmd.gossip.messages import GossipMember
 
-#: A clock that was set to another time zone's is less than a day ahead.
+#: The tolerated clock skew.  A clock set to the wrong time zone is less than a day ahead.
 MOST_AHEAD_S = 24 * 3600
 
 
@@ -24,15 +24,15 @@ def believed(
     `wall_s` is this node's wall clock in seconds since 1970.  The incarnation after the known one
     is always accepted, so a node can refute any update about itself.
     """
-    following = known.incarnation + 1 if known is not None else wall_s
-    if member.incarnation <= max(wall_s + MOST_AHEAD_S, following):
+    next_incarnation = known.incarnation + 1 if known is not None else wall_s
+    if member.incarnation <= max(wall_s + MOST_AHEAD_S, next_incarnation):
         return member
     if by != member.node_id:
         return None
-    if known is not None and _in(member, known.incarnation) == known:
+    if known is not None and _with_incarnation(member, known.incarnation) == known:
         return known
-    return _in(member, following)
+    return _with_incarnation(member, next_incarnation)
 
 
-def _in(member: GossipMember, incarnation: int) -> GossipMember:
+def _with_incarnation(member: GossipMember, incarnation: int) -> GossipMember:
     return msgspec.structs.replace(member, incarnation=incarnation)

@@ -17,7 +17,7 @@ MOST_KEYS = 3
 
 
 class Keyring(msgspec.Struct, frozen=True, kw_only=True):
-    """Keys by their id."""
+    """The gossip keys that a node currently encrypts and decrypts with."""
 
     #: the key that encrypts
     primary: bytes

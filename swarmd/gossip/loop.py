@@ -1,4 +1,4 @@
-"""Gossip on datagrams and a clock: carries out what the core (`members`) decides.
+"""The I/O loop of gossip: connects the core (`members`) to a UDP socket and a clock.
 
 Each datagram is handled in the callback that receives it.  One task, `run`, waits for the core's
 next timer.  Callers query `alive`, or get a callback at every change.
@@ -22,8 +22,8 @@ from swarmd.ports import Address, Clock, Crypto, Datagrams, Network, Random, Sec
 
 log = logging.getLogger(__name__)
 
-#: How long a goodbye is passed on before the process may end.
-_GOODBYE_ROUNDS = 3
+#: For this many gossip intervals a leaving node spreads that news before the process may end.
+_LEAVE_ROUNDS = 3
 
 
 class GossipPorts(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,14 +54,14 @@ class Gossip:
         self._ports = ports
         self._listen = listen
         self._keyring = keyring
-        self._changed = changed
+        self._on_change = changed
         #: called with the id of a member that has become suspect
         self.on_suspicion: Callable[[str], None] = lambda _: None
         self._settings = settings
         self._core = GossipCore(me, ports.random, ports.clock.monotonic(), settings)
-        #: where to ask who is there
+        #: the addresses to contact in order to discover members
         self._seeds: Sequence[Address] = ()
-        #: open while `run` runs
+        #: the socket, while `run` is running
         self._datagrams: Datagrams | None = None
         #: until when `run` sleeps, and what wakes it sooner
         self._sleeps_until: Seconds = -math.inf
@@ -92,28 +92,28 @@ class Gossip:
         """
         self._seeds = tuple(seeds)
         if self._datagrams is not None:
-            self._carry_out(self._core.join(self._seeds, self._now()))
+            self._dispatch(self._core.join(self._seeds, self._now()))
 
     def describe(self, meta: bytes) -> None:
         """Announce new metadata for this node, at most MOST_META_BYTES."""
-        self._carry_out(self._core.describe(meta, self._now()))
+        self._dispatch(self._core.describe(meta, self._now()))
 
     def move(self, address: Address, listen: Address) -> None:
         """Advertise `address` and bind `listen` from now on."""
         self._listen = listen
-        self._carry_out(self._core.move(address, self._now()))
+        self._dispatch(self._core.move(address, self._now()))
         self._wake.set()
 
     async def run(self) -> None:
-        """Take part until cancelled.  Raises OSError if the address cannot be bound."""
+        """Run the protocol until cancelled.  Raises OSError if the address cannot be bound."""
         while True:
             bound = self._listen
-            self._datagrams = await self._ports.network.open_datagrams(bound, self._receive)
+            self._datagrams = await self._ports.network.open_datagrams(bound, self._on_datagram)
             try:
-                self._carry_out(self._core.join(self._seeds, self._now()))
+                self._dispatch(self._core.join(self._seeds, self._now()))
                 while self._listen == bound:
-                    await self._sleep()
-                    self._carry_out(self._core.tick(self._now()))
+                    await self._wait_for_timer()
+                    self._dispatch(self._core.tick(self._now()))
             finally:
                 self._datagrams.close()
                 self._datagrams = None
@@ -123,26 +123,28 @@ class Gossip:
 
         `run` goes on and may be cancelled then.
         """
-        self._carry_out(self._core.leave(self._now()))
-        await asyncio.sleep(_GOODBYE_ROUNDS * self._settings.gossip_interval_s)
+        self._dispatch(self._core.leave(self._now()))
+        await asyncio.sleep(_LEAVE_ROUNDS * self._settings.gossip_interval_s)
 
-    def _receive(self, datagram: bytes, origin: Address) -> None:
+    def _on_datagram(self, datagram: bytes, origin: Address) -> None:
+        """Decrypt a datagram and pass it to the core; drop it if no key fits."""
         try:
             packet = wire.unseal(datagram, self._keyring, self._ports.crypto)
         except WireError:
-            # Counted, not logged: a stranger decides how many there are.
+            # Count these instead of logging them: an outsider could flood the log.
             self.unopened_count += 1
             return
         wall_s = self._ports.clock.wall() // 10**9
-        self._carry_out(self._core.handle(packet, origin, self._now(), wall_s))
+        self._dispatch(self._core.handle(packet, origin, self._now(), wall_s))
 
-    def _carry_out(self, outputs: Sequence[Output]) -> None:
+    def _dispatch(self, outputs: Sequence[Output]) -> None:
+        """Send the core's packets, report its events, and wake `run` if a timer is due sooner."""
         for output in outputs:
             match output:
                 case Send():
                     self._send(output)
                 case Changed(member=member):
-                    self._tell(member)
+                    self._report_change(member)
                 case Suspected(node_id=node_id):
                     self.on_suspicion(node_id)
         if self._core.next_timer() < self._sleeps_until:
@@ -154,19 +156,20 @@ class Gossip:
             datagram = wire.seal(send.packet, self._keyring, ports.crypto, ports.random)
             self._datagrams.send(datagram, send.to)
 
-    def _tell(self, member: GossipMember) -> None:
+    def _report_change(self, member: GossipMember) -> None:
         status = member.status.name.lower()
         log.info(
             "a node's state in gossip changed", extra={"node": member.node_id, "status": status}
         )
-        self._changed(member)
+        self._on_change(member)
 
-    async def _sleep(self) -> None:
+    async def _wait_for_timer(self) -> None:
+        """Sleep until the core's next timer, or until woken."""
         self._wake.clear()
         self._sleeps_until = self._core.next_timer()
-        is_endless = self._sleeps_until == math.inf
+        has_no_timer = self._sleeps_until == math.inf
         try:
-            async with asyncio.timeout(None if is_endless else self._sleeps_until - self._now()):
+            async with asyncio.timeout(None if has_no_timer else self._sleeps_until - self._now()):
                 await self._wake.wait()
         except TimeoutError:
             return

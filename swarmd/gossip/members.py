@@ -1,14 +1,14 @@
 """The core of SWIM with Lifeguard: who is alive, as far as this node can tell.
 
-Drive it with what arrives (`handle`) and with time (`tick`, at `next_timer`); do what it returns.
-Deadlines are kept in own time (see `stall_clock`): a process that was stopped judges nobody before it
-has read what came meanwhile.
+Call `handle` for each packet and `tick` at `next_timer`, and carry out what they return. Deadlines
+are in *own time*, which excludes stalls (see `stall_clock`).  So a process that was paused declares
+no member dead before it has read the packets that arrived meanwhile.
 
 Three mechanisms make all tables converge, and heal partitions.  Recent updates are sent to random
 members.  Two members exchange rows if their digests differ.  Dead members are retried and told that
 they count as dead, so that they can refute it.
 
-Invariant (`check`): exactly the members with status SUSPECT have a suspicion that runs.
+Invariant (`check`): exactly the members with status SUSPECT have a suspicion timer.
 """
 
 from collections.abc import Iterator, Sequence
@@ -44,9 +44,9 @@ from swarmd.gossip.suspects import Suspects
 from swarmd.gossip.table import Table
 from swarmd.ports import Address, Random, Seconds
 
-#: Seeds that a lonely node tries at once; others that hear a goodbye directly.
-_MOST_SEEDS = 8
-_MOST_GOODBYES = 64
+#: How many seeds an isolated node tries at once, and how many members a leaving node notifies.
+_MAX_SEEDS_PER_ATTEMPT = 8
+_MAX_LEAVE_RECIPIENTS = 64
 
 
 class Changed(msgspec.Struct, frozen=True):
@@ -74,36 +74,36 @@ class GossipCore:
         now: Seconds,
         settings: GossipSettings = DEFAULTS,
     ) -> None:
-        """`me.incarnation` must be higher than in an earlier life: seconds since 1970, say."""
+        """`me.incarnation` must exceed those of earlier runs; seconds since 1970 will do."""
         self._settings = settings
         self._random = random
         self._table = Table(me)
-        self._patience = StallClock()
+        self._stall_clock = StallClock()
         self._awareness = Awareness()
         self._broadcasts = Broadcasts()
         self._suspects = Suspects(self._settings)
         self._outbox = Outbox(self._table, self._broadcasts)
         self._prober = Prober(self._table, self._outbox, self._awareness, random, self._settings)
         self._prober.begin_at(now + random.uniform(0, self._settings.probe_interval_s))
-        #: where to ask when everybody else is lost
+        #: the addresses to contact when no live member is known at them
         self._seeds: tuple[Address, ...] = ()
         #: node id → own time at which it died or left
         self._gone_at: dict[str, Seconds] = {}
-        #: node id → own time at which it was last told that it is held dead
-        self._told_at: dict[str, Seconds] = {}
+        #: node id → own time at which it was last told that it is marked dead
+        self._death_notified_at: dict[str, Seconds] = {}
         #: seconds since 1970 when the last packet came
         self._wall_s = 0
-        #: own times of the next rounds of news, comparison, and retries
+        #: own times of the next gossip round, table comparison and reconnect attempt
         self._gossip_at = now
         self._sync_at = now + random.uniform(0, self._settings.sync_interval_s)
         self._reconnect_at = now + self._settings.reconnect_interval_s
-        #: whom to compare with next; None = anybody
+        #: the member for the next table comparison; None picks one at random
         self._sync_with: str | None = None
         self._changes: list[Changed | Suspected] = []
-        #: packets that nobody could read
+        #: the number of malformed packets
         self.dropped_count = 0
 
-    # What is known.
+    # Queries.
 
     @property
     def me(self) -> GossipMember:
@@ -124,9 +124,9 @@ class GossipCore:
 
     def next_timer(self) -> Seconds:
         """When `tick` is to be called, on the clock that gave `now`."""
-        return self._patience.clock(self._due())
+        return self._stall_clock.clock(self._next_deadline())
 
-    # What moves it.
+    # Inputs.
 
     def handle(self, packet: bytes, origin: Address, now: Seconds, wall_s: int) -> list[Output]:
         """Handle a packet; a malformed one is counted and dropped.
@@ -134,7 +134,7 @@ class GossipCore:
         `wall_s` is the wall clock in seconds since 1970; incarnations are checked against it.
         """
         self._wall_s = wall_s
-        own = self._patience.own(now, self._due())
+        own_time = self._stall_clock.own(now, self._next_deadline())
         try:
             sender, messages = wire.unpack(packet)
         except WireError:
@@ -142,74 +142,75 @@ class GossipCore:
             return []
         self._prober.came(sender, origin)
         for message in messages:
-            self._receive(message, sender, origin, own)
-        self._tell_the_dead(sender, origin, own)
-        return self._finish()
+            self._receive(message, sender, origin, own_time)
+        self._notify_if_marked_dead(sender, origin, own_time)
+        return self._drain_outputs()
 
     def tick(self, now: Seconds) -> list[Output]:
-        """Time has passed: do what is due."""
-        own = self._patience.own(now, self._due())
+        """Run the timers that are due: probes, suspicions, sync, reconnects and gossip."""
+        own_time = self._stall_clock.own(now, self._next_deadline())
         if not self._has_left:
-            for failed in self._prober.run(own):
-                self._accuse(failed, own)
-            self._bury(own)
-            self._sync(own)
-            self._reconnect(own)
-        self._gossip(own)
-        return self._finish()
+            for failed in self._prober.run(own_time):
+                self._on_probe_failed(failed, own_time)
+            self._expire_members(own_time)
+            self._sync(own_time)
+            self._reconnect(own_time)
+        self._gossip(own_time)
+        return self._drain_outputs()
 
     def join(self, seeds: Sequence[Address], now: Seconds) -> list[Output]:
-        """Ask these addresses for their tables, now and whenever nothing is heard of them."""
-        own = self._patience.own(now, self._due())
+        """Sync with the seed addresses, now and whenever no live member is known at one."""
+        own_time = self._stall_clock.own(now, self._next_deadline())
         self._seeds = tuple(seed for seed in seeds if seed != self.me.address)
-        self._reconnect_at = own
+        self._reconnect_at = own_time
         return self.tick(now)
 
     def describe(self, meta: bytes, now: Seconds) -> list[Output]:
         """Announce new metadata for this node, at most MOST_META_BYTES."""
         assert len(meta) <= MOST_META_BYTES, f"{len(meta)} bytes of metadata"
-        own = self._patience.own(now, self._due())
+        own_time = self._stall_clock.own(now, self._next_deadline())
         if meta != self.me.meta and not self._has_left:
-            self._announce(self.me.reborn(self.me.incarnation + 1, meta), own)
-        return self._finish()
+            self._announce(self.me.reborn(self.me.incarnation + 1, meta), own_time)
+        return self._drain_outputs()
 
     def move(self, address: Address, now: Seconds) -> list[Output]:
         """Announce a new address for this node."""
-        own = self._patience.own(now, self._due())
+        own_time = self._stall_clock.own(now, self._next_deadline())
         if address != self.me.address and not self._has_left:
             me = self.me.reborn(self.me.incarnation + 1, self.me.meta)
-            self._announce(msgspec.structs.replace(me, address=address), own)
-        return self._finish()
+            self._announce(msgspec.structs.replace(me, address=address), own_time)
+        return self._drain_outputs()
 
     def leave(self, now: Seconds) -> list[Output]:
         """Announce that this node leaves; afterwards it spreads only that news."""
-        own = self._patience.own(now, self._due())
+        own_time = self._stall_clock.own(now, self._next_deadline())
         if not self._has_left:
-            self._announce(self.me.seen_as(Status.LEFT), own)
+            self._announce(self.me.seen_as(Status.LEFT), own_time)
             news = News(self.me, self.me.node_id)
-            for node_id in some(self._table.live_others, _MOST_GOODBYES, self._random):
-                self._outbox.add(self._address(node_id), news)
-        return self._finish()
+            for node_id in some(self._table.live_others, _MAX_LEAVE_RECIPIENTS, self._random):
+                self._outbox.add(self._address_of(node_id), news)
+        return self._drain_outputs()
 
     def check(self) -> None:
         """Assert the invariants."""
         self._table.check()
         rows = self._table.rows()
-        suspects = [m.node_id for m in rows if m.status is Status.SUSPECT]
+        suspects = [row.node_id for row in rows if row.status is Status.SUSPECT]
         assert all(node_id in self._suspects for node_id in suspects)
         assert len(self._suspects) == len(suspects)
-        gone = [m.node_id for m in rows if not m.is_live and m.node_id != self.me.node_id]
+        gone = [row.node_id for row in rows if not row.is_live and row.node_id != self.me.node_id]
         assert gone == sorted(self._gone_at)
         assert self.me.status in {Status.ALIVE, Status.LEFT}
 
     # Messages.
 
-    def _receive(self, message: Message, sender: str, origin: Address, own: Seconds) -> None:
+    def _receive(self, message: Message, sender: str, origin: Address, own_time: Seconds) -> None:
+        """Handle one message of a packet from `sender`."""
         match message:
             case Ping() | Ack() | PingRequest() | Nack():
-                self._prober.receive(message, origin, own)
+                self._prober.receive(message, origin, own_time)
             case News(member=member, by=by):
-                self._hear(member, by, own)
+                self._handle_update(member, by, own_time)
                 if member.node_id == self.me.node_id and member.status is not Status.ALIVE:
                     self._outbox.add(origin, News(self.me, self.me.node_id))
             case Digest(value=value):
@@ -217,103 +218,110 @@ class GossipCore:
                     self._outbox.add_rows(origin, self._table.rows(), wants_reply=True)
             case Rows(members=members, wants_reply=wants_reply):
                 for member in members:
-                    self._hear(self._by_hearsay(member), sender, own)
+                    self._handle_update(self._downgrade_death(member), sender, own_time)
                 if wants_reply:
                     self._outbox.add_rows(origin, self._table.rows(), wants_reply=False)
             case _:
                 assert_never(message)
 
-    def _by_hearsay(self, row: GossipMember) -> GossipMember:
-        """A death in another's table may be long refuted: it is a suspicion only.
+    def _downgrade_death(self, row: GossipMember) -> GossipMember:
+        """Turn a synced DEAD row of a live member into SUSPECT: it may have been refuted since.
 
-        After a partition everybody holds the others dead; they must not all die again for it.
+        After a partition each side has the other marked dead, and merging must not kill them all
+        again.
         """
         known = self._table.get(row.node_id)
-        is_hearsay = row.status is Status.DEAD and known is not None and known.is_live
-        return row.seen_as(Status.SUSPECT) if is_hearsay else row
+        is_unconfirmed = row.status is Status.DEAD and known is not None and known.is_live
+        return row.seen_as(Status.SUSPECT) if is_unconfirmed else row
 
-    def _hear(self, member: GossipMember, by: str, own: Seconds) -> None:
+    def _handle_update(self, member: GossipMember, by: str, own_time: Seconds) -> None:
+        """Validate an update that `by` reported, and merge it; refute one about this node."""
         if not member.is_sane:
             return
         if member.node_id == self.me.node_id:
-            self._hear_of_me(member, own)
+            self._refute(member, own_time)
             return
         known = self._table.get(member.node_id)
-        taken = believed(member, by, known, self._wall_s)
-        if taken is not None:
-            self._learn(taken, by, known, own)
+        accepted = believed(member, by, known, self._wall_s)
+        if accepted is not None:
+            self._merge_update(accepted, by, known, own_time)
 
-    def _learn(
-        self, member: GossipMember, by: str, known: GossipMember | None, own: Seconds
+    def _merge_update(
+        self, member: GossipMember, by: str, known: GossipMember | None, own_time: Seconds
     ) -> None:
+        """Apply an update that is newer than `known`, or count it as confirming a suspicion."""
         if known is None:
-            # Nobody needs to know of the dead whom he has not known alive.
+            # A dead member that was never known alive needs no row.
             if member.is_live and len(self._table) < self._settings.most_members:
-                self._take_over(member, by, own)
+                self._apply_update(member, by, own_time)
         elif member.overrules(known):
-            self._take_over(member, by, own)
+            self._apply_update(member, by, own_time)
         elif member.status is Status.SUSPECT and member.incarnation == known.incarnation:
-            self._confirm(known, by, own)
+            self._confirm_suspicion(known, by, own_time)
 
-    def _hear_of_me(self, member: GossipMember, own: Seconds) -> None:
-        """Refute: only this node raises its incarnation."""
+    def _refute(self, member: GossipMember, own_time: Seconds) -> None:
+        """Override a newer update about this node by announcing a higher incarnation."""
         if self._has_left or not member.overrules(self.me) or member.incarnation > MOST_REFUTED:
             return
         if member.status is not Status.ALIVE:
             self._awareness.worsen(1)
-        self._announce(self.me.reborn(member.incarnation + 1, self.me.meta), own)
+        self._announce(self.me.reborn(member.incarnation + 1, self.me.meta), own_time)
 
-    def _take_over(self, member: GossipMember, by: str, own: Seconds) -> None:
+    def _apply_update(self, member: GossipMember, by: str, own_time: Seconds) -> None:
+        """Store an update, start or end its suspicion, pass it on, and report the change."""
         known = self._table.get(member.node_id)
         self._table.put(member)
         if member.status is Status.SUSPECT:
-            self._suspects.suspect(member.node_id, by, self._table.live_count, own)
+            self._suspects.suspect(member.node_id, by, self._table.live_count, own_time)
             self._changes.append(Suspected(member.node_id))
         else:
             self._suspects.clear(member.node_id)
-        self._spread(member, by, own)
+        self._broadcast(member, by, own_time)
         if member.is_live and (known is None or not known.is_live):
-            self._welcome(member, own, is_back=known is not None)
+            self._on_member_up(member, own_time, is_back=known is not None)
         elif not member.is_live:
-            self._gone_at.setdefault(member.node_id, own)
-        if known is None or _shown(known) != _shown(member):
+            self._gone_at.setdefault(member.node_id, own_time)
+        if known is None or _visible_state(known) != _visible_state(member):
             self._changes.append(Changed(member))
 
-    def _welcome(self, member: GossipMember, own: Seconds, *, is_back: bool) -> None:
+    def _on_member_up(self, member: GossipMember, own_time: Seconds, *, is_back: bool) -> None:
+        """Start probing a new or revived member; schedule a table sync with a revived one."""
         self._gone_at.pop(member.node_id, None)
         self._prober.add(member.node_id)
         if is_back:
-            # A partition has healed, perhaps: compare soon, but not with everybody at once.
-            soon = own + self._random.uniform(0, self._settings.reconnect_interval_s / 2)
+            # A partition may have healed: sync soon, but not with all members at once.
+            soon = own_time + self._random.uniform(0, self._settings.reconnect_interval_s / 2)
             self._sync_at, self._sync_with = min(self._sync_at, soon), member.node_id
 
-    def _announce(self, me: GossipMember, own: Seconds) -> None:
+    def _announce(self, me: GossipMember, own_time: Seconds) -> None:
+        """Store and broadcast a new record of this node."""
         self._table.put(me)
-        self._spread(me, me.node_id, own)
+        self._broadcast(me, me.node_id, own_time)
 
-    def _spread(self, member: GossipMember, by: str, own: Seconds) -> None:
+    def _broadcast(self, member: GossipMember, by: str, own_time: Seconds) -> None:
+        """Queue an update for gossip; all but ALIVE updates of other nodes are urgent."""
         if not self._broadcasts:
-            self._gossip_at = max(self._gossip_at, own)
+            self._gossip_at = max(self._gossip_at, own_time)
         is_urgent = member.status is not Status.ALIVE or member.node_id == self.me.node_id
         encoded = wire.encode(News(member=member, by=by))
         self._broadcasts.put(member.node_id, encoded, is_urgent=is_urgent)
 
-    def _tell_the_dead(self, sender: str, origin: Address, own: Seconds) -> None:
-        """Somebody speaks whom we hold dead: let it know, that it may refute.
+    def _notify_if_marked_dead(self, sender: str, origin: Address, own_time: Seconds) -> None:
+        """Tell a sender that we have marked it dead, so that it can refute that.
 
-        Not at every packet: its answer is one too, and may not convince us.
+        This is rate-limited: its reply may not revive it, and would trigger the next notice.
         """
         known = self._table.get(sender)
         if known is None or known.is_live or self._has_left:
             return
-        told_at = self._told_at.get(sender)
-        if told_at is None or own - told_at >= self._settings.reconnect_interval_s:
-            self._told_at[sender] = own
+        told_at = self._death_notified_at.get(sender)
+        if told_at is None or own_time - told_at >= self._settings.reconnect_interval_s:
+            self._death_notified_at[sender] = own_time
             self._outbox.add(origin, News(member=known, by=self.me.node_id))
 
-    # Time.
+    # Timers.
 
-    def _due(self) -> Seconds:
+    def _next_deadline(self) -> Seconds:
         """Own time of the earliest deadline."""
         gossip_at = self._gossip_at if self._broadcasts else float("inf")
         if self._has_left:
@@ -326,76 +334,79 @@ class GossipCore:
             self._reconnect_at,
         )
 
-    def _accuse(self, target: GossipMember, own: Seconds) -> None:
-        """A probe of `target`, as it was known then, failed."""
+    def _on_probe_failed(self, target: GossipMember, own_time: Seconds) -> None:
+        """Suspect `target`, which is the member's record from the start of the failed probe."""
         known = self._table.get(target.node_id)
-        # In a later incarnation it has spoken meanwhile.
+        # A later incarnation shows that it was alive meanwhile.
         if known is not None and known.is_live and known.incarnation == target.incarnation:
-            self._hear(known.seen_as(Status.SUSPECT), self.me.node_id, own)
+            self._handle_update(known.seen_as(Status.SUSPECT), self.me.node_id, own_time)
 
-    def _confirm(self, suspect: GossipMember, by: str, own: Seconds) -> None:
+    def _confirm_suspicion(self, suspect: GossipMember, by: str, own_time: Seconds) -> None:
+        """Record that `by` suspects the member too, and pass that on if it counted."""
         if suspect.status is not Status.SUSPECT:
             return
-        if self._suspects.confirm(suspect.node_id, by, own):
-            self._spread(suspect, by, own)
+        if self._suspects.confirm(suspect.node_id, by, own_time):
+            self._broadcast(suspect, by, own_time)
 
-    def _bury(self, own: Seconds) -> None:
-        """Ask the suspects, declare dead whose time is over, forget those long gone."""
-        for node_id in self._suspects.to_call(own):
+    def _expire_members(self, own_time: Seconds) -> None:
+        """Notify suspects, declare the timed-out ones dead, and forget members long gone."""
+        for node_id in self._suspects.to_call(own_time):
             suspect = self._table.get(node_id)
             assert suspect is not None
             self._prober.tell(suspect)
-        for node_id in self._suspects.expired(own):
+        for node_id in self._suspects.expired(own_time):
             suspect = self._table.get(node_id)
             assert suspect is not None
-            self._take_over(suspect.seen_as(Status.DEAD), self.me.node_id, own)
+            self._apply_update(suspect.seen_as(Status.DEAD), self.me.node_id, own_time)
         for node_id, gone_at in list(self._gone_at.items()):
-            if own - gone_at >= self._settings.forget_s:
+            if own_time - gone_at >= self._settings.forget_s:
                 del self._gone_at[node_id]
-                self._told_at.pop(node_id, None)
+                self._death_notified_at.pop(node_id, None)
                 self._table.forget(node_id)
                 self._prober.forget(node_id)
 
-    def _gossip(self, own: Seconds) -> None:
-        if not self._broadcasts or own < self._gossip_at:
+    def _gossip(self, own_time: Seconds) -> None:
+        """Send the queued updates to a few random members, if a round is due."""
+        if not self._broadcasts or own_time < self._gossip_at:
             return
-        self._gossip_at = own + self._settings.gossip_interval_s
+        self._gossip_at = own_time + self._settings.gossip_interval_s
         for node_id in some(self._table.live_others, self._settings.gossip_count, self._random):
-            self._outbox.touch(self._address(node_id))
+            self._outbox.touch(self._address_of(node_id))
 
-    def _sync(self, own: Seconds) -> None:
-        """Compare tables with somebody."""
-        if own < self._sync_at:
+    def _sync(self, own_time: Seconds) -> None:
+        """Send our table's digest to one live member, if a comparison is due (anti-entropy)."""
+        if own_time < self._sync_at:
             return
-        self._sync_at = own + self._settings.sync_interval_s * self._random.uniform(0.75, 1.25)
-        wanted = self._table.get(self._sync_with) if self._sync_with is not None else None
+        self._sync_at = own_time + self._settings.sync_interval_s * self._random.uniform(0.75, 1.25)
+        preferred = self._table.get(self._sync_with) if self._sync_with is not None else None
         self._sync_with = None
         others = some(self._table.live_others, 1, self._random)
-        if wanted is not None and wanted.is_live:
-            self._outbox.add(wanted.address, Digest(self._table.digest()))
+        if preferred is not None and preferred.is_live:
+            self._outbox.add(preferred.address, Digest(self._table.digest()))
         elif others:
-            self._outbox.add(self._address(others[0]), Digest(self._table.digest()))
+            self._outbox.add(self._address_of(others[0]), Digest(self._table.digest()))
 
-    def _reconnect(self, own: Seconds) -> None:
-        """Try the lost again: a dead member, and seeds that nobody live is at."""
-        if own < self._reconnect_at:
+    def _reconnect(self, own_time: Seconds) -> None:
+        """Retry one dead member, and seeds that have no live member, if an attempt is due."""
+        if own_time < self._reconnect_at:
             return
-        self._reconnect_at = own + self._settings.reconnect_interval_s
-        for seed in self._lost_seeds():
+        self._reconnect_at = own_time + self._settings.reconnect_interval_s
+        for seed in self._pick_seeds_to_retry():
             self._outbox.add(seed, Digest(self._table.digest()))
-        dead = [m for m in map(self._table.get, sorted(self._gone_at)) if m and _is_dead(m)]
+        dead = [row for row in map(self._table.get, sorted(self._gone_at)) if row and _is_dead(row)]
         if dead:
             member = dead[self._random.below(len(dead))]
             self._outbox.add(member.address, News(member=member, by=self.me.node_id))
             self._prober.try_again(member)
 
-    def _lost_seeds(self) -> Iterator[Address]:
-        """All that are lost for a node that is alone, one for others."""
-        live = {self._address(node_id) for node_id in self._table.live_others}
+    def _pick_seeds_to_retry(self) -> Iterator[Address]:
+        """Yield random seeds without a live member: several if this node is alone, else one."""
+        live = {self._address_of(node_id) for node_id in self._table.live_others}
         lost = [seed for seed in self._seeds if seed not in live]
-        yield from some(lost, 1 if live else _MOST_SEEDS, self._random)
+        yield from some(lost, 1 if live else _MAX_SEEDS_PER_ATTEMPT, self._random)
 
-    def _finish(self) -> list[Output]:
+    def _drain_outputs(self) -> list[Output]:
+        """Return and clear the pending events and packets."""
         changes, self._changes = self._changes, []
         return [*changes, *self._outbox.drain()]
 
@@ -403,13 +414,14 @@ class GossipCore:
     def _has_left(self) -> bool:
         return self.me.status is Status.LEFT
 
-    def _address(self, node_id: str) -> Address:
+    def _address_of(self, node_id: str) -> Address:
         member = self._table.get(node_id)
         assert member is not None
         return member.address
 
 
-def _shown(member: GossipMember) -> tuple[bool, Address, bytes]:
+def _visible_state(member: GossipMember) -> tuple[bool, Address, bytes]:
+    """Return the fields whose change is reported as `Changed`."""
     return member.is_live, member.address, member.meta
 
 

@@ -1,4 +1,4 @@
-"""What nodes say about each other.
+"""The messages of the gossip protocol.
 
 An update is a whole `GossipMember`: id, address, incarnation and status.  The update with the
 higher (incarnation, status) wins.  So updates may arrive late, twice or out of order, and all
@@ -16,7 +16,7 @@ from swarmd.ports import Address
 MOST_META_BYTES = 256
 #: Upper bound of incarnations; a higher one could not be refuted.
 MOST_INCARNATION = 2**62
-#: The highest that a node refutes: it leaves enough above it for the rest of its life.
+#: The highest incarnation that a node refutes, which leaves it enough for later refutations.
 MOST_REFUTED = 2**61
 
 
@@ -32,7 +32,7 @@ class Status(enum.IntEnum):
 
 
 class GossipMember(msgspec.Struct, frozen=True, array_like=True):
-    """One node, as of some moment."""
+    """A node's address, incarnation and status, as known at some moment."""
 
     node_id: str
     #: where its gossip listens
@@ -59,11 +59,11 @@ class GossipMember(msgspec.Struct, frozen=True, array_like=True):
         )
 
     def overrules(self, other: "GossipMember") -> bool:
-        """Whether this is later news than `other`, of the same node."""
+        """Return whether this record supersedes `other`, a record of the same node."""
         return (self.incarnation, self.status) > (other.incarnation, other.status)
 
     def seen_as(self, status: Status) -> "GossipMember":
-        """The same node in the same incarnation, with another status."""
+        """Return a copy with another status, in the same incarnation."""
         return msgspec.structs.replace(self, status=status)
 
     def reborn(self, incarnation: int, meta: bytes) -> "GossipMember":
@@ -78,7 +78,7 @@ class Ping(msgspec.Struct, frozen=True, array_like=True, tag=1):
     """A probe, which the receiver acknowledges only if it is `target`."""
 
     sequence: int
-    #: addresses are used again: another node must not answer
+    #: the intended node: addresses are reused, and another node must not answer
     target: str
 
 
@@ -106,7 +106,7 @@ class News(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """A membership update, passed on from node to node."""
 
     member: GossipMember
-    #: who says so: a suspicion weighs more when several do
+    #: the reporting node; a suspicion times out sooner when several report it
     by: str
 
 

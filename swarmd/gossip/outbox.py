@@ -10,8 +10,8 @@ from swarmd.gossip.messages import GossipMember, Message, Rows
 from swarmd.gossip.table import Table
 from swarmd.ports import Address
 
-#: The head of a message of rows, with its array's.
-_ROWS_HEAD_BYTES = 8
+#: The encoded size of a Rows message without its members, including the array header.
+_ROWS_HEADER_BYTES = 8
 
 
 class Send(msgspec.Struct, frozen=True):
@@ -27,12 +27,12 @@ class Outbox:
     def __init__(self, table: Table, broadcasts: Broadcasts) -> None:
         self._table = table
         self._broadcasts = broadcasts
-        self._room_bytes = wire.room(table.me_id)
+        self._capacity_bytes = wire.room(table.me_id)
         #: address → encoded messages
         self._messages: dict[Address, list[bytes]] = {}
 
     def add(self, to: Address, message: Message) -> None:
-        """Send `message`."""
+        """Queue `message` for the address `to`."""
         self._messages.setdefault(to, []).append(wire.encode(message))
 
     def touch(self, to: Address) -> None:
@@ -42,12 +42,12 @@ class Outbox:
     def add_rows(self, to: Address, members: Sequence[GossipMember], *, wants_reply: bool) -> None:
         """Send rows of the table, in as many packets as they need."""
         parts: list[list[GossipMember]] = [[]]
-        free = self._room_bytes - _ROWS_HEAD_BYTES
+        free = self._capacity_bytes - _ROWS_HEADER_BYTES
         for member in members:
             size = len(msgspec.msgpack.encode(member))
             if size > free:
                 parts.append([])
-                free = self._room_bytes - _ROWS_HEAD_BYTES
+                free = self._capacity_bytes - _ROWS_HEADER_BYTES
             parts[-1].append(member)
             free -= size
         for index, part in enumerate(parts, start=1):
@@ -57,15 +57,18 @@ class Outbox:
     def drain(self) -> list[Send]:
         """Empty the outbox and return its content as packets."""
         messages, self._messages = self._messages, {}
-        return [send for to, encoded in messages.items() for send in self._packets(to, encoded)]
+        return [
+            send for to, encoded in messages.items() for send in self._build_packets(to, encoded)
+        ]
 
-    def _packets(self, to: Address, encoded: Sequence[bytes]) -> list[Send]:
+    def _build_packets(self, to: Address, encoded: Sequence[bytes]) -> list[Send]:
+        """Pack messages into packets, and piggyback queued updates on the last one."""
         packets: list[list[bytes]] = [[]]
-        free = self._room_bytes
+        free = self._capacity_bytes
         for message in encoded:
             if len(message) > free:
                 packets.append([])
-                free = self._room_bytes
+                free = self._capacity_bytes
             packets[-1].append(message)
             free -= len(message)
         packets[-1] += self._broadcasts.take(free, self._table.live_count)

@@ -27,23 +27,23 @@ class Prober:
         self._awareness = awareness
         self._random = random
         self._settings = settings
-        self._robin = RoundRobin(random)
+        self._round_robin = RoundRobin(random)
         self._probe: Probe | None = None
-        #: when to begin, while there is no probe
-        self._begin_at: Seconds = 0.0
-        #: our sequence number → on whose behalf
+        #: when the next probe starts, while none is in progress
+        self._next_probe_at: Seconds = 0.0
+        #: our sequence number → the probe that we run on behalf of another member
         self._relays: dict[int, Relay] = {}
         self._sequence = 0
-        #: node id → where its packets come from, if that is not its address: NAT is between
+        #: node id → its packets' source address, if NAT makes that differ from the advertised one
         self._origins: dict[str, Address] = {}
 
     def begin_at(self, own: Seconds) -> None:
         """Set the time of the first probe, so that nodes do not all probe at once."""
-        self._begin_at = own
+        self._next_probe_at = own
 
     def add(self, node_id: str) -> None:
         """Add a member to the current round of probes."""
-        self._robin.add(node_id)
+        self._round_robin.add(node_id)
 
     def came(self, sender: str, origin: Address) -> None:
         """Record the source address of a member's packet: behind NAT, only that one reaches it."""
@@ -58,29 +58,31 @@ class Prober:
         self._origins.pop(node_id, None)
 
     def due(self) -> Seconds:
-        """When `run` is to be called."""
+        """Return the own time at which `run` must be called next."""
         probe = self._probe
-        times = [self._begin_at if probe is None else probe.ends_at]
+        deadlines = [self._next_probe_at if probe is None else probe.ends_at]
         if probe is not None and probe.indirect_at is not None and not probe.is_answered:
-            times.append(probe.indirect_at)
+            deadlines.append(probe.indirect_at)
         relays = self._relays.values()
         return min(
-            *times, *(r.ends_at if r.nack_at is None else r.nack_at for r in relays), float("inf")
+            *deadlines,
+            *(relay.ends_at if relay.nack_at is None else relay.nack_at for relay in relays),
+            float("inf"),
         )
 
     def run(self, own: Seconds) -> Iterator[GossipMember]:
-        """Do what is due; yields the member whose probe has failed, as it was known then."""
+        """Advance probes and relays; yield a failed probe's target, as known when it began."""
         probe = self._probe
         if probe is not None and not probe.is_answered:
             if probe.indirect_at is not None and own >= probe.indirect_at:
-                self._ask_others(probe)
+                self._probe_indirectly(probe)
             if own >= probe.ends_at:
                 asked, missing = probe.asked_count, probe.asked_count - probe.nack_count
                 self._awareness.worsen(missing if asked else 1)
                 yield probe.target
-        if own >= (self._begin_at if probe is None else probe.ends_at):
-            self._begin(own)
-        self._run_relays(own)
+        if own >= (self._next_probe_at if probe is None else probe.ends_at):
+            self._start_probe(own)
+        self._expire_relays(own)
 
     def receive(
         self, message: Ping | Ack | PingRequest | Nack, origin: Address, own: Seconds
@@ -91,9 +93,9 @@ class Prober:
                 if target == self._table.me_id:
                     self._outbox.add(origin, Ack(sequence))
             case Ack(sequence=sequence):
-                self._acked(sequence)
+                self._on_ack(sequence)
             case PingRequest():
-                self._relay(message, origin, own)
+                self._start_relay(message, origin, own)
             case Nack(sequence=sequence):
                 if self._probe is not None and self._probe.sequence == sequence:
                     self._probe.nack_count += 1
@@ -109,10 +111,11 @@ class Prober:
         for address in dict.fromkeys((suspect.address, origin)):
             self._outbox.add(address, news)
 
-    def _begin(self, own: Seconds) -> None:
+    def _start_probe(self, own: Seconds) -> None:
+        """Ping the next member of the round, if there is one."""
         self._probe = None
-        self._begin_at = own + self._settings.probe_interval_s
-        node_id = self._robin.next(self._table.live_others)
+        self._next_probe_at = own + self._settings.probe_interval_s
+        node_id = self._round_robin.next(self._table.live_others)
         target = self._table.get(node_id) if node_id is not None else None
         if target is None:
             return
@@ -127,9 +130,10 @@ class Prober:
             self.tell(target)
         self._outbox.add(target.address, Ping(self._probe.sequence, target.node_id))
 
-    def _ask_others(self, probe: Probe) -> None:
+    def _probe_indirectly(self, probe: Probe) -> None:
+        """Ask a few other members to ping a target that has not answered."""
         probe.indirect_at = None
-        self._ping_back(probe.target.node_id, probe.sequence)
+        self._ping_nat_address(probe.target.node_id, probe.sequence)
         live = self._table.live_others
         others = some(
             live, self._settings.indirect_count, self._random, excluding=probe.target.node_id
@@ -141,7 +145,8 @@ class Prober:
             assert other is not None
             self._outbox.add(other.address, request)
 
-    def _acked(self, sequence: int) -> None:
+    def _on_ack(self, sequence: int) -> None:
+        """Complete our own probe, or forward the Ack to the member that requested the ping."""
         probe = self._probe
         if probe is not None and probe.sequence == sequence:
             if not probe.is_answered:
@@ -150,7 +155,8 @@ class Prober:
         elif (relay := self._relays.pop(sequence, None)) is not None:
             self._outbox.add(relay.origin, Ack(relay.sequence))
 
-    def _relay(self, request: PingRequest, origin: Address, own: Seconds) -> None:
+    def _start_relay(self, request: PingRequest, origin: Address, own: Seconds) -> None:
+        """Ping a target on behalf of the member at `origin`."""
         sequence = self._next_sequence()
         self._relays[sequence] = Relay(
             origin=origin,
@@ -159,13 +165,15 @@ class Prober:
             ends_at=own + self._settings.probe_interval_s,
         )
         self._outbox.add(request.address, Ping(sequence, request.target))
-        self._ping_back(request.target, sequence)
+        self._ping_nat_address(request.target, sequence)
 
-    def _ping_back(self, node_id: str, sequence: int) -> None:
+    def _ping_nat_address(self, node_id: str, sequence: int) -> None:
+        """Also ping the source address of the member's packets, if it is behind NAT."""
         if node_id in self._origins:
             self._outbox.add(self._origins[node_id], Ping(sequence, node_id))
 
-    def _run_relays(self, own: Seconds) -> None:
+    def _expire_relays(self, own: Seconds) -> None:
+        """Send a Nack for each relayed ping that has timed out, and drop expired relays."""
         for sequence, relay in list(self._relays.items()):
             if relay.nack_at is not None and own >= relay.nack_at:
                 relay.nack_at = None

@@ -25,13 +25,13 @@ class Probe(msgspec.Struct, kw_only=True):
     #: when the next probe begins; without an answer the target is suspected then
     ends_at: Seconds
     is_answered: bool = False
-    #: others that were asked, and those that at least answered no
+    #: how many members were asked to probe indirectly, and how many sent a Nack
     asked_count: int = 0
     nack_count: int = 0
 
 
 class Relay(msgspec.Struct, kw_only=True):
-    """A probe on behalf of another."""
+    """A probe on behalf of another member."""
 
     #: the requesting node, and its sequence number
     origin: Address
@@ -43,28 +43,28 @@ class Relay(msgspec.Struct, kw_only=True):
 
 
 class RoundRobin:
-    """Whom to probe next."""
+    """Chooses probe targets in shuffled rounds."""
 
     def __init__(self, random: Random) -> None:
         self._random = random
-        #: the rest of this round, the next at the end
-        self._rest: list[str] = []
+        #: the remaining targets of this round; the last one is next
+        self._remaining: list[str] = []
 
     def next(self, live: Sequence[str]) -> str | None:
-        """The next of `live` (sorted); None if there is nobody."""
+        """Return the next target among the sorted ids `live`; None if there are none."""
         if not live:
             return None
-        known = set(live)
+        live_ids = set(live)
         while True:
-            while self._rest:
-                node_id = self._rest.pop()
-                if node_id in known:
+            while self._remaining:
+                node_id = self._remaining.pop()
+                if node_id in live_ids:
                     return node_id
-            self._rest = self._random.shuffled(live)
+            self._remaining = self._random.shuffled(live)
 
     def add(self, node_id: str) -> None:
         """Insert a new member at a random place in this round, so it need not wait for the next."""
-        self._rest.insert(self._random.below(len(self._rest) + 1), node_id)
+        self._remaining.insert(self._random.below(len(self._remaining) + 1), node_id)
 
 
 def some(items: Sequence[T], count: int, random: Random, *, excluding: T | None = None) -> list[T]:

@@ -10,7 +10,7 @@ class GossipSettings(msgspec.Struct, frozen=True, kw_only=True):
 
     #: one member is probed per interval (memberlist: 1 s; swarmd must detect failures sooner)
     probe_interval_s: Seconds = 0.3
-    #: then others are asked to probe it as well
+    #: after this time without an Ack, other members are asked to probe the target
     probe_timeout_s: Seconds = 0.1
     indirect_count: int = 3
     #: interval at which pending updates are sent to a few members

@@ -1,4 +1,4 @@
-"""Who is suspected, by whom, and until when."""
+"""The suspicion timers, and the members that have confirmed each suspicion."""
 
 import msgspec
 
@@ -12,7 +12,7 @@ class _Suspicion(msgspec.Struct, kw_only=True):
     expires_at: Seconds
     shortest_s: Seconds
     expected: int
-    #: when it is asked directly next
+    #: when the suspect is next notified directly
     call_at: Seconds
     #: the first accuser and those that confirmed it, in order
     accusers: list[str]
@@ -39,7 +39,7 @@ class Suspects:
         )
         self._suspicions[node_id] = _Suspicion(
             began_at=own,
-            expires_at=own + self._time_s(0, expected, shortest),
+            expires_at=own + self._timeout_s(0, expected, shortest),
             shortest_s=shortest,
             expected=expected,
             call_at=own + shortest / 2,
@@ -53,8 +53,8 @@ class Suspects:
         if by in suspicion.accusers or confirmations > suspicion.expected:
             return False
         suspicion.accusers.append(by)
-        time_s = self._time_s(confirmations, suspicion.expected, suspicion.shortest_s)
-        suspicion.expires_at = max(own, suspicion.began_at + time_s)
+        duration_s = self._timeout_s(confirmations, suspicion.expected, suspicion.shortest_s)
+        suspicion.expires_at = max(own, suspicion.began_at + duration_s)
         return True
 
     def clear(self, node_id: str) -> None:
@@ -62,7 +62,7 @@ class Suspects:
         self._suspicions.pop(node_id, None)
 
     def due(self) -> Seconds:
-        """When there is something to do; infinite if there is no suspicion."""
+        """Return the own time of the next notification or expiry; infinity if there is none."""
         suspicions = self._suspicions.values()
         return min((min(s.expires_at, s.call_at) for s in suspicions), default=float("inf"))
 
@@ -72,12 +72,12 @@ class Suspects:
         A refutation may get lost, so a suspect is contacted after half of the shortest timeout, and
         again after every further quarter.
         """
-        called = []
+        due_ids = []
         for node_id, suspicion in sorted(self._suspicions.items()):
             if own >= suspicion.call_at:
                 suspicion.call_at = own + suspicion.shortest_s / 4
-                called.append(node_id)
-        return called
+                due_ids.append(node_id)
+        return due_ids
 
     def expired(self, own: Seconds) -> list[str]:
         """The sorted ids of the suspects whose timeout has passed; they stay until `clear`."""
@@ -87,6 +87,7 @@ class Suspects:
             if suspicion.expires_at <= own
         )
 
-    def _time_s(self, confirmations: int, expected: int, shortest: Seconds) -> Seconds:
+    def _timeout_s(self, confirmations: int, expected: int, shortest: Seconds) -> Seconds:
+        """Return the suspicion timeout after this many of the `expected` confirmations."""
         longest = shortest * self._settings.suspicion_stretch
         return timeout_s(confirmations, expected, shortest, longest)

@@ -15,10 +15,10 @@ class Table:
     """Members by node id; `me` is the node whose table it is."""
 
     def __init__(self, me: GossipMember) -> None:
-        #: who holds this table
+        #: the id of the local node
         self.me_id = me.node_id
         self._members: dict[str, GossipMember] = {me.node_id: me}
-        #: ids of the live ones but me, sorted: chance must pick from an order
+        #: ids of the other live members, sorted so that seeded random picks are reproducible
         self._live: list[str] = []
         self._digest: int | None = None
 
@@ -32,12 +32,12 @@ class Table:
 
     @property
     def live_others(self) -> Sequence[str]:
-        """Ids of all others that count as running, sorted.  Not to be kept: it changes."""
+        """The sorted ids of the other live members.  Do not keep the list: it changes in place."""
         return self._live
 
     @property
     def live_count(self) -> int:
-        """How many count as running, this node included."""
+        """The number of live members, including this node."""
         return len(self._live) + 1
 
     def get(self, node_id: str) -> GossipMember | None:
@@ -78,11 +78,11 @@ class Table:
                 for row in self.rows()
                 if row.is_live
             )
-            whole = hashlib.blake2b(text.encode(), digest_size=8).digest()
-            self._digest = int.from_bytes(whole, "big")
+            digest = hashlib.blake2b(text.encode(), digest_size=8).digest()
+            self._digest = int.from_bytes(digest, "big")
         return self._digest
 
     def check(self) -> None:
-        """Assert the invariant: the list of the live is what the rows say."""
-        live = [m.node_id for m in self.rows() if m.is_live and m.node_id != self.me_id]
+        """Assert that the list of live ids matches the rows."""
+        live = [row.node_id for row in self.rows() if row.is_live and row.node_id != self.me_id]
         assert live == self._live, f"{live} != {self._live}"

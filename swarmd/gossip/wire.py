@@ -1,4 +1,4 @@
-"""Messages to datagrams and back.
+"""Encodes and encrypts messages into datagrams, and back.
 
 A packet is `[sender, [message, ...]]` in msgpack, each message an array that begins with its kind;
 a datagram is a sealed packet:
@@ -25,9 +25,9 @@ MOST_DATAGRAM_BYTES = 1400
 _VERSION = b"\x01"
 _NONCE_BYTES = 12
 _TAG_BYTES = 16
-_HEAD_BYTES = len(_VERSION) + KEY_ID_BYTES + _NONCE_BYTES
+_HEADER_BYTES = len(_VERSION) + KEY_ID_BYTES + _NONCE_BYTES
 
-MOST_PACKET_BYTES = MOST_DATAGRAM_BYTES - _HEAD_BYTES - _TAG_BYTES
+MOST_PACKET_BYTES = MOST_DATAGRAM_BYTES - _HEADER_BYTES - _TAG_BYTES
 
 _encoder = msgspec.msgpack.Encoder()
 _message_decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
@@ -42,18 +42,18 @@ _packet_decoder = msgspec.msgpack.Decoder(_Packet)
 
 
 def encode(message: Message) -> bytes:
-    """One message, to be packed."""
+    """Encode one message, for `pack`."""
     return _encoder.encode(message)
 
 
 def room(sender: str) -> int:
-    """Bytes of encoded messages that fit into one packet of that sender."""
-    # Heads: the pair, a string of up to 255 bytes, an array of up to 65,535.
+    """Return how many bytes of encoded messages fit into one packet from `sender`."""
+    # msgpack headers: the pair, a string of up to 255 bytes, an array of up to 65,535 items.
     return MOST_PACKET_BYTES - len(sender.encode()) - 6
 
 
 def pack(sender: str, messages: Sequence[bytes]) -> bytes:
-    """A packet of encoded messages."""
+    """Combine encoded messages into one packet."""
     raw = tuple(msgspec.Raw(message) for message in messages)
     packet = _encoder.encode(_Packet(sender=sender, messages=raw))
     assert len(packet) <= MOST_PACKET_BYTES, f"a packet of {len(packet)} bytes"
@@ -61,7 +61,7 @@ def pack(sender: str, messages: Sequence[bytes]) -> bytes:
 
 
 def unpack(packet: bytes) -> tuple[str, list[Message]]:
-    """(sender, the messages that this version knows).  Raises WireError."""
+    """Return a packet's sender and the messages that this version knows.  Raises WireError."""
     try:
         decoded = _packet_decoder.decode(packet)
     except UNREADABLE as error:
@@ -84,9 +84,9 @@ def seal(packet: bytes, keyring: Keyring, crypto: Crypto, random: Random) -> byt
 
 def unseal(datagram: bytes, keyring: Keyring, crypto: Crypto) -> bytes:
     """Decrypt a datagram.  Raises WireError if its key is unknown or it was altered."""
-    if len(datagram) < _HEAD_BYTES + _TAG_BYTES or datagram[:1] != _VERSION:
+    if len(datagram) < _HEADER_BYTES + _TAG_BYTES or datagram[:1] != _VERSION:
         raise WireError("not a gossip datagram")
     key = keyring.keys.get(datagram[1 : 1 + KEY_ID_BYTES])
     if key is None:
         raise WireError("a gossip datagram under a key that this node does not have")
-    return crypto.unseal(key, datagram[1 + KEY_ID_BYTES : _HEAD_BYTES], datagram[_HEAD_BYTES:])
+    return crypto.unseal(key, datagram[1 + KEY_ID_BYTES : _HEADER_BYTES], datagram[_HEADER_BYTES:])

@@ -95,7 +95,7 @@ async def test_nodes_find_each_other_and_notice_a_death() -> None:
 
 
 @in_virtual_time
-async def test_a_suspicion_is_told_before_the_death() -> None:
+async def test_a_suspicion_is_reported_before_the_death() -> None:
     async with asyncio.TaskGroup() as group:
         hosts, tasks = await started(Air(), group, "a", "b", "c")
         gossip, told = hosts[0].gossip, []
@@ -108,7 +108,7 @@ async def test_a_suspicion_is_told_before_the_death() -> None:
 
 
 @in_virtual_time
-async def test_a_goodbye_takes_a_moment_and_no_detection() -> None:
+async def test_a_graceful_leave_is_known_without_failure_detection() -> None:
     async with asyncio.TaskGroup() as group:
         hosts, tasks = await started(Air(), group, "a", "b", "c")
         began = asyncio.get_running_loop().time()
@@ -132,7 +132,7 @@ async def test_metadata_reaches_the_others() -> None:
 
 
 @in_virtual_time
-async def test_a_node_that_moves_is_heard_at_its_new_address_and_never_missed() -> None:
+async def test_a_node_that_changes_its_address_stays_alive() -> None:
     async with asyncio.TaskGroup() as group:
         air = Air()
         hosts, tasks = await started(air, group, "a", "b", "c")
@@ -147,7 +147,7 @@ async def test_a_node_that_moves_is_heard_at_its_new_address_and_never_missed() 
 
 
 @in_virtual_time
-async def test_who_has_no_key_hears_nothing_and_is_not_heard() -> None:
+async def test_a_node_without_the_key_is_isolated() -> None:
     async with asyncio.TaskGroup() as group:
         air = Air()
         hosts, tasks = await started(air, group, "a", "b")

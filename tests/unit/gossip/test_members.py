@@ -101,14 +101,14 @@ def test_a_ping_is_answered_at_once_if_it_is_meant_for_this_node() -> None:
     assert Ack(6) not in [message for _, message in bench.hear("a", Ping(6, "somebody else"))]
 
 
-def test_a_stranger_that_pings_is_answered_and_not_taken_for_a_member() -> None:
+def test_an_unknown_node_that_pings_is_answered_but_not_added() -> None:
     """Only a member's own word makes it one."""
     bench = Bench()
     assert bench.hear("x", Ping(5, "me")) == [("x", Ack(5))]
     assert bench.core.alive() == ("me",)
 
 
-def test_news_is_taken_over_told_and_passed_on() -> None:
+def test_an_update_is_applied_reported_and_gossiped() -> None:
     bench = Bench("a", "b")
     bench.hear("a", News(member("c"), "c"))
     assert bench.core.alive() == ("a", "b", "c", "me")
@@ -117,7 +117,7 @@ def test_news_is_taken_over_told_and_passed_on() -> None:
     assert News(member("c"), "c") in passed
 
 
-def test_old_news_changes_nothing() -> None:
+def test_a_stale_update_changes_nothing() -> None:
     bench = Bench("a")
     bench.hear("a", News(member("b", 5), "b"))
     for old in (member("b", 4), member("b", 4, Status.DEAD), member("b", 5)):
@@ -126,7 +126,7 @@ def test_old_news_changes_nothing() -> None:
     assert len(bench.changed) == 1
 
 
-def test_an_unanswered_probe_goes_through_others_then_accuses_then_buries() -> None:
+def test_a_failed_probe_leads_to_indirect_probes_then_suspicion_then_death() -> None:
     """A node is killed: the whole course of it."""
     bench = Bench("a", "b", "c", "d")
     target, sequence = bench.probed()
@@ -151,7 +151,7 @@ def test_an_unanswered_probe_goes_through_others_then_accuses_then_buries() -> N
     assert bench.changed == [member(target, 1, Status.DEAD)]
 
 
-def test_an_answer_through_another_counts() -> None:
+def test_an_indirect_ack_counts() -> None:
     """The path between two nodes is cut, not the node."""
     bench = Bench("a", "b")
     target, sequence = bench.probed()
@@ -161,7 +161,7 @@ def test_an_answer_through_another_counts() -> None:
     assert bench.status(target) is Status.ALIVE
 
 
-def test_a_probe_for_another_is_passed_both_ways_or_denied() -> None:
+def test_a_ping_request_is_relayed_and_answered_with_ack_or_nack() -> None:
     bench = Bench("a", "b")
     [(to, ping)] = [
         (to, message)
@@ -177,7 +177,7 @@ def test_a_probe_for_another_is_passed_both_ways_or_denied() -> None:
     assert ("a", Ack(77)) not in said
 
 
-def test_an_answer_to_nobodys_question_is_ignored() -> None:
+def test_an_unsolicited_ack_is_ignored() -> None:
     bench = Bench("a", "b")
     target, _ = bench.probed()
     bench.hear("a", Ack(999), Nack(999))
@@ -186,7 +186,7 @@ def test_an_answer_to_nobodys_question_is_ignored() -> None:
 
 
 @pytest.mark.parametrize("status", [Status.SUSPECT, Status.DEAD, Status.LEFT])
-def test_a_node_refutes_what_is_said_of_it_in_a_new_incarnation(status: Status) -> None:
+def test_a_node_refutes_claims_about_itself_with_a_higher_incarnation(status: Status) -> None:
     bench = Bench("a")
     bench.hear("a", News(member("me", 4, status), "a"))
     assert bench.core.me == member("me", 5)
@@ -194,14 +194,14 @@ def test_a_node_refutes_what_is_said_of_it_in_a_new_incarnation(status: Status) 
     assert News(member("me", 5), "me") in spread
 
 
-def test_what_was_said_of_an_earlier_incarnation_needs_no_answer() -> None:
+def test_a_claim_about_an_earlier_incarnation_is_not_refuted() -> None:
     bench = Bench("a")
     bench.hear("a", News(member("me", 4, Status.DEAD), "a"))
     bench.hear("a", News(member("me", 4, Status.DEAD), "a"), News(member("me", 5), "a"))
     assert bench.core.me.incarnation == 5
 
 
-def test_a_suspect_that_refutes_is_not_buried() -> None:
+def test_a_suspect_that_refutes_is_not_declared_dead() -> None:
     bench = Bench("a", "b")
     bench.hear("a", News(member("b", 1, Status.SUSPECT), "a"))
     bench.hear("b", News(member("b", 2), "b"))
@@ -221,7 +221,7 @@ def test_a_suspect_hears_of_the_suspicion_with_its_ping() -> None:
     assert ("b", News(suspect, "me")) in bench.said or ("b", News(suspect, "a")) in bench.said
 
 
-def test_a_death_in_anothers_table_is_hearsay() -> None:
+def test_a_death_in_a_synced_table_counts_only_as_a_suspicion() -> None:
     """After a partition the other side holds everybody here dead: nobody dies of that."""
     bench = Bench("a", "b")
     bench.hear("b", Rows((member("a", 1, Status.DEAD), member("me", 1, Status.DEAD))))
@@ -230,14 +230,14 @@ def test_a_death_in_anothers_table_is_hearsay() -> None:
     assert bench.changed == []
 
 
-def test_the_dead_of_before_ones_time_are_no_news() -> None:
+def test_unknown_dead_members_are_not_added() -> None:
     bench = Bench("a")
     gone = (member("x", 1, Status.DEAD), member("y", 1, Status.LEFT))
     bench.hear("a", Rows(gone), *(News(row, "a") for row in gone))
     assert [row.node_id for row in bench.core.members()] == ["a", "me"]
 
 
-def test_who_speaks_from_the_dead_is_told() -> None:
+def test_a_sender_that_is_marked_dead_is_notified() -> None:
     """A frozen node comes back and does not know that it was given up."""
     bench = Bench("a")
     dead = member("a", 1, Status.DEAD)
@@ -247,7 +247,7 @@ def test_who_speaks_from_the_dead_is_told() -> None:
     assert bench.core.alive() == ("a", "me")
 
 
-def test_who_is_held_dead_is_told_once_a_second_however_much_it_says() -> None:
+def test_a_sender_that_is_marked_dead_is_notified_at_most_once_a_second() -> None:
     bench = Bench("a")
     bench.hear("b", News(member("a", 1, Status.DEAD), "b"))
     told = 0
@@ -270,7 +270,7 @@ def test_equal_tables_need_one_datagram_and_different_ones_are_exchanged() -> No
     assert not [message for _, message in said if isinstance(message, Rows)]
 
 
-def test_a_large_table_goes_out_in_parts_and_the_last_asks_for_the_other() -> None:
+def test_a_large_table_is_split_and_the_last_part_requests_a_reply() -> None:
     bench = Bench(*(f"node-{index:03d}" for index in range(200)))
     parts = [m for _, m in bench.hear("node-000", Digest(0)) if isinstance(m, Rows)]
     assert len(parts) > 1
@@ -278,7 +278,7 @@ def test_a_large_table_goes_out_in_parts_and_the_last_asks_for_the_other() -> No
     assert [part.wants_reply for part in parts] == [False] * (len(parts) - 1) + [True]
 
 
-def test_a_lonely_node_asks_its_seeds_until_one_answers() -> None:
+def test_an_isolated_node_retries_its_seeds_until_one_answers() -> None:
     bench = Bench()
     seeds = [address_of(node_id) for node_id in ("s1", "s2", "me")]
     said = bench.take(bench.core.join(seeds, bench.now))
@@ -289,18 +289,18 @@ def test_a_lonely_node_asks_its_seeds_until_one_answers() -> None:
     assert bench.core.alive() == ("me", "s1", "s2")
 
 
-def test_the_dead_are_tried_again_until_they_are_forgotten() -> None:
+def test_dead_members_are_retried_until_they_are_forgotten() -> None:
     bench = Bench("b")
     dead = member("b", 1, Status.DEAD)
     bench.hear("a", News(dead, "a"))
     tried = [message for to, message in bench.wait(3.0) if to == "b"]
     assert News(dead, "me") in tried
     assert [message.target for message in tried if isinstance(message, Ping)] == ["b"] * 3
-    bench.core._bury(bench.now + 24 * 3600.0)
+    bench.core._expire_members(bench.now + 24 * 3600.0)
     assert "b" not in [row.node_id for row in bench.core.members()]
 
 
-def test_who_leaves_says_so_to_everybody_and_is_not_brought_back() -> None:
+def test_a_leaving_node_notifies_all_members_and_is_not_revived() -> None:
     bench = Bench("a", "b", "c")
     said = bench.take(bench.core.leave(bench.now))
     goodbye = News(member("me", 1, Status.LEFT), "me")
@@ -315,7 +315,7 @@ def test_who_leaves_says_so_to_everybody_and_is_not_brought_back() -> None:
     assert bench.take(bench.core.describe(b"x", bench.now)) == []
 
 
-def test_who_has_left_is_gone_at_once_and_not_tried_again() -> None:
+def test_a_member_that_left_is_gone_at_once_and_not_retried() -> None:
     bench = Bench("a", "b")
     bench.hear("b", News(member("b", 1, Status.LEFT), "b"))
     assert bench.core.alive() == ("a", "me")
@@ -323,7 +323,7 @@ def test_who_has_left_is_gone_at_once_and_not_tried_again() -> None:
     assert not [message for to, message in bench.wait(3.0) if to == "b"]
 
 
-def test_a_node_can_say_something_else_about_itself() -> None:
+def test_a_node_can_change_its_metadata() -> None:
     bench = Bench("a")
     bench.take(bench.core.describe(b"zone=2", bench.now))
     assert (bench.core.me.meta, bench.core.me.incarnation) == (b"zone=2", 2)
@@ -334,7 +334,7 @@ def test_a_node_can_say_something_else_about_itself() -> None:
     assert bench.changed == [news]
 
 
-def test_a_process_that_was_stopped_accuses_nobody_before_it_has_read() -> None:
+def test_a_stalled_process_reads_its_packets_before_it_suspects_anyone() -> None:
     """SIGSTOP in the middle of a probe and of a suspicion; the answers lie in the socket."""
     bench = Bench("a", "b", "c")
     target, sequence = bench.probed()

@@ -30,7 +30,7 @@ def member(
     ("confirmations", "expected", "seconds"),
     [(0, 3, 30.0), (1, 3, 16.0), (2, 3, 7.811), (3, 3, 2.0), (4, 3, 2.0), (0, 0, 2.0)],
 )
-def test_a_suspects_time_shrinks_with_every_accuser(
+def test_the_suspicion_timeout_shrinks_with_each_confirmation(
     confirmations: int, expected: int, seconds: float
 ) -> None:
     """The Lifeguard paper's curve between 30 and 2 seconds, as memberlist tests it."""
@@ -38,12 +38,12 @@ def test_a_suspects_time_shrinks_with_every_accuser(
 
 
 @pytest.mark.parametrize(("nodes", "expected"), [(1, 0), (2, 0), (3, 0), (4, 2), (100, 2)])
-def test_nobody_waits_for_accusers_who_do_not_exist(nodes: int, expected: int) -> None:
+def test_a_small_cluster_expects_no_confirmations(nodes: int, expected: int) -> None:
     assert expected_confirmations(nodes, 2) == expected
 
 
 @pytest.mark.parametrize(("nodes", "seconds"), [(0, 0.6), (3, 0.6), (10, 0.6), (100, 1.2)])
-def test_the_shortest_time_grows_with_the_logarithm_of_the_nodes(
+def test_the_minimum_timeout_grows_with_the_logarithm_of_the_cluster_size(
     nodes: int, seconds: float
 ) -> None:
     assert shortest_s(nodes, 0.3, 2.0) == pytest.approx(seconds)
@@ -67,7 +67,7 @@ def test_a_small_clusters_suspect_has_at_most_eight_tenths_of_a_second() -> None
     assert math.isinf(suspects.due())
 
 
-def test_a_late_confirmation_does_not_reach_into_the_past() -> None:
+def test_a_late_confirmation_does_not_move_the_deadline_into_the_past() -> None:
     suspects = Suspects(DEFAULTS)
     suspects.suspect("x", "a", live_count=7, own=10.0)
     suspects.confirm("x", "b", 10.79)
@@ -86,7 +86,7 @@ def test_awareness_stays_within_its_bounds() -> None:
     assert awareness.scaled_s(1.0) == 3.0
 
 
-def test_a_process_on_time_lives_in_the_clocks_time() -> None:
+def test_own_time_equals_clock_time_without_stalls() -> None:
     patience = StallClock()
     assert patience.own(5.0, 10.0) == 5.0
     assert patience.own(10.0, 10.0) == 10.0
@@ -94,7 +94,7 @@ def test_a_process_on_time_lives_in_the_clocks_time() -> None:
     assert patience.clock(11.0) == 11.0
 
 
-def test_a_stall_did_not_happen_and_ends_with_a_breath() -> None:
+def test_a_stall_is_excluded_from_own_time_and_followed_by_a_grace_period() -> None:
     """The process was stopped for a minute."""
     patience = StallClock()
     assert patience.own(70.0, 10.0) == pytest.approx(10.0 - BREATH_S)
@@ -115,7 +115,9 @@ def test_a_process_that_is_always_late_still_gets_something_done() -> None:
 
 
 @given(st.floats(0, 1e6), st.floats(0, 100), st.floats(0, 100))
-def test_who_comes_at_the_timer_finds_it_due(start: float, stall: float, ahead: float) -> None:
+def test_a_timer_is_due_when_the_process_wakes_exactly_on_time(
+    start: float, stall: float, ahead: float
+) -> None:
     """Sums of floats fall short: a loop must not be called again and again at one moment."""
     patience = StallClock()
     due = start + 1.0
@@ -124,7 +126,7 @@ def test_who_comes_at_the_timer_finds_it_due(start: float, stall: float, ahead: 
     assert patience.own(patience.clock(due), due) >= due
 
 
-def test_news_goes_out_a_few_times_the_urgent_first() -> None:
+def test_updates_are_retransmitted_a_few_times_urgent_ones_first() -> None:
     queue = Broadcasts()
     queue.put("a", b"alive a", is_urgent=False)
     queue.put("b", b"dead b", is_urgent=True)
@@ -139,7 +141,7 @@ def test_news_goes_out_a_few_times_the_urgent_first() -> None:
     assert not queue
 
 
-def test_later_news_of_a_node_replaces_the_earlier() -> None:
+def test_a_later_update_about_a_node_replaces_the_queued_one() -> None:
     queue = Broadcasts()
     queue.put("a", b"suspect", is_urgent=True)
     queue.take(100, 3)
@@ -147,7 +149,7 @@ def test_later_news_of_a_node_replaces_the_earlier() -> None:
     assert [queue.take(100, 3) for _ in range(5)] == [[b"alive"]] * 4 + [[]]
 
 
-def test_a_larger_cluster_repeats_news_more_often() -> None:
+def test_a_larger_cluster_retransmits_updates_more_often() -> None:
     queue = Broadcasts()
     queue.put("a", b"x", is_urgent=False)
     sent = 0
@@ -168,7 +170,7 @@ def test_every_member_is_probed_once_a_round_and_newcomers_within_it() -> None:
     assert RoundRobin(SeededRandom(1)).next(["x"]) == "x"
 
 
-def test_some_are_different_and_never_the_one_excepted() -> None:
+def test_a_random_sample_is_distinct_and_omits_the_excluded_item() -> None:
     random = SeededRandom(3)
     for _ in range(50):
         picked = some(["a", "b", "c", "d"], 2, random, excluding="c")
@@ -186,7 +188,7 @@ rows = st.builds(
 
 
 @given(st.lists(rows, max_size=20), st.randoms(use_true_random=False))
-def test_in_whatever_order_news_comes_the_tables_end_equal(
+def test_tables_converge_whatever_the_order_of_updates(
     news: list[GossipMember], chance: Random
 ) -> None:
     tables = []
@@ -228,6 +230,6 @@ def test_two_tables_differ_in_their_digest_by_live_rows_only() -> None:
         member("x", meta=bytes(MOST_META_BYTES + 1)),
     ],
 )
-def test_what_no_correct_node_says_is_known_for_it(insane: GossipMember) -> None:
+def test_a_member_with_fields_out_of_bounds_is_invalid(insane: GossipMember) -> None:
     assert member("x").is_sane
     assert not insane.is_sane

@@ -51,7 +51,7 @@ def test_ten_deaths_at_once_among_a_hundred_are_seen_in_seconds() -> None:
     swarm.check()
 
 
-def test_one_packet_in_ten_lost_kills_nobody() -> None:
+def test_ten_percent_packet_loss_causes_no_false_death() -> None:
     swarm = Swarm(3)
     ids = swarm.start_many(50)
     swarm.loss = 0.1
@@ -62,7 +62,7 @@ def test_one_packet_in_ten_lost_kills_nobody() -> None:
     swarm.check()
 
 
-def test_with_a_third_of_all_packets_lost_the_swarm_comes_together_again() -> None:
+def test_the_swarm_converges_again_after_losing_a_third_of_all_packets() -> None:
     swarm = Swarm(4)
     ids = swarm.start_many(30)
     swarm.loss = 0.35
@@ -99,7 +99,7 @@ def test_a_path_that_is_cut_between_two_nodes_kills_neither() -> None:
 
 
 @pytest.mark.parametrize("count", [3, 30])
-def test_a_node_behind_nat_is_alive_all_the_time_and_dead_once_it_is(count: int) -> None:
+def test_a_node_behind_nat_counts_as_alive_until_it_dies(count: int) -> None:
     """It sends to everybody, and only answers come back to it."""
     swarm = Swarm(seed=5)
     swarm.behind_nat = {"n002"}
@@ -115,7 +115,7 @@ def test_a_node_behind_nat_is_alive_all_the_time_and_dead_once_it_is(count: int)
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_a_node_behind_nat_is_held_dead_by_nobody_that_it_has_not_called_yet(seed: int) -> None:
+def test_a_node_behind_nat_is_not_declared_dead_by_nodes_it_never_contacted(seed: int) -> None:
     """Those that have heard it lead to it for the others."""
     swarm = Swarm(seed)
     swarm.behind_nat = {"n049"}
@@ -148,7 +148,7 @@ def test_a_short_stall_is_seen_by_nobody() -> None:
         assert swarm.false_deaths() == []
 
 
-def test_a_machine_on_which_everything_stalls_kills_nobody() -> None:
+def test_a_stall_of_all_nodes_causes_no_false_death() -> None:
     """All nodes of a test, or all guests of one host, stop for a second, again and again."""
     swarm = Swarm(9)
     ids = swarm.start_many(20)
@@ -172,7 +172,7 @@ def test_a_node_killed_and_back_within_the_detection_time_was_never_dead() -> No
 
 
 @pytest.mark.parametrize("incarnation", [1, 1000])
-def test_a_node_that_was_buried_comes_back_whatever_its_clock_says(incarnation: int) -> None:
+def test_a_node_declared_dead_rejoins_whatever_its_clock_says(incarnation: int) -> None:
     """The next life's incarnation is the wall clock's, which may have been set back."""
     swarm = Swarm(11)
     ids = swarm.start_many(5)
@@ -188,7 +188,7 @@ def test_a_node_that_was_buried_comes_back_whatever_its_clock_says(incarnation: 
 @pytest.mark.parametrize("status", [Status.ALIVE, Status.DEAD, Status.LEFT])
 @pytest.mark.parametrize("by", ["n000", "n004"])
 @pytest.mark.parametrize("told", ["n001", "n004"])
-def test_one_datagram_takes_nobody_out(
+def test_one_false_update_is_refuted_and_removes_no_node(
     incarnation: int, status: Status, by: str, told: str
 ) -> None:
     """Whatever it says of n004, n004 refutes it in a moment, and then all is quiet."""
@@ -237,7 +237,7 @@ def test_a_node_whose_clock_is_wrong_takes_part(wrong_s: int) -> None:
     swarm.check()
 
 
-def test_a_goodbye_is_known_everywhere_in_a_moment() -> None:
+def test_a_graceful_leave_reaches_all_nodes_quickly() -> None:
     swarm = Swarm(12)
     ids = swarm.start_many(100)
     node = swarm.nodes[ids[7]]

@@ -39,7 +39,7 @@ MESSAGES: list[Message] = [
 ]
 
 
-def test_messages_are_the_same_after_the_wire() -> None:
+def test_messages_round_trip() -> None:
     packet = wire.pack("sender", [wire.encode(message) for message in MESSAGES])
     assert wire.unpack(packet) == ("sender", MESSAGES)
 
@@ -53,14 +53,14 @@ def test_a_message_is_an_array_that_begins_with_its_kind() -> None:
     ]
 
 
-def test_a_message_of_a_later_version_is_skipped_and_the_others_are_heard() -> None:
+def test_a_message_of_a_later_version_is_skipped_and_the_others_are_decoded() -> None:
     later = msgspec.msgpack.encode([99, "hello"])
     longer = msgspec.msgpack.encode([2, 7, "another field"])
     packet = wire.pack("n1", [later, wire.encode(Ack(1)), longer])
     assert wire.unpack(packet) == ("n1", [Ack(1), Ack(7)])
 
 
-def test_the_room_is_what_fits() -> None:
+def test_a_full_packet_fits_into_one_datagram() -> None:
     for sender in ("n", "x" * 60):
         packet = wire.pack(sender, [bytes([0x01])] * wire.room(sender))
         datagram = wire.seal(packet, keyring(KEYS[:1]), CRYPTO, RANDOM)
@@ -69,7 +69,7 @@ def test_the_room_is_what_fits() -> None:
             wire.pack(sender, [bytes([0x01])] * (wire.room(sender) + 10))
 
 
-def test_a_datagram_opens_with_the_key_it_names() -> None:
+def test_a_datagram_is_decrypted_with_the_key_it_names() -> None:
     ring = keyring(KEYS[:3])
     datagram = wire.seal(b"packet", ring, CRYPTO, RANDOM)
     assert b"packet" not in datagram
@@ -80,7 +80,7 @@ def test_a_datagram_opens_with_the_key_it_names() -> None:
 
 
 @given(st.integers(0, 200), st.integers(1, 255))
-def test_a_changed_datagram_does_not_open(at: int, change: int) -> None:
+def test_a_tampered_datagram_is_rejected(at: int, change: int) -> None:
     ring = keyring(KEYS[:1])
     datagram = bytearray(wire.seal(b"packet", ring, CRYPTO, RANDOM))
     datagram[at % len(datagram)] ^= change
@@ -89,7 +89,7 @@ def test_a_changed_datagram_does_not_open(at: int, change: int) -> None:
 
 
 @given(st.binary(max_size=80))
-def test_noise_is_a_wire_error_and_nothing_else(noise: bytes) -> None:
+def test_random_bytes_raise_only_wire_error(noise: bytes) -> None:
     with pytest.raises(WireError):
         wire.unseal(noise, keyring(KEYS[:1]), CRYPTO)
 
