@@ -7,7 +7,7 @@ tables     write access
 rows       one row per kind of object, for generic code
 find       looks objects up by id, name or prefix
 usage      the resources that each node's tasks use
-marks      by what nodes are indexed
+marks      the keys by which nodes are indexed
 homes      compares the homes of slots with what nodes remember
 losses     records that a slot has lost its home, and finds its old copies
 stacks     copies objects into stack revisions

@@ -1,4 +1,4 @@
-"""Applying an entry: the same on every member, whatever its version of the code.
+"""Applies log entries, with the same result on every member, whatever its version.
 
 The only thing computed here is what every put has in common: versions and times, and the events of
 the history; and the effect of a reset of cluster time.  Everything else was decided by the proposer.
@@ -47,7 +47,7 @@ class Touched(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     kind: Kind
     id: str
-    #: of a task
+    #: the service and node that the object is, or belongs to
     service_id: ServiceID = ServiceID("")
     node_id: NodeID = NodeID("")
     is_deleted: bool = False
@@ -61,7 +61,7 @@ def touches(touched: Sequence[Touched] | None, kind: Kind) -> bool:
 
 
 def apply(tables: Tables, index: Version, entry: Entry) -> list[Touched]:
-    """Make the entry's changes; returns what they touched, in order."""
+    """Apply the entry's changes, and return the objects that they touched, in order."""
     tables.index = index
     tables.time = max(tables.time, entry.time)
     if tables.answered(entry.request_id) is not None:
@@ -85,7 +85,7 @@ def apply(tables: Tables, index: Version, entry: Entry) -> list[Touched]:
 
 
 def change_one(tables: Tables, index: Version, now: Timestamp, change: Change) -> Touched | None:
-    """Make one change; None if its object is gone."""
+    """Apply one change and return what it touched; None if its object no longer exists."""
     match change:
         case PatchTask():
             return _patch_task(tables, index, now, change)
@@ -96,22 +96,25 @@ def change_one(tables: Tables, index: Version, now: Timestamp, change: Change) -
 
 
 def _put(tables: Tables, index: Version, now: Timestamp, change: Put) -> Touched:
+    """Create or replace a record, stamping its version and times if it has them."""
     row = ROW_OF_PUT[type(change)]
     record: msgspec.Struct = change.record
     if row.spec_of is not None:
         old = row.find(tables, row.id_of(record))
         changed = old is None or row.spec_of(old) != row.spec_of(record)
-        meta = _stamp(old.meta if old else None, index, now, spec=changed)
+        meta = _stamp_meta(old.meta if old else None, index, now, spec=changed)
         record = msgspec.structs.replace(record, meta=meta)
     row.write(tables, record)
-    return _touched(row.kind, row.id_of(record), record)
+    return _describe_touched(row.kind, row.id_of(record), record)
 
 
-def _stamp(old: Meta | None, index: Version, now: Timestamp, *, spec: bool) -> Meta:
+def _stamp_meta(old: Meta | None, index: Version, now: Timestamp, *, spec: bool) -> Meta:
+    """Return the metadata after a write at `index`; `spec` says whether the spec changed."""
     return (old or Meta()).written(index, now, spec=spec)
 
 
 def _patch_task(tables: Tables, index: Version, now: Timestamp, patch: PatchTask) -> Touched | None:
+    """Update a task's desired state or status; return None if the task no longer exists."""
     task = tables.task(patch.id)
     if task is None:
         return None
@@ -119,20 +122,20 @@ def _patch_task(tables: Tables, index: Version, now: Timestamp, patch: PatchTask
         task = task.asked_to(patch.desired_state)
     if patch.status is not None:
         task = task.observed(patch.status, now)
-    task = msgspec.structs.replace(task, meta=_stamp(task.meta, index, now, spec=False))
+    task = msgspec.structs.replace(task, meta=_stamp_meta(task.meta, index, now, spec=False))
     tables.put_task(task)
-    return _touched(Kind.TASK, task.id, task, is_status=patch.desired_state is None)
+    return _describe_touched(Kind.TASK, task.id, task, is_status=patch.desired_state is None)
 
 
-def _touched(
+def _describe_touched(
     kind: Kind,
-    identity: str,
+    object_id: str,
     record: msgspec.Struct | None,
     *,
     is_status: bool = False,
     is_deleted: bool = False,
 ) -> Touched:
-    """What is told of an object; of one that is gone, `record` is what it was."""
+    """Describe a changed object for watchers; of a deleted one, `record` is its last state."""
     service_id, node_id = ServiceID(""), NodeID("")
     match record:
         case Task() | StoredSpec():
@@ -144,7 +147,7 @@ def _touched(
             node_id = record.id
     return Touched(
         kind=kind,
-        id=identity,
+        id=object_id,
         service_id=service_id,
         node_id=node_id,
         is_status=is_status,
@@ -153,18 +156,18 @@ def _touched(
 
 
 def _delete(tables: Tables, change: Delete) -> Touched | None:
-    """None if it is gone already."""
+    """Delete an object; return None if it did not exist."""
     row = ROW_OF[change.kind]
     assert row.delete is not None, f"a {change.kind} is never deleted"
     record = row.find(tables, change.id)
     row.delete(tables, change.id)
     if record is None:
         return None
-    return _touched(change.kind, change.id, record, is_deleted=True)
+    return _describe_touched(change.kind, change.id, record, is_deleted=True)
 
 
 def snapshot(view: View) -> Iterator[bytes]:
-    """The view in slices, each to be encoded when it is asked for."""
+    """Yield the view as the slices of a snapshot, encoding each on demand."""
     results = tuple(view.results().items())
     level = level_of(view.cluster)
     has_history = bool(view.object_history.complete_since)
@@ -180,7 +183,7 @@ def snapshot(view: View) -> Iterator[bytes]:
         yield from view.object_history.slices()
         yield from view.task_history.slices()
     pending: list[Put] = []
-    for put in _puts(view):
+    for put in _records_as_puts(view):
         pending.append(put)
         if len(pending) == SLICE_RECORDS:
             yield encode_slice(tuple(pending))
@@ -188,15 +191,15 @@ def snapshot(view: View) -> Iterator[bytes]:
     yield encode_slice(tuple(pending))
 
 
-def _puts(view: View) -> Iterator[Put]:
-    """Every record, those first that others refer to."""
+def _records_as_puts(view: View) -> Iterator[Put]:
+    """Yield a Put for every record, referenced kinds first."""
     for row in ROWS:
         for record in row.each(view):
             yield row.put(record=record)
 
 
 def restore(slices: Iterable[bytes]) -> Tables:
-    """Tables as they were when the snapshot was taken.  Raises WireError for what is no snapshot."""
+    """Rebuild the tables from a snapshot's slices.  Raises WireError if they are malformed."""
     tables, parts = Tables(), iter(slices)
     head = decode_head(next(parts, b""))
     if head.has_history:
@@ -204,7 +207,7 @@ def restore(slices: Iterable[bytes]) -> Tables:
         tables.task_history = tables.task_history.restored(parts)
     for part in parts:
         for put in decode_slice(part):
-            # As it stands: versions and times are part of the record.
+            # Do not stamp it: versions and times are part of the record.
             ROW_OF_PUT[type(put)].write(tables, put.record)
     tables.index, tables.time = head.index, head.time
     for request_id, index in head.results:

@@ -7,7 +7,7 @@ and neither does the first write after a pause.
 
 from swarmd.ports import Seconds
 
-#: A batch waits so long for each recent writer, up to a limit, counted from the last commit.
+#: The wait per recent writer, and the maximum wait; both count from the last commit.
 EACH_S: Seconds = 0.002
 LONGEST_S: Seconds = 0.02
 
@@ -16,17 +16,17 @@ class Batching:
     """Remembers how many writers were active at the last commit."""
 
     def __init__(self, most_writes: int) -> None:
-        self._most_writes = most_writes
-        self._expected = 0
-        self._until: Seconds = 0.0
+        self._max_writes = most_writes
+        self._expected_writers = 0
+        self._deadline: Seconds = 0.0
 
     def committed(self, writers: int, now: Seconds) -> None:
         """Record a commit; `writers` were in it or wait for the next."""
-        self._expected = min(writers, self._most_writes)
-        self._until = now + min(EACH_S * writers, LONGEST_S)
+        self._expected_writers = min(writers, self._max_writes)
+        self._deadline = now + min(EACH_S * writers, LONGEST_S)
 
     def wait_s(self, writers: int, now: Seconds) -> Seconds:
-        """How much longer a batch of so many writers waits; 0 if it is due."""
-        if self._expected <= max(writers, 1):
+        """Return how much longer a batch with this many writers should wait; 0 if it is due."""
+        if self._expected_writers <= max(writers, 1):
             return 0.0
-        return max(0.0, self._until - now)
+        return max(0.0, self._deadline - now)

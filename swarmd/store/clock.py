@@ -22,9 +22,9 @@ class ClusterTime:
         #: cluster time at `_since`
         self._time = wall
         self._since = monotonic
-        #: nanoseconds from there to the wall clock, to be made up little by little
+        #: nanoseconds from `_time` to the wall clock, which slewing makes up gradually
         self._offset = 0
-        #: it no longer rests on this host's wall clock alone
+        #: whether the time rests on more than this host's wall clock
         self.is_synchronized = False
 
     def set(self, time: Timestamp, monotonic: Seconds) -> None:
@@ -32,7 +32,7 @@ class ClusterTime:
         self._time, self._since, self._offset = time, monotonic, 0
 
     def now(self, monotonic: Seconds) -> Timestamp:
-        """Cluster time.  A clock that is ahead goes slower for a while; none is set back."""
+        """Return cluster time.  If it is ahead it runs slower for a while, but never backwards."""
         elapsed = max(0, int((monotonic - self._since) * 1e9))
         step = int(elapsed * SLEW)
         return self._time + elapsed + max(-step, min(step, self._offset))
@@ -50,7 +50,7 @@ class ClusterTime:
 
 
 def find_median_offset(offsets: Sequence[int], managers: int) -> int:
-    """How far a majority of the managers' clocks is from cluster time.  The silent ones count as 0."""
+    """Return the median offset of the managers' clocks from cluster time; silent ones count 0."""
     low, high = _find_medians([*offsets, *[0] * (managers - len(offsets))])
     return max(low, min(high, 0))
 
@@ -64,11 +64,15 @@ def find_agreed_offset(offsets: Sequence[int], managers: int) -> int | None:
 
 
 def choose_start(times: Sequence[Timestamp], last_entry: Timestamp) -> Timestamp:
-    """The median.  In a tie the earlier time wins, which expires nothing, unless the log refutes it."""
+    """Return the median of the managers' times, as the cluster time to start from.
+
+    Of two medians the earlier wins, since it expires nothing, unless the last entry contradicts it.
+    """
     low, high = _find_medians(times)
     return low if low >= last_entry - FAR_OFF_NS else high
 
 
 def _find_medians(values: Sequence[int]) -> tuple[int, int]:
+    """Return the lower and the upper median."""
     ordered = sorted(values)
     return ordered[(len(values) - 1) // 2], ordered[len(values) // 2]

@@ -38,9 +38,9 @@ from swarmd.raft.keys import NO_KEY, NO_KEYS, Keys, parted, with_keys
 FORMAT = 1
 #: The newest records and fields that this code understands.  1: commit 435c6bd.
 FEATURE_LEVEL = 9
-#: What msgpack puts in front of an array of any length.
+#: The maximum size of a msgpack array header.
 ARRAY_HEAD_BYTES = 5
-#: The most that one key of a secret adds to a command.
+#: The maximum number of bytes that one secret's key adds to a command.
 KEY_ROOM = 64
 
 
@@ -205,7 +205,7 @@ class PutMirror(_Change, frozen=True, kw_only=True, tag="mi"):
 
 
 class PatchTask(_Change, frozen=True, kw_only=True, tag="x"):
-    """About 100 bytes: a task's new desired state, or what was observed of it."""
+    """Updates a task's desired state or observed status, in about 100 bytes."""
 
     id: TaskID
     desired_state: TaskState | None = None
@@ -250,10 +250,10 @@ Sealed = Secret | SavedPlan | Certificate | Login | Receiver
 
 
 class Entry(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """One entry: all of its changes happen, or none."""
+    """One log entry, whose changes are applied atomically."""
 
     format: int = FORMAT
-    #: the cluster's when it was decided, whatever the proposer knows beyond it
+    #: the cluster's level when the entry was decided, even if the proposer supports a higher one
     feature_level: int
     #: cluster time at which the proposer decided it
     time: Timestamp
@@ -269,7 +269,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The first slice of a snapshot."""
 
     format: int = FORMAT
-    #: the cluster's, as in an entry
+    #: the cluster's level, as in an entry
     feature_level: int
     index: Version
     time: Timestamp
@@ -290,44 +290,44 @@ def level_of(cluster: Cluster | None) -> int:
 
 
 def count_time_resets(cluster: Cluster | None) -> int:
-    """How often cluster time was reset."""
+    """Return the number of times that cluster time was reset."""
     return len(cluster.time_resets) if cluster else 0
 
 
 _encoder = msgspec.msgpack.Encoder()
-_batches = msgspec.msgpack.Decoder(tuple[Entry, ...])
-_slices = msgspec.msgpack.Decoder(tuple[Put, ...])
-_heads = msgspec.msgpack.Decoder(SnapshotHead)
+_batch_decoder = msgspec.msgpack.Decoder(tuple[Entry, ...])
+_slice_decoder = msgspec.msgpack.Decoder(tuple[Put, ...])
+_head_decoder = msgspec.msgpack.Decoder(SnapshotHead)
 
 
 def encode(entry: Entry) -> bytes:
-    """One entry, to be `joined` with others.  The keys of its secrets are not in it."""
+    """Encode one entry without the keys of its secrets, to be `joined` with others."""
     if keys_of(entry.changes):
-        entry = msgspec.structs.replace(entry, changes=_with_keys(entry.changes, {}))
+        entry = msgspec.structs.replace(entry, changes=_replace_keys(entry.changes, {}))
     return _encoder.encode(entry)
 
 
 def joined(encoded: Sequence[bytes], keys: Keys = NO_KEYS) -> bytes:
-    """The bytes that go into the log: entries decided together, applied together.
+    """Join encoded entries and their keys into one Raft command, to be applied together.
 
     At most ARRAY_HEAD_BYTES longer than the entries, and KEY_ROOM for each key.
     """
-    return with_keys(keys, _encoder.encode([msgspec.Raw(one) for one in encoded]))
+    return with_keys(keys, _encoder.encode([msgspec.Raw(entry) for entry in encoded]))
 
 
 def decode(data: bytes) -> tuple[Entry, ...]:
     """Decode a batch.  Raises WireError if malformed, or of a newer format or feature level."""
     keys, body = parted(data)
     try:
-        batch = _batches.decode(body)
+        batch = _batch_decoder.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise WireError(f"log entry: {error}") from error
     for entry in batch:
-        _check(entry.format, entry.feature_level, "the log")
+        _check_supported(entry.format, entry.feature_level, "the log")
     if not keys:
         return batch
     replace = msgspec.structs.replace
-    return tuple(replace(one, changes=_with_keys(one.changes, keys)) for one in batch)
+    return tuple(replace(entry, changes=_replace_keys(entry.changes, keys)) for entry in batch)
 
 
 def encode_head(head: SnapshotHead) -> bytes:
@@ -338,53 +338,54 @@ def encode_head(head: SnapshotHead) -> bytes:
 def decode_head(data: bytes) -> SnapshotHead:
     """Decode the first slice of a snapshot.  Raises WireError like `decode`."""
     try:
-        head = _heads.decode(data)
+        head = _head_decoder.decode(data)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise WireError(f"snapshot: {error}") from error
-    _check(head.format, head.feature_level, "the snapshot")
+    _check_supported(head.format, head.feature_level, "the snapshot")
     return head
 
 
 def encode_slice(puts: tuple[Put, ...]) -> bytes:
     """Encode records as a snapshot slice, versions and times included."""
     keys = keys_of(puts)
-    return with_keys(keys, _encoder.encode(_with_keys(puts, {}) if keys else puts))
+    return with_keys(keys, _encoder.encode(_replace_keys(puts, {}) if keys else puts))
 
 
 def decode_slice(data: bytes) -> tuple[Put, ...]:
     """Decode the records of a slice.  Raises WireError if it is malformed."""
     keys, body = parted(data)
     try:
-        puts = _slices.decode(body)
+        puts = _slice_decoder.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise WireError(f"snapshot: {error}") from error
-    return _with_keys(puts, keys) if keys else puts
+    return _replace_keys(puts, keys) if keys else puts
 
 
 def keys_of(changes: Iterable[Change]) -> Keys:
     """The keys of sealed records, which raft keeps apart to destroy them later (`raft.keys`)."""
-    secrets = (change.record for change in changes if isinstance(change, _SEALED))
-    return {secret.id: secret.key for secret in secrets if secret.key}
+    records = (change.record for change in changes if isinstance(change, _SEALED))
+    return {record.id: record.key for record in records if record.key}
 
 
-def _with_keys(changes: tuple[C, ...], keys: Keys) -> tuple[C, ...]:
-    """With these keys in place of their own; a key that was destroyed is empty."""
+def _replace_keys(changes: tuple[C, ...], keys: Keys) -> tuple[C, ...]:
+    """Return the changes with each sealed record's key taken from `keys`; empty if destroyed."""
     return tuple(
-        msgspec.structs.replace(change, record=_with_key(change.record, keys))
+        msgspec.structs.replace(change, record=_replace_key(change.record, keys))
         if isinstance(change, _SEALED)
         else change
         for change in changes
     )
 
 
-def _with_key(secret: Sealed, keys: Keys) -> msgspec.Struct:
-    key = keys.get(secret.id, NO_KEY)
-    return msgspec.structs.replace(secret, key=b"" if key == NO_KEY else key)
+def _replace_key(record: Sealed, keys: Keys) -> msgspec.Struct:
+    key = keys.get(record.id, NO_KEY)
+    return msgspec.structs.replace(record, key=b"" if key == NO_KEY else key)
 
 
-def _check(layout: int, level: int, where: str) -> None:
+def _check_supported(layout: int, level: int, source: str) -> None:
+    """Raise WireError if the format or feature level is newer than this version knows."""
     if layout > FORMAT or level > FEATURE_LEVEL:
         raise WireError(
-            f"{where} was written by a newer swarmd (format {layout}, feature level {level}; "
+            f"{source} was written by a newer swarmd (format {layout}, feature level {level}; "
             f"this one knows {FORMAT} and {FEATURE_LEVEL}): upgrade this manager"
         )

@@ -26,12 +26,12 @@ def find_service(view: View, reference: str) -> Service:
 
 
 def find_network(view: View, reference: str) -> Network:
-    """A cluster network; the engine's own are not known here."""
+    """Find a cluster network; the engine's own networks are not known here."""
     return _find(view, Kind.NETWORK, reference, view.network, view.networks().values())
 
 
 def find_payload(view: View, kind: Kind, reference: str) -> Payload:
-    """A secret or a config: any revision by its id, the newest by the name."""
+    """Find a secret or config: any revision by its id, or the newest by its name."""
     if kind is Kind.SECRET:
         return _find(view, kind, reference, view.secret, view.secrets().values())
     return _find(view, kind, reference, view.config, view.configs().values())
@@ -39,8 +39,8 @@ def find_payload(view: View, kind: Kind, reference: str) -> Payload:
 
 def find_newest(view: View, kind: Kind, name: str) -> Payload | None:
     """The newest revision of the secret or config with exactly this name, or None."""
-    identity = view.id_by_name(kind, name) or ""
-    found = view.secret(identity) if kind is Kind.SECRET else view.config(identity)
+    object_id = view.id_by_name(kind, name) or ""
+    found = view.secret(object_id) if kind is Kind.SECRET else view.config(object_id)
     return found if found is not None and found.spec.name == name else None
 
 
@@ -53,23 +53,25 @@ def check_new(view: View, kind: Kind, identity: str) -> None:
 
 
 def find_node(view: View, reference: str) -> Node:
-    """A node, also by its host name; of several with the same one, the only one that is not down."""
+    """Find a node, also by host name; among namesakes, the only one that is not down wins."""
     node = view.node(reference)
     if node is not None:
         return node
     named = [
-        n for n in view.nodes().values() if reference and reference in (n.hostname, n.spec.name)
+        node
+        for node in view.nodes().values()
+        if reference and reference in (node.hostname, node.spec.name)
     ]
     if len(named) > 1:
-        there = [n for n in named if n.status.state is not NodeState.DOWN]
-        if len(there) != 1:
+        not_down = [node for node in named if node.status.state is not NodeState.DOWN]
+        if len(not_down) != 1:
             raise AmbiguousError("node", reference, len(named))
-        named = there
-    return named[0] if named else _by_prefix(Kind.NODE, reference, view.nodes().values())
+        named = not_down
+    return named[0] if named else _find_by_prefix(Kind.NODE, reference, view.nodes().values())
 
 
 def find_task(view: View, reference: str) -> Task:
-    """A task; tasks have no names of their own."""
+    """Find a task by id or id prefix; tasks have no names of their own."""
     task = view.task(reference)
     if task is not None:
         return task
@@ -83,16 +85,16 @@ def find_task(view: View, reference: str) -> Task:
 
 
 def find_named_task(view: View, reference: str) -> Task:
-    """A task by its id, its whole name, or its slot: `web.2` is the newest task there."""
+    """Find a task by id, full name or slot: `web.2` is the newest task in that slot."""
     if "." not in reference:
         return find_task(view, reference)
     name, _, place = reference.partition(".")
     place, _, task_id = place.partition(".")
     tasks = view.tasks_of(find_service(view, name).id).values()
-    there = [t for t in tasks if t.is_at(place) and t.id.startswith(task_id)]
-    if not there:
+    matches = [task for task in tasks if task.is_at(place) and task.id.startswith(task_id)]
+    if not matches:
         raise NotFoundError("task", reference)
-    return max(there, key=lambda task: task.created_at)
+    return max(matches, key=lambda task: task.created_at)
 
 
 def find_container(view: View, reference: str) -> Task | None:
@@ -100,28 +102,31 @@ def find_container(view: View, reference: str) -> Task | None:
 
     In a slot the running task wins, else the newest.  An id prefix must be unique.
     """
-    above, _, last = reference.rpartition(".")
-    task = view.task(last)
-    if task is not None and above:
-        name, _, place = above.rpartition(".")
-        return task if (name, place) == (_service_of(view, task), task.place_name) else None
-    service = view.service_named(above)
-    if service is not None and service.name == above:
-        there = [t for t in view.tasks_of(service.id).values() if t.is_at(last)]
-        having = [task for task in there if task.status.container is not None]
-        return max(having, key=lambda t: (t.state is TaskState.RUNNING, t.created_at), default=None)
+    prefix, _, suffix = reference.rpartition(".")
+    task = view.task(suffix)
+    if task is not None and prefix:
+        name, _, place = prefix.rpartition(".")
+        return task if (name, place) == (_service_name(view, task), task.place_name) else None
+    service = view.service_named(prefix)
+    if service is not None and service.name == prefix:
+        in_slot = [t for t in view.tasks_of(service.id).values() if t.is_at(suffix)]
+        with_container = [task for task in in_slot if task.status.container is not None]
+        return max(
+            with_container, key=lambda t: (t.state is TaskState.RUNNING, t.created_at), default=None
+        )
     if reference.strip("0123456789abcdef"):
         return None  # a worker could report any name as its container's id
     found = [task for task in view.tasks() if _has_container(task, reference)]
     return found[0] if len(found) == 1 else None
 
 
-def _service_of(view: View, task: Task) -> str:
+def _service_name(view: View, task: Task) -> str:
     service = view.service(task.service_id)
     return service.name if service is not None else ""
 
 
 def _has_container(task: Task, prefix: str) -> bool:
+    """Return whether the task has a container whose id starts with `prefix`."""
     container = task.status.container
     return container is not None and bool(prefix) and container.container_id.startswith(prefix)
 
@@ -129,21 +134,23 @@ def _has_container(task: Task, prefix: str) -> bool:
 def _find(
     view: View, kind: Kind, reference: str, by_id: Callable[[str], T | None], items: Iterable[T]
 ) -> T:
+    """Resolve a reference as a full id, then as an exact name, then as an id prefix."""
     found = by_id(reference)
     if found is None:
         named = by_id(view.id_by_name(kind, reference) or "")
         found = named if named is not None and _name_of(named) == reference else None
-    return found or _by_prefix(kind, reference, items)
+    return found or _find_by_prefix(kind, reference, items)
 
 
 def _name_of(item: Node | Service | Network | Secret | Config) -> str:
     return item.name if isinstance(item, Service) else item.spec.name
 
 
-def _by_prefix(kind: Kind, reference: str, items: Iterable[T]) -> T:
-    hits = [item for item in items if reference and item.id.startswith(reference)]
-    if len(hits) > 1:
-        raise AmbiguousError(kind, reference, len(hits))
-    if not hits:
+def _find_by_prefix(kind: Kind, reference: str, items: Iterable[T]) -> T:
+    """Return the only item with this id prefix.  Raises AmbiguousError, NotFoundError."""
+    matches = [item for item in items if reference and item.id.startswith(reference)]
+    if len(matches) > 1:
+        raise AmbiguousError(kind, reference, len(matches))
+    if not matches:
         raise NotFoundError(kind, reference)
-    return hits[0]
+    return matches[0]

@@ -25,24 +25,24 @@ MAX_AGE = 30 * 24 * 3600 * SECOND
 #: A chunk is closed at this size, which takes under a millisecond to compress, or at this age.
 CHUNK_BYTES = 64 << 10
 CHUNK_AGE = 24 * 3600 * SECOND
-#: Of one chunk, for the changes of one node's name and status.
+#: One node's quota in a chunk, for changes of its name and status.
 NODE_STATUS_BYTES = 16 << 10
-#: Beyond this size of the open chunk, they go into the log of tasks.  So they close no chunk.
+#: Once the open chunk has this size, such changes go into the task log, so they close no chunk.
 ALL_NODES_STATUS_BYTES = 48 << 10
 #: The longest header of a msgpack array.
-_ARRAY_HEAD_BYTES = 5
+_ARRAY_HEADER_BYTES = 5
 
 #: A linked list of encoded events, newest first.
 _Tail: TypeAlias = "tuple[bytes, _Tail] | None"
 
 
 class Chunk(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Consecutive events."""
+    """A compressed run of consecutive events."""
 
     first_time: Timestamp
     last_time: Timestamp
     first_number: int
-    #: before compression
+    #: the size in bytes before compression
     size: int
     #: a compressed msgpack array, newest event first
     data: bytes
@@ -52,12 +52,12 @@ class Chunk(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
         Raises WireError if the chunk is damaged.
         """
-        limit = min(max(self.size, 0), TASK_BYTES) + _ARRAY_HEAD_BYTES
+        limit = min(max(self.size, 0), TASK_BYTES) + _ARRAY_HEADER_BYTES
         try:
             data = zlib.decompressobj().decompress(self.data, limit)
             if not all(term in data.lower() for term in containing):
                 return []
-            return _events.decode(data)
+            return _events_decoder.decode(data)
         except (zlib.error, *UNREADABLE) as error:
             raise WireError(f"a chunk of the history is damaged: {error}") from error
 
@@ -73,19 +73,19 @@ class _Head(msgspec.Struct, frozen=True, array_like=True):
 
 
 _encode = msgspec.msgpack.Encoder().encode
-_event = msgspec.msgpack.Decoder(Event)
-_events = msgspec.msgpack.Decoder(list[Event])
+_event_decoder = msgspec.msgpack.Decoder(Event)
+_events_decoder = msgspec.msgpack.Decoder(list[Event])
 
 
 class History(msgspec.Struct, frozen=True, gc=False):
     """One log of events."""
 
     max_bytes: int
-    #: of all events ever appended
+    #: the number of events ever appended
     count: int = 0
     #: no event after this time is missing; 0 until recording begins
     complete_since: Timestamp = 0
-    #: oldest first
+    #: the closed chunks, oldest first
     closed: tuple[Chunk, ...] = ()
     #: the events that are in no chunk yet, their size, and the time of the first
     tail: _Tail = None
@@ -93,8 +93,8 @@ class History(msgspec.Struct, frozen=True, gc=False):
     tail_time: Timestamp = 0
 
     def appended(self, event: Event) -> "History":
-        """The log with one more event."""
-        log = self._rotated(event.time) if self._must_close(event.time) else self
+        """Return a copy of the log with `event` appended."""
+        log = self._rotate(event.time) if self._should_close_chunk(event.time) else self
         data = _encode(event)
         return History(
             log.max_bytes,
@@ -106,7 +106,7 @@ class History(msgspec.Struct, frozen=True, gc=False):
             log.tail_time or event.time,
         )
 
-    def _must_close(self, now: Timestamp) -> bool:
+    def _should_close_chunk(self, now: Timestamp) -> bool:
         is_due = self.tail_size >= CHUNK_BYTES or now - self.tail_time > CHUNK_AGE
         return self.tail is not None and is_due
 
@@ -115,44 +115,47 @@ class History(msgspec.Struct, frozen=True, gc=False):
 
         A worker causes these at will, so it must not be able to fill chunks with them.
         """
-        if not _is_node_status(event) or self._must_close(event.time):
+        if not _is_node_status(event) or self._should_close_chunk(event.time):
             return False
         used, term = 0, event.subject.id.encode()
-        for data in self._tail():
+        for data in self._tail_events():
             if term in data:
-                earlier = _event.decode(data)
+                earlier = _event_decoder.decode(data)
                 if earlier.subject.id == event.subject.id and _is_node_status(earlier):
                     used += len(data)
         return used >= NODE_STATUS_BYTES
 
     def is_crowded_by(self, event: Event) -> bool:
         """Whether this is a status event of a node, and the open chunk has no room left for those."""
-        is_full = self.tail_size >= ALL_NODES_STATUS_BYTES and not self._must_close(event.time)
+        is_full = self.tail_size >= ALL_NODES_STATUS_BYTES and not self._should_close_chunk(
+            event.time
+        )
         return is_full and _is_node_status(event)
 
     def expired(self, now: Timestamp) -> "History":
-        """The log without the chunks that are too old, even if no event has followed them."""
+        """Return the log without the chunks that are too old, even if no event followed them."""
         oldest = self.closed[0].last_time if self.closed else self.tail_time
-        return self._rotated(now) if oldest and now - oldest > MAX_AGE else self
+        return self._rotate(now) if oldest and now - oldest > MAX_AGE else self
 
     def chunks(self) -> tuple[Chunk, ...]:
         """All events in chunks, oldest chunk first."""
-        tail = self._tail()
+        tail = self._tail_events()
         if not tail:
             return self.closed
-        first, last = _event.decode(tail[-1]), _event.decode(tail[0])
+        first, last = _event_decoder.decode(tail[-1]), _event_decoder.decode(tail[0])
         data = zlib.compress(_encode(list(map(msgspec.Raw, tail))), 1)
         return (*self.closed, Chunk(first.time, last.time, first.number, self.tail_size, data))
 
-    def _tail(self) -> list[bytes]:
+    def _tail_events(self) -> list[bytes]:
+        """Return the encoded events of the open chunk, newest first."""
         events, link = [], self.tail
         while link is not None:
             data, link = link
             events.append(data)
         return events
 
-    def _rotated(self, now: Timestamp) -> "History":
-        """Close the tail, and drop the chunks that are beyond the limits."""
+    def _rotate(self, now: Timestamp) -> "History":
+        """Return the log with its tail closed, and without the chunks beyond its limits."""
         chunks, since = self.chunks(), self.complete_since
         size = sum(chunk.size for chunk in chunks)
         while chunks and (size > self.max_bytes or now - chunks[0].last_time > MAX_AGE):
@@ -160,13 +163,13 @@ class History(msgspec.Struct, frozen=True, gc=False):
         return History(self.max_bytes, self.count, since, chunks)
 
     def shift_times(self, reset: TimeReset) -> "History":
-        """The log with its times corrected."""
+        """Return the log with its times corrected for a reset of cluster time."""
         chunks = tuple(_shift_chunk(chunk, reset) for chunk in self.chunks())
         return History(self.max_bytes, self.count, reset.shift(self.complete_since), chunks)
 
     def slices(self) -> Iterator[bytes]:
         """The log as slices of a snapshot."""
-        tail = self._tail()
+        tail = self._tail_events()
         yield _encode(
             _Head(self.count, self.complete_since, len(self.closed), tail, self.tail_time)
         )
@@ -179,7 +182,7 @@ class History(msgspec.Struct, frozen=True, gc=False):
             head = decode(next(slices, b""), type=_Head)
             closed = tuple(decode(next(slices, b""), type=Chunk) for _ in range(head.chunks))
             for data in head.tail:  # a later log entry decodes them, and must not fail
-                _event.decode(data)
+                _event_decoder.decode(data)
         except UNREADABLE as error:
             raise WireError(f"history in a snapshot: {error}") from error
         tail: _Tail = None
@@ -192,7 +195,10 @@ class History(msgspec.Struct, frozen=True, gc=False):
 
 
 def _shift_chunk(chunk: Chunk, reset: TimeReset) -> Chunk:
-    """All else in an event stays encoded, so managers of different versions get the same bytes."""
+    """Return the chunk with its events' times corrected for a reset.
+
+    The other fields stay encoded, so managers of different versions produce the same bytes.
+    """
     if chunk.last_time <= reset.right_until:
         return chunk
     decode = msgspec.msgpack.decode

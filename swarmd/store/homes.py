@@ -33,49 +33,59 @@ class Whereabouts(NamedTuple):
 
     @property
     def heir(self) -> Node | None:
-        """The claimant, unless a home contradicts it: a slot leaves no home on another's word."""
+        """The claimant, if every home agrees that it lost the slot; a claim alone moves nothing."""
         return self.claimant if self.homes == self.outdated else None
 
 
 def whereabouts(view: View, label: str) -> Whereabouts:
-    """Where the data of the slot with this `home_label` is."""
+    """Return the recorded and the claimed locations of the slot with this `home_label`."""
     loss = view.losses().get(label)
     # A home that is gone still overrules the claims from before its time.
     homes, outdated, since = [], [], loss.bound_at if loss else 0
-    rivals: list[tuple[Timestamp, Node]] = []
+    claimants: list[tuple[Timestamp, Node]] = []
     for node in view.nodes_marked(label):
-        news = _news(node, label)
+        report = _reported_change(node, label)
         if label in node.spec.labels:
             homes.append(node)
-            if news and not news.is_home:
+            if report and not report.is_home:
                 outdated.append(node)
-            latest = news if news and news.is_home else _recorded(node, label)
+            latest = report if report and report.is_home else _recorded_change(node, label)
             since = max(since, latest.at)
-        elif news and news.is_home:
-            rivals.append((news.at, node))
+        elif report and report.is_home:
+            claimants.append((report.at, node))
     # A host that joined again twice has two records with the same claim.
-    at, claimant = max(
-        rivals, key=lambda one: (one[0], one[1].meta.created_at, one[1].id), default=(0, None)
+    claimed_at, claimant = max(
+        claimants,
+        key=lambda claim: (claim[0], claim[1].meta.created_at, claim[1].id),
+        default=(0, None),
     )
-    return Whereabouts(homes, outdated, claimant if at >= since else None)
+    return Whereabouts(homes, outdated, claimant if claimed_at >= since else None)
 
 
 def claims(node: Node) -> dict[str, Timestamp]:
     """The home labels that the node lacks but remembers getting, each with that time."""
-    told = node.description.homes if node.description else NO_CHANGES
-    news = ((label, _news(node, label)) for label in told if label not in node.spec.labels)
-    return {label: one.at for label, one in news if one and one.is_home}
+    reported = node.description.homes if node.description else NO_CHANGES
+    reports = (
+        (label, _reported_change(node, label))
+        for label in reported
+        if label not in node.spec.labels
+    )
+    return {label: change.at for label, change in reports if change and change.is_home}
 
 
 def overruled(view: View, now: Timestamp) -> Iterator[Node]:
-    """The nodes with claims that are older than another node's home, with those claims recorded as lost.
+    """Yield each node whose claims predate another node's home, with those claims marked lost.
 
     Otherwise such a claim would count again when that home is gone.
     """
     lost = HomeChange(is_home=False, at=to_logical_time(view.cluster, now))
     for node in view.nodes_marked(REMEMBERING):
-        if made := {label: lost for label, at in claims(node).items() if at < _since(view, label)}:
-            changes = merged(NO_CHANGES, {**node.home_changes, **made})
+        if updates := {
+            label: lost
+            for label, at in claims(node).items()
+            if at < _latest_binding_time(view, label)
+        }:
+            changes = merged(NO_CHANGES, {**node.home_changes, **updates})
             yield msgspec.structs.replace(node, home_changes=changes)
 
 
@@ -90,51 +100,58 @@ def homes_of(view: View, label: str) -> list[Node]:
     return [node for node in view.nodes_marked(label) if label in node.spec.labels]
 
 
-def _since(view: View, label: str) -> Timestamp:
-    return max((_recorded(node, label).at for node in homes_of(view, label)), default=0)
+def _latest_binding_time(view: View, label: str) -> Timestamp:
+    """Return when the slot's newest home got its label; 0 if unknown."""
+    return max((_recorded_change(node, label).at for node in homes_of(view, label)), default=0)
 
 
-def _recorded(node: Node, label: str) -> HomeChange:
+def _recorded_change(node: Node, label: str) -> HomeChange:
+    """Return the label's last recorded change on a home; by default, a binding at time 0."""
     return node.home_changes.get(label) or HomeChange(is_home=True, at=0)
 
 
-def _news(node: Node, label: str) -> HomeChange | None:
-    """What the node remembers, unless the label has changed since."""
+def _reported_change(node: Node, label: str) -> HomeChange | None:
+    """Return the label's change that the node reports, unless the recorded one is as recent."""
     remembered = node.description.homes.get(label) if node.description else None
     known = node.home_changes.get(label)
     return None if remembered and known and known.at >= remembered.at else remembered
 
 
 def recorded_changes(view: View, node: Node) -> HomeChanges:
-    """What a node is told to remember.  Nothing while a manager could change labels unrecorded."""
+    """Return the changes of home labels that a node must store on its disk.
+
+    There are none while an older manager could change labels without recording that.
+    """
     if level_of(view.cluster) < HOME_CHANGES_LEVEL:
         return NO_CHANGES
     labels = filter(home_service, node.spec.labels)
-    return {**node.home_changes, **{label: _recorded(node, label) for label in labels}}
+    return {**node.home_changes, **{label: _recorded_change(node, label) for label in labels}}
 
 
 def forgotten_changes(view: View, node: Node, remembered: HomeChanges) -> HomeChanges:
-    """Those of the changes that a node reports which the records can have lost.
+    """Return those of a node's reported changes that the records may have lost.
 
     They lose only what came before a restore, or before the node joined.  So a later decision
     always wins, whatever the node reports.
     """
     if view.cluster is None or level_of(view.cluster) < HOME_CHANGES_LEVEL:
         return NO_CHANGES
-    before = max(view.cluster.begun_at, to_logical_time(view.cluster, node.meta.created_at))
+    cutoff = max(view.cluster.begun_at, to_logical_time(view.cluster, node.meta.created_at))
     unknown = newer(remembered, recorded_changes(view, node))
-    return merged(NO_CHANGES, {label: one for label, one in unknown.items() if one.at < before})
+    return merged(
+        NO_CHANGES, {label: change for label, change in unknown.items() if change.at < cutoff}
+    )
 
 
 def relabelled(view: View, node: Node, labels: Mapping[str, str], now: Timestamp) -> Node:
     """The node with other labels, and with the time of each home label that differs."""
     old, changes = node.spec.labels, node.home_changes
     if level_of(view.cluster) >= HOME_CHANGES_LEVEL:
-        made = {
+        updates = {
             label: HomeChange(is_home=label in labels, at=to_logical_time(view.cluster, now))
             for label in filter(home_service, {**old, **labels})
             if old.get(label) != labels.get(label)
         }
-        changes = merged(NO_CHANGES, {**changes, **made})
+        changes = merged(NO_CHANGES, {**changes, **updates})
     spec = msgspec.structs.replace(node.spec, labels=labels)
     return msgspec.structs.replace(node, spec=spec, home_changes=changes)

@@ -58,6 +58,7 @@ def find_newest_copy(view: View, slot: Slot) -> Backup | None:
 
 
 def _parse_slots(labels: Iterable[str]) -> Iterator[Slot]:
+    """Yield the slot of each valid home label, in sorted order."""
     for label in sorted(filter(home_service, labels)):
         number = label.rpartition(".")[2]
         if number.isdecimal() and len(number) <= _MAX_SLOT_DIGITS:
@@ -65,6 +66,7 @@ def _parse_slots(labels: Iterable[str]) -> Iterator[Slot]:
 
 
 def _list_sole_slots(view: View, node: Node) -> list[Slot]:
+    """Return the slots whose only home is this node."""
     slots = _parse_slots(node.spec.labels)
     return [slot for slot in slots if homes_of(view, home_label(*slot)) == [node]]
 
@@ -79,6 +81,7 @@ def list_stranded_slots(view: View, node: Node) -> list[Slot]:
 
 
 def _find_sticky_spec(view: View, slot: Slot) -> ServiceSpec | None:
+    """Return the spec of the sticky service that owns this slot's home, if it exists."""
     service = view.service_named(slot[0])
     spec = view.spec(service) if service else None
     is_own = spec and is_sticky(spec.labels) and home_slot(spec.labels, spec.name, slot[1]) == slot
@@ -206,12 +209,12 @@ def record_new_home(view: View, node: Node, label: str, *, is_named: bool = Fals
 
     A user who names a node may have put the data there.  Still, nothing replaces a backup unasked.
     """
-    loss, where = view.losses().get(label), whereabouts(view, label)
+    loss, location = view.losses().get(label), whereabouts(view, label)
     if loss and is_named and node is find_returned_host(view, loss):
         return [PutLoss(record=replace(loss, node_id=node.id))]
-    if loss is None or where.homes:
+    if loss is None or location.homes:
         return []
-    has_data = node.id == loss.node_id or node is where.claimant
+    has_data = node.id == loss.node_id or node is location.claimant
     is_decided = is_named and find_newest_copy(view, (loss.service, loss.slot)) is None
     if loss.is_accepted or is_decided or (has_data and not loss.has_started):
         return end_loss(view, label)
@@ -240,12 +243,12 @@ def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
     if not is_sticky(spec.labels) or homes_of(view, label):
         return []
     sources = _list_home_sources(view, spec)
-    found = _find_marked_copies(view, sources, slot)
+    copies = _find_marked_copies(view, sources, slot)
     # The labels of a shared home's copies are exact: `down --volumes` removes them with the data.
     if sources and (not is_shared or label in view.losses()):
         has_common_source = any(".Task.Slot" not in source for source in sources)
-        found += _find_outdated_homes(view, label, of_any_slot=has_common_source)
-    return list({node.id: node for node in found}.values())
+        copies += _find_outdated_homes(view, label, of_any_slot=has_common_source)
+    return list({node.id: node for node in copies}.values())
 
 
 def _list_home_sources(view: View, spec: ServiceSpec) -> list[str]:
@@ -258,11 +261,16 @@ def _list_home_sources(view: View, spec: ServiceSpec) -> list[str]:
 
 
 def _find_marked_copies(view: View, sources: Iterable[str], slot: int) -> list[Node]:
+    """Return the nodes that are labelled as having an old copy of one of the slot's sources."""
     marks = (old_copy_label(expand_slot(source, slot)) for source in sources)
     return [node for mark in marks for node in view.nodes_marked(mark)]
 
 
 def _find_outdated_homes(view: View, label: str, *, of_any_slot: bool) -> Iterator[Node]:
+    """Yield the nodes that were a home of the slot, but not its last one.
+
+    With `of_any_slot`, the service's other slots count too, on nodes that are now home to none.
+    """
     service = home_service(label)
     for node in view.nodes_marked(former_home_mark(service)):
         labels = {key for key in former_home_labels(node) if home_service(key) == service}
@@ -273,9 +281,10 @@ def _find_outdated_homes(view: View, label: str, *, of_any_slot: bool) -> Iterat
 
 
 def _was_last_home(view: View, node: Node, label: str) -> bool:
-    where = whereabouts(view, label)
-    if where.homes or where.claimant:
-        return node is where.claimant
+    """Return whether the node was the most recent home of a slot that it no longer has."""
+    location = whereabouts(view, label)
+    if location.homes or location.claimant:
+        return node is location.claimant
     if loss := view.losses().get(label):
         return node.id == loss.node_id
     if level_of(view.cluster) < LOSSES_LEVEL:

@@ -1,4 +1,4 @@
-"""The marks by which nodes are indexed, so that finding a few nodes costs no look at all."""
+"""The index keys (*marks*) of nodes, by which a few nodes are found without scanning all."""
 
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.settings import home_service
@@ -30,7 +30,10 @@ def former_home_labels(node: Node) -> set[str]:
 
 
 def marks_of(node: Node) -> set[str]:
-    """The marks above that apply, its labels of old copies, and each home label that it has or remembers."""
+    """Return a node's index keys: the marks above, and its old-copy and home labels.
+
+    Home labels that the node only remembers are included.
+    """
     remembered = node.description.homes if node.description else NO_CHANGES
     marks = set(filter(home_service, (*node.spec.labels, *remembered)))
     marks.update(label for label in node.spec.labels if label.startswith(OLD_COPY))

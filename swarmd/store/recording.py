@@ -45,12 +45,12 @@ from swarmd.store.rows import ROW_OF, ROW_OF_PUT
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
-#: Of a task's error.
+#: A task's error is truncated to this length.
 ERROR_CHARS = 500
 #: A worker names itself.  With long names, a few of its events would evict all others.
-_HOSTNAME_CHARS = 253
+_MAX_HOSTNAME_CHARS = 253
 
-_STARTING = frozenset(
+_STARTING_STATES = frozenset(
     (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.READY, TaskState.STARTING)
 )
 
@@ -85,7 +85,7 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
     """Append the event, if any, of a change that was just applied to the record `old`."""
     summarize = SUMMARIES.get(kind)
     if summarize is None:
-        _record_elsewhere(tables, entry, change, kind)
+        _record_on_owner(tables, entry, change, kind)
         return
     reason, is_task = reason_of(change), kind is Kind.TASK
     if reason and reason.cause.is_access:
@@ -101,7 +101,7 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
     after = None if new is None else summarize(tables, new)
     if before == after:
         return
-    number = _next_number(tables)
+    number = _next_event_number(tables)
     subject = subject_of(tables, kind, new or old)
     event = Event(number, tables.time, entry.principal, subject, before, after, reason)
     if is_task:
@@ -120,20 +120,23 @@ def record_time_reset(tables: Tables, entry: Entry, step: int) -> None:
     _record_access(tables, entry, Kind.CLUSTER, tables.cluster, Reason(Cause.TIME_RESET, change))
 
 
-def _record_elsewhere(tables: Tables, entry: Entry, change: Change, kind: Kind) -> None:
-    """Some kinds have no history of their own, but news for a service's or the swarm's."""
+def _record_on_owner(tables: Tables, entry: Entry, change: Change, kind: Kind) -> None:
+    """Record a change of a kind without a history as an event of its service or the swarm."""
     if isinstance(change, PutOperation):
         _record_operation(tables, entry, change.record)
     elif isinstance(change, PutCertificate):
         _record_certificate(tables, entry, change)
-    elif kind in (Kind.LOGIN, Kind.RECEIVER) and (news := reason_of(change)):
-        _record_access(tables, entry, Kind.CLUSTER, tables.cluster, news)
+    elif kind in (Kind.LOGIN, Kind.RECEIVER) and (reason := reason_of(change)):
+        _record_access(tables, entry, Kind.CLUSTER, tables.cluster, reason)
 
 
 def _record_access(tables: Tables, entry: Entry, kind: Kind, record: Any, given: Reason) -> None:
-    """That to a task belongs to the service, because restarts soon evict the events of tasks."""
+    """Append an event that leaves its object unchanged, such as an access to it.
+
+    Access to a task is filed under its service, because restarts soon evict the events of tasks.
+    """
     subject, summary = subject_of(tables, kind, record), SUMMARIES[kind](tables, record)
-    number, reason = _next_number(tables), Reason(given.cause, given.subject or subject.name)
+    number, reason = _next_event_number(tables), Reason(given.cause, given.subject or subject.name)
     if kind is Kind.TASK:
         name, node_id = subject.name.rpartition(".")[0], subject.node_id
         subject = Subject(Kind.SERVICE, record.service_id, name, "", node_id, subject.hostname)
@@ -141,40 +144,43 @@ def _record_access(tables: Tables, entry: Entry, kind: Kind, record: Any, given:
     tables.object_history = tables.object_history.appended(event)
 
 
-def _record_operation(tables: Tables, entry: Entry, one: Operation) -> None:
-    """Its request and its end are events of its service, or of the swarm."""
-    if not (one.has_ended or (one.is_requested and one.queued_at == entry.time)):
+def _record_operation(tables: Tables, entry: Entry, operation: Operation) -> None:
+    """Record an operation's request or end as an event of its service, or of the swarm."""
+    if not (operation.has_ended or (operation.is_requested and operation.queued_at == entry.time)):
         return
-    if one.phase is Phase.DONE and not one.node_id:
+    if operation.phase is Phase.DONE and not operation.node_id:
         return  # no node has done it: a renamed service inherits the record of its last backup
     assert tables.cluster is not None
-    node, service = tables.node(one.node_id), tables.service_named(one.service)
-    where = (one.node_id, node.hostname[:_HOSTNAME_CHARS] if node else "")
-    subject = Subject(Kind.CLUSTER, tables.cluster.id, tables.cluster.spec.name, "", *where)
-    if one.service:
-        subject = Subject(Kind.SERVICE, service.id if service else "", one.service, "", *where)
-    is_its_own = one.action is not Action.BACKUP or one.phase is Phase.DONE
-    backup = one.backup.id if one.backup and is_its_own else ""
-    summary = OperationSummary(one.title, one.phase, one.problem, backup)
-    number, reason = _next_number(tables), Reason(Cause.VOLUME, one.subject)
+    node, service = tables.node(operation.node_id), tables.service_named(operation.service)
+    location = (operation.node_id, node.hostname[:_MAX_HOSTNAME_CHARS] if node else "")
+    subject = Subject(Kind.CLUSTER, tables.cluster.id, tables.cluster.spec.name, "", *location)
+    if operation.service:
+        subject = Subject(
+            Kind.SERVICE, service.id if service else "", operation.service, "", *location
+        )
+    shows_backup = operation.action is not Action.BACKUP or operation.phase is Phase.DONE
+    backup = operation.backup.id if operation.backup and shows_backup else ""
+    summary = OperationSummary(operation.title, operation.phase, operation.problem, backup)
+    number, reason = _next_event_number(tables), Reason(Cause.VOLUME, operation.subject)
     event = Event(number, tables.time, entry.principal, subject, summary, summary, reason)
     tables.object_history = tables.object_history.appended(event)
 
 
 def _record_certificate(tables: Tables, entry: Entry, change: PutCertificate) -> None:
+    """Record a certificate's change as an event of its service, if it has a reason."""
     if change.reason and (service := tables.service(change.service_id)):
         subject, summary = (
             subject_of(tables, Kind.SERVICE, service),
             CertificateSummary(change.record.host),
         )
-        number = _next_number(tables)
+        number = _next_event_number(tables)
         event = Event(
             number, tables.time, entry.principal, subject, summary, summary, change.reason
         )
         tables.object_history = tables.object_history.appended(event)
 
 
-def _next_number(tables: Tables) -> int:
+def _next_event_number(tables: Tables) -> int:
     return tables.object_history.count + tables.task_history.count + 1
 
 
@@ -186,21 +192,21 @@ def subject_of(view: View, kind: Kind, record: Any) -> Subject:
         stored = view.stored_spec(record.service_id, record.spec_version)
         node = view.node(record.node_id)
         name = record.short_name(stored.spec.name if stored else record.service_id)
-        hostname = node.hostname[:_HOSTNAME_CHARS] if node else ""
+        hostname = node.hostname[:_MAX_HOSTNAME_CHARS] if node else ""
         return Subject(kind, record.id, name, record.service_id, record.node_id, hostname)
     if isinstance(record, Node):
-        hostname = record.hostname[:_HOSTNAME_CHARS]
+        hostname = record.hostname[:_MAX_HOSTNAME_CHARS]
         return Subject(kind, record.id, hostname or record.id, "", record.id, hostname)
     return Subject(kind, record.id, record.spec.name)
 
 
-def _task(_view: View, task: Task) -> Summary:
+def _summarize_task(_view: View, task: Task) -> Summary:
     status = task.status
-    state = TaskState.ASSIGNED if status.state in _STARTING else status.state
+    state = TaskState.ASSIGNED if status.state in _STARTING_STATES else status.state
     return TaskSummary(state, task.desired_state, status.err[:ERROR_CHARS])
 
 
-def _service(view: View, service: Service) -> Summary | None:
+def _summarize_service(view: View, service: Service) -> Summary | None:
     stored = view.stored_spec(service.id, service.spec_version)
     if stored is None:
         return None
@@ -210,18 +216,22 @@ def _service(view: View, service: Service) -> Summary | None:
     return ServiceSummary(stored.spec, status.shown_state, status.message, run, service.scaling)
 
 
-def _node(_view: View, node: Node) -> Summary:
-    status, hostname = node.status, node.hostname[:_HOSTNAME_CHARS]
+def _summarize_node(_view: View, node: Node) -> Summary:
+    status, hostname = node.status, node.hostname[:_MAX_HOSTNAME_CHARS]
     return NodeSummary(node.spec, hostname, status.state, status.message, status.engine_reachable)
 
 
-def _cluster(_view: View, cluster: Cluster) -> Summary:
+def _summarize_cluster(_view: View, cluster: Cluster) -> Summary:
     texts = (cluster.join_secrets.worker, cluster.join_secrets.manager, cluster.signing_root[0])
     worker, manager, root = map(_short_hash, texts)
-    users = {one.name: (str(one.rights), _short_hash(one.password_hash)) for one in cluster.users}
+    users = {
+        user.name: (str(user.rights), _short_hash(user.password_hash)) for user in cluster.users
+    }
     tokens = {
-        one.name: f"the role {one.rights}" if one.rights else f"the rights of user {one.user}"
-        for one in cluster.tokens
+        token.name: f"the role {token.rights}"
+        if token.rights
+        else f"the rights of user {token.user}"
+        for token in cluster.tokens
     }
     return ClusterSummary(
         cluster.spec,
@@ -242,11 +252,11 @@ def _short_hash(text: str) -> str:
 
 #: The kinds that have a history, and how to summarize one of their records.
 SUMMARIES: dict[Kind, Callable[[View, Any], Summary | None]] = {
-    Kind.CLUSTER: _cluster,
-    Kind.NODE: _node,
+    Kind.CLUSTER: _summarize_cluster,
+    Kind.NODE: _summarize_node,
     Kind.NETWORK: lambda _, network: NetworkSummary(network.spec),
     Kind.SECRET: lambda _, secret: PayloadSummary(secret.spec, secret.revision),
     Kind.CONFIG: lambda _, config: PayloadSummary(config.spec, config.revision),
-    Kind.SERVICE: _service,
-    Kind.TASK: _task,
+    Kind.SERVICE: _summarize_service,
+    Kind.TASK: _summarize_task,
 }

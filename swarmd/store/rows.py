@@ -55,12 +55,12 @@ class Row(msgspec.Struct, Generic[R], frozen=True, kw_only=True):
     """How to find, list, write and delete one kind of object."""
 
     kind: Kind
-    #: the change that writes one
+    #: the type of change that writes such an object
     put: type[Put]
     find: Callable[[View, str], R | None]
     each: Callable[[View], Iterable[R]]
     write: Callable[[Tables, R], None]
-    #: None for what is never deleted
+    #: None for a kind that is never deleted
     delete: Callable[[Tables, str], None] | None
     id_of: Callable[[R], str] = attrgetter("id")
     #: returns the part that users set, whose change is a new spec version; None: it has no `meta`
@@ -86,8 +86,8 @@ def _set_cluster(tables: Tables, cluster: Any) -> None:
     tables.cluster = cluster
 
 
-def _same_for_ever(_task: Task) -> object:
-    """A task's spec is another object's: its own is written once."""
+def _constant_spec(_task: Task) -> object:
+    """Return a constant: a task refers to its service's spec, and never changes its own."""
     return None
 
 
@@ -108,7 +108,7 @@ ROWS: tuple[Row[Any], ...] = (
         find=View.node,
         each=lambda view: view.nodes().values(),
         write=Tables.put_node,
-        delete=lambda tables, identity: tables.delete_node(NodeID(identity)),
+        delete=lambda tables, object_id: tables.delete_node(NodeID(object_id)),
         spec_of=lambda node: node.spec,
     ),
     Row(
@@ -117,7 +117,7 @@ ROWS: tuple[Row[Any], ...] = (
         find=View.network,
         each=lambda view: view.networks().values(),
         write=Tables.put_network,
-        delete=lambda tables, identity: tables.delete_network(NetworkID(identity)),
+        delete=lambda tables, object_id: tables.delete_network(NetworkID(object_id)),
         spec_of=lambda network: network.spec,
     ),
     Row(
@@ -126,7 +126,7 @@ ROWS: tuple[Row[Any], ...] = (
         find=View.secret,
         each=lambda view: view.secrets().values(),
         write=Tables.put_secret,
-        delete=lambda tables, identity: tables.delete_secret(SecretID(identity)),
+        delete=lambda tables, object_id: tables.delete_secret(SecretID(object_id)),
         spec_of=lambda secret: secret.spec,
     ),
     Row(
@@ -135,16 +135,16 @@ ROWS: tuple[Row[Any], ...] = (
         find=View.config,
         each=lambda view: view.configs().values(),
         write=Tables.put_config,
-        delete=lambda tables, identity: tables.delete_config(ConfigID(identity)),
+        delete=lambda tables, object_id: tables.delete_config(ConfigID(object_id)),
         spec_of=lambda config: config.spec,
     ),
     Row(
         kind=Kind.SPEC,
         put=PutSpec,
-        find=lambda view, identity: view.stored_spec(*spec_key(identity)),
+        find=lambda view, object_id: view.stored_spec(*spec_key(object_id)),
         each=View.all_specs,
         write=Tables.put_spec,
-        delete=lambda tables, identity: tables.delete_spec(*spec_key(identity)),
+        delete=lambda tables, object_id: tables.delete_spec(*spec_key(object_id)),
         id_of=spec_id,
     ),
     Row(
@@ -153,7 +153,7 @@ ROWS: tuple[Row[Any], ...] = (
         find=View.service,
         each=lambda view: view.services().values(),
         write=Tables.put_service,
-        delete=lambda tables, identity: tables.delete_service(ServiceID(identity)),
+        delete=lambda tables, object_id: tables.delete_service(ServiceID(object_id)),
         spec_of=lambda service: service.spec_version,
     ),
     Row(
@@ -162,8 +162,8 @@ ROWS: tuple[Row[Any], ...] = (
         find=View.task,
         each=View.tasks,
         write=Tables.put_task,
-        delete=lambda tables, identity: tables.delete_task(TaskID(identity)),
-        spec_of=_same_for_ever,
+        delete=lambda tables, object_id: tables.delete_task(TaskID(object_id)),
+        spec_of=_constant_spec,
     ),
     Row(
         kind=Kind.CONTAINER,
@@ -171,28 +171,32 @@ ROWS: tuple[Row[Any], ...] = (
         find=View.container,
         each=lambda view: view.containers().values(),
         write=Tables.put_container,
-        delete=lambda tables, identity: tables.delete_container(TaskID(identity)),
+        delete=lambda tables, object_id: tables.delete_container(TaskID(object_id)),
     ),
     Row(
         kind=Kind.STACK,
         put=PutStackRevision,
-        find=lambda view, identity: view.stacks().get(stack_in(identity), {}).get(identity),
-        each=lambda view: (one for stack in view.stacks().values() for one in stack.values()),
+        find=lambda view, object_id: view.stacks().get(stack_in(object_id), {}).get(object_id),
+        each=lambda view: (
+            revision for stack in view.stacks().values() for revision in stack.values()
+        ),
         write=Tables.put_stack_revision,
         delete=Tables.delete_stack_revision,
     ),
     Row(
         kind=Kind.STACK_OBJECT,
         put=PutStackObject,
-        find=lambda view, identity: view.stack_objects(stack_in(identity)).get(identity),
-        each=lambda view: (one for s in view.stacks() for one in view.stack_objects(s).values()),
+        find=lambda view, object_id: view.stack_objects(stack_in(object_id)).get(object_id),
+        each=lambda view: (
+            version for stack in view.stacks() for version in view.stack_objects(stack).values()
+        ),
         write=Tables.put_stack_object,
         delete=Tables.delete_stack_object,
     ),
     Row(
         kind=Kind.PLAN,
         put=PutPlan,
-        find=lambda view, identity: view.plans().get(identity),
+        find=lambda view, object_id: view.plans().get(object_id),
         each=lambda view: view.plans().values(),
         write=Tables.put_plan,
         delete=Tables.delete_plan,
@@ -200,7 +204,7 @@ ROWS: tuple[Row[Any], ...] = (
     Row(
         kind=Kind.OPERATION,
         put=PutOperation,
-        find=lambda view, identity: view.operations().get(identity),
+        find=lambda view, object_id: view.operations().get(object_id),
         each=lambda view: view.operations().values(),
         write=Tables.put_operation,
         delete=Tables.delete_operation,
@@ -208,7 +212,7 @@ ROWS: tuple[Row[Any], ...] = (
     Row(
         kind=Kind.CERTIFICATE,
         put=PutCertificate,
-        find=lambda view, identity: view.certificates().get(identity),
+        find=lambda view, object_id: view.certificates().get(object_id),
         each=lambda view: view.certificates().values(),
         write=Tables.put_certificate,
         delete=Tables.delete_certificate,
@@ -216,7 +220,7 @@ ROWS: tuple[Row[Any], ...] = (
     Row(
         kind=Kind.LOGIN,
         put=PutLogin,
-        find=lambda view, identity: view.logins().get(identity),
+        find=lambda view, object_id: view.logins().get(object_id),
         each=lambda view: view.logins().values(),
         write=Tables.put_login,
         delete=Tables.delete_login,
@@ -224,7 +228,7 @@ ROWS: tuple[Row[Any], ...] = (
     Row(
         kind=Kind.RECEIVER,
         put=PutReceiver,
-        find=lambda view, identity: view.receivers().get(identity),
+        find=lambda view, object_id: view.receivers().get(object_id),
         each=lambda view: view.receivers().values(),
         write=Tables.put_receiver,
         delete=Tables.delete_receiver,
@@ -232,7 +236,7 @@ ROWS: tuple[Row[Any], ...] = (
     Row(
         kind=Kind.LOSS,
         put=PutLoss,
-        find=lambda view, identity: view.losses().get(identity),
+        find=lambda view, object_id: view.losses().get(object_id),
         each=lambda view: view.losses().values(),
         write=Tables.put_loss,
         delete=Tables.delete_loss,
@@ -240,7 +244,7 @@ ROWS: tuple[Row[Any], ...] = (
     Row(
         kind=Kind.FAILOVER,
         put=PutFailover,
-        find=lambda view, identity: view.failovers().get(identity),
+        find=lambda view, object_id: view.failovers().get(object_id),
         each=lambda view: view.failovers().values(),
         write=Tables.put_failover,
         delete=Tables.delete_failover,
@@ -248,7 +252,7 @@ ROWS: tuple[Row[Any], ...] = (
     Row(
         kind=Kind.MIRROR,
         put=PutMirror,
-        find=lambda view, identity: view.mirrors().get(identity),
+        find=lambda view, object_id: view.mirrors().get(object_id),
         each=lambda view: view.mirrors().values(),
         write=Tables.put_mirror,
         delete=Tables.delete_mirror,

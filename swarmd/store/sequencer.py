@@ -40,11 +40,11 @@ def nothing(_view: View, _now: Timestamp) -> Sequence[Change]:
 
 
 class Decided(msgspec.Struct, frozen=True, kw_only=True):
-    """What became of one write: exactly one of the three is set."""
+    """The outcome of deciding one write; exactly one field is set."""
 
-    #: to be proposed
+    #: the entry to propose
     entry: Entry | None = None
-    #: index of the state that shows it: nothing to do, or answered before
+    #: the index at which the write is visible, if it changes nothing or was answered before
     done: Version | None = None
     refused: SwarmError | None = None
 
@@ -54,7 +54,7 @@ def sequence(
 ) -> list[Decided]:
     """Decide `writes`, whose request ids differ, in their order.
 
-    The entries are to be proposed in that order, with no await between here and there.
+    The caller must propose the entries in that order, without awaiting anything first.
     """
     proposed = Tables.of(committed)
     resets = count_time_resets(committed.cluster)
@@ -67,6 +67,7 @@ def sequence(
 
 
 def _decide(proposed: Tables, write: Write, *, proposer: str, now: Timestamp) -> Decided:
+    """Decide one write, and apply its changes to `proposed` so that later writes see them."""
     index = proposed.answered(write.request_id)
     if index is not None:
         return Decided(done=index)
@@ -76,7 +77,7 @@ def _decide(proposed: Tables, write: Write, *, proposer: str, now: Timestamp) ->
         return Decided(refused=error)
     if not changes:
         return Decided(done=proposed.index)
-    # Read before: the entry that raises the level can still be read by those who know the old one.
+    # Read the level first, so that older managers can still read the entry that raises it.
     level = level_of(proposed.cluster)
     for change in changes:
         change_one(proposed, PROPOSED, now, change)

@@ -32,4 +32,6 @@ def with_content(view: View, version: StackObject) -> StackObject:
 def network_names(view: View, spec: ServiceSpec) -> tuple[str, ...]:
     """The names of a spec's networks, in its order."""
     targets = [config.target for config in spec.task_template.networks]
-    return tuple(n.spec.name if (n := view.network(t)) else t for t in targets)
+    return tuple(
+        network.spec.name if (network := view.network(target)) else target for target in targets
+    )

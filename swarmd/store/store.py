@@ -50,7 +50,7 @@ BATCH_WRITES = 256
 QUEUE_WRITES = 4096
 #: Maximum size of a proposal, unless a single write is larger.
 PROPOSAL_BYTES = 1 << 20
-#: The most that one write may be (raft.interface.RaftConfig.max_command_bytes, and its envelope).
+#: The size limit of one write: raft.interface.RaftConfig.max_command_bytes, envelope included.
 MOST_BYTES = 3 << 19
 #: A write that got no answer within this is of unknown outcome.
 WRITE_TIMEOUT_S = 20.0
@@ -59,23 +59,26 @@ WRITE_TIMEOUT_S = 20.0
 Watcher = Callable[[Sequence[Touched] | None], None]
 
 
-class _UnfitError(InvalidArgumentError):
+class _EntryTooLargeError(InvalidArgumentError):
     """A write that no log entry can hold; nothing of its batch was proposed."""
 
 
-class _UndecidedError(SwarmError):
-    """A write whose decision failed by a bug; nothing of its batch was proposed."""
+class _DecisionFailedError(SwarmError):
+    """A write's `decide` raised an unexpected exception; nothing of its batch was proposed."""
 
 
 class Log(Protocol):
-    """What the store needs of Raft."""
+    """The part of Raft that the store uses."""
 
     async def propose(self, command: bytes) -> bytes:
-        """The result of `Store.apply`, once applied here.  Raises NoLeaderError, OutcomeUnknownError."""
+        """Replicate a command, and return the result of the local `Store.apply`.
+
+        Raises NoLeaderError, OutcomeUnknownError.
+        """
         ...
 
     async def barrier(self) -> int:
-        """Returns when everything acknowledged before is applied here.  Raises NoLeaderError."""
+        """Wait until all acknowledged entries are applied here.  Raises NoLeaderError."""
         ...
 
     def leading_term(self) -> int | None:
@@ -84,7 +87,7 @@ class Log(Protocol):
 
 
 class TimeSource(Protocol):
-    """What the leader's store needs of the other managers' clocks."""
+    """The leader's access to the other managers' clocks."""
 
     async def synchronize(self) -> None:
         """Compare cluster time with the other managers, unless that was done."""
@@ -96,7 +99,7 @@ class TimeSource(Protocol):
 
 
 class Store:
-    """The records; a Raft state machine."""
+    """A manager's copy of the cluster's records, as a Raft state machine."""
 
     def __init__(self, clock: Clock, node_id: str) -> None:
         self._clock = clock
@@ -106,47 +109,47 @@ class Store:
         self.time = ClusterTime(clock.wall(), clock.monotonic())
         #: None: only this host's clock counts
         self.time_source: TimeSource | None = None
-        #: batches proposed here: what is applied are the very records, not decoded copies
+        #: the batch proposed here, by its command, so that applying it needs no decoded copy
         self._proposed: dict[bytes, tuple[Entry, ...]] = {}
         #: the entries that were applied last, for watchers
         self.last_batch: Sequence[Entry] = ()
         self._watchers: list[Watcher] = []
-        self._bells: list[tuple[Kind, Callable[[], None]]] = []
-        #: those who wait for an entry, and its index
-        self._waiting: dict[asyncio.Future[None], Version] = {}
+        self._kind_subscribers: list[tuple[Kind, Callable[[], None]]] = []
+        #: the futures of `wait_for`, and the index that each waits for
+        self._index_waiters: dict[asyncio.Future[None], Version] = {}
         self._queue: asyncio.Queue[tuple[Write, asyncio.Future[Version]]] = asyncio.Queue(
             QUEUE_WRITES
         )
-        self._batching, self._is_due = Batching(BATCH_WRITES), Bell()
+        self._batching, self._batch_due = Batching(BATCH_WRITES), Bell()
         #: clients and nodes that wait for a write; the control loop is not counted
         self._writers = 0
         #: the term in which a barrier has passed since the last unknown outcome
         self._ready_term: int | None = None
-        #: while `run` runs
+        #: set while `run` is running
         self._raft: Log | None = None
 
     # ---- reading
 
     def view(self) -> View:
-        """The committed records as of now."""
+        """Return an immutable view of the committed records."""
         if self._view is None:
             self._view = self._tables.view()
         return self._view
 
     def glance(self) -> View:
-        """The live committed records; keep no record and no iterator of them across an await.
+        """Return a live view of the committed records; keep nothing from it across an await.
 
-        It costs nothing, where a view copies the outer tables after each entry.
+        It is free, whereas `view` causes the outer tables to be copied after each entry.
         """
         return self._tables
 
     def now(self) -> Timestamp:
-        """Cluster time."""
+        """Return the current cluster time."""
         return self.time.now(self._clock.monotonic())
 
     @property
     def resets(self) -> int:
-        """How often cluster time was reset."""
+        """The number of times that cluster time was reset."""
         return count_time_resets(self._tables.cluster)
 
     def watch(self, watcher: Watcher) -> Callable[[], None]:
@@ -160,33 +163,33 @@ class Store:
     @contextlib.contextmanager
     def ringing(self, kind: Kind, ring: Callable[[], None]) -> Iterator[None]:
         """Within the context, call `ring` after each batch that touched an object of this kind."""
-        self._bells.append((kind, ring))
+        self._kind_subscribers.append((kind, ring))
         try:
             yield
         finally:
-            self._bells.remove((kind, ring))
+            self._kind_subscribers.remove((kind, ring))
 
     async def wait_for(self, index: Version) -> None:
-        """Returns when the entry at `index` is applied here."""
+        """Wait until the entry at `index` is applied here."""
         if index <= self._tables.index:
             return
         applied: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting[applied] = index
+        self._index_waiters[applied] = index
         try:
             await applied
         finally:
-            del self._waiting[applied]
+            del self._index_waiters[applied]
 
     # ---- the state machine
 
     def apply(self, index: int, command: bytes) -> bytes:
         """Apply a batch of entries.  Deterministic; the result is the index.
 
-        Raises StateError for a batch that this version cannot read: to go on without it would be
-        another state than the others'.
+        Raises StateError for a batch that this version cannot read: skipping it would make this
+        member diverge from the others.
         """
-        own, resets = self._proposed.pop(command, None), self.resets
-        batch = own or _readable(lambda: decode(command))
+        own_batch, resets = self._proposed.pop(command, None), self.resets
+        batch = own_batch or _decode_or_stop(lambda: decode(command))
         self._view = None
         self.last_batch = batch
         touched: list[Touched] = []
@@ -194,7 +197,7 @@ class Store:
             touched.extend(apply(self._tables, Version(index), entry))
             self.time.applied(entry.time, self._clock.monotonic())
         if self.resets != resets:
-            self._step_time(is_proposer=own is not None)
+            self._step_time(is_proposer=own_batch is not None)
         self._notify(touched if self.resets == resets else None)
         return index.to_bytes(8, "big")
 
@@ -204,7 +207,7 @@ class Store:
 
     def install(self, index: int, chunks: Iterable[bytes]) -> None:
         """Replace everything by a snapshot.  Raises StateError if this version cannot read it."""
-        resets, self._tables = self.resets, _readable(lambda: restore(chunks))
+        resets, self._tables = self.resets, _decode_or_stop(lambda: restore(chunks))
         assert self._tables.index <= index, (self._tables.index, index)
         self._view = None
         self.time.applied(self._tables.time, self._clock.monotonic())
@@ -213,27 +216,33 @@ class Store:
         self._notify(None)
 
     def _step_time(self, *, is_proposer: bool) -> None:
-        """Follow a reset.  The other managers cannot tell its age, so they begin as at a start."""
+        """Step the clock after a reset of cluster time.
+
+        Only the proposer knows how old the reset is.  The others use their wall clock, as at
+        startup.
+        """
         cluster = self._tables.cluster
         if is_proposer and cluster:
             time = self.now() + cluster.time_resets[-1].step
         else:
             time, self.time.is_synchronized = self._clock.wall(), False
         self.time.set(max(time, self._tables.time), self._clock.monotonic())
-        self._refuse_queued()  # they may carry times from before
+        self._refuse_queued()  # queued writes may carry times from before the reset
 
     def _refuse_queued(self) -> None:
+        """Fail all queued writes with NoLeaderError."""
         while not self._queue.empty():
-            _refuse([self._queue.get_nowait()], NoLeaderError())
+            _fail_writes([self._queue.get_nowait()], NoLeaderError())
 
     def _notify(self, touched: Sequence[Touched] | None) -> None:
+        """Call watchers and subscribers, and wake the waiters whose index is applied."""
         for watcher in self._watchers:
             watcher(touched)
-        kinds = set(Kind) if touched is None else {one.kind for one in touched}
-        for kind, ring in self._bells:
+        kinds = set(Kind) if touched is None else {item.kind for item in touched}
+        for kind, callback in self._kind_subscribers:
             if kind in kinds:
-                ring()
-        for waiter, index in self._waiting.items():
+                callback()
+        for waiter, index in self._index_waiters.items():
             if index <= self._tables.index and not waiter.done():
                 waiter.set_result(None)
 
@@ -246,12 +255,12 @@ class Store:
         OutcomeUnknownError (retry with the same request id).  A write of `nothing` waits for no other.
         """
         if write.decide is nothing:
-            return await self._current()
+            return await self._read_barrier()
         future: asyncio.Future[Version] = asyncio.get_running_loop().create_future()
         await self._queue.put((write, future))
         self._writers += write.is_answered
-        if not self._wait_s():
-            self._is_due.ring()
+        if not self._batch_delay_s():
+            self._batch_due.ring()
         try:
             async with asyncio.timeout(WRITE_TIMEOUT_S):
                 return await future
@@ -260,17 +269,20 @@ class Store:
         finally:
             self._writers -= write.is_answered
 
-    def _wait_s(self) -> Seconds:
+    def _batch_delay_s(self) -> Seconds:
         return self._batching.wait_s(self._writers, asyncio.get_running_loop().time())
 
-    async def _current(self) -> Version:
-        """Returns when the view shows all that any client was told: another manager may lead by now."""
+    async def _read_barrier(self) -> Version:
+        """Wait until the view shows every acknowledged write, and return its index.
+
+        This confirms our leadership, since another manager may lead by now.
+        """
         if self._raft is None:
             raise NoLeaderError
         return Version(await self._raft.barrier())
 
     async def run(self, raft: Log) -> None:
-        """Decide and commit, batch by batch."""
+        """Decide and commit the queued writes in batches, until cancelled."""
         self._raft = raft
         try:
             while True:
@@ -282,27 +294,28 @@ class Store:
             self._refuse_queued()
 
     async def _commit(self, raft: Log, batch: list[tuple[Write, asyncio.Future[Version]]]) -> None:
+        """Wait briefly for more writes, then commit the batch and answer its callers."""
         try:
-            while (wait_s := self._wait_s()) and await self._is_due.wait(wait_s):
+            while (wait_s := self._batch_delay_s()) and await self._batch_due.wait(wait_s):
                 pass
-            await self._be_ready(raft)
-            self._fill(batch)
+            await self._ensure_ready(raft)
+            self._fill_batch(batch)
             try:
                 await self._propose(raft, batch)
-            except (_UnfitError, _UndecidedError):
-                # What was decided after it may build on it: each by itself, and only it is refused.
+            except (_EntryTooLargeError, _DecisionFailedError):
+                # Later writes may build on the bad one.  Retry each alone, so that only it fails.
                 await self._propose_each(raft, batch)
         except SwarmError as error:
             if isinstance(error, OutcomeUnknownError):
                 self._ready_term = None
-            _refuse(batch, error)
+            _fail_writes(batch, error)
         except asyncio.CancelledError:
-            # Not the callers' cancellation: they are told, and ask another manager.
-            _refuse(batch, OutcomeUnknownError("this manager has stopped"))
+            # The callers were not cancelled: give them an error, so they ask another manager.
+            _fail_writes(batch, OutcomeUnknownError("this manager has stopped"))
             raise
 
-    async def _be_ready(self, raft: Log) -> None:
-        """Everything that earlier leaders acknowledged is applied here; else plans would miss it."""
+    async def _ensure_ready(self, raft: Log) -> None:
+        """Wait until all entries of earlier leaders are applied, so that decisions see them."""
         term = raft.leading_term()
         if term is None:
             raise NoLeaderError
@@ -314,23 +327,24 @@ class Store:
                 raise NoLeaderError
             self._ready_term = term
 
-    def _fill(self, batch: list[tuple[Write, asyncio.Future[Version]]]) -> None:
-        """Add what waits; a request that is in the batch already stays for the next."""
+    def _fill_batch(self, batch: list[tuple[Write, asyncio.Future[Version]]]) -> None:
+        """Move queued writes into the batch; a duplicate request id waits for the next one."""
         ids = {write.request_id for write, _ in batch}
-        later = []
+        deferred = []
         while len(batch) < BATCH_WRITES and not self._queue.empty():
             write, future = self._queue.get_nowait()
             if future.done():
                 continue
             if write.request_id and write.request_id in ids:
-                later.append((write, future))
+                deferred.append((write, future))
             else:
                 ids.add(write.request_id)
                 batch.append((write, future))
-        for item in later:
+        for item in deferred:
             self._queue.put_nowait(item)
 
     async def _propose(self, raft: Log, batch: list[tuple[Write, asyncio.Future[Version]]]) -> None:
+        """Decide the batch's writes, propose their entries, and resolve their futures."""
         wall = self.time_source.read_reference() if self.time_source else self._clock.wall()
         offset = self.time.slew(wall, self._clock.monotonic())
         if abs(offset) > FAR_OFF_NS:
@@ -344,106 +358,117 @@ class Store:
         try:
             decided = sequence(self._tables, writes, proposer=self.node_id, now=now)
         except Exception as error:
-            raise _UndecidedError("internal error in the decision of a write") from error
-        parts = _parts(decided)
+            raise _DecisionFailedError("internal error in the decision of a write") from error
+        parts = _split_into_commands(decided)
         waiting = iter(batch)
-        # A part that is in the log is answered for, whatever becomes of the next: if that fails, its
-        # writes may be told "not written", those before it may not.
+        # Answer each part as soon as it is committed.  If the next one fails, its writes may be
+        # told "not written", but the earlier ones must not.
         for part, command in parts:
-            asked = list(itertools.islice(waiting, len(part)))
+            requests = list(itertools.islice(waiting, len(part)))
             if command:
                 index = await self._propose_part(raft, part, command)
             else:
-                index = await self._unwritten([write for write, _ in asked])
-            for one, (_, future) in zip(part, asked, strict=True):
+                index = await self._index_without_commit([write for write, _ in requests])
+            for decision, (_, future) in zip(part, requests, strict=True):
                 if not future.done():
-                    _settle(future, one, index)
+                    _resolve(future, decision, index)
 
     async def _propose_each(
         self, raft: Log, batch: list[tuple[Write, asyncio.Future[Version]]]
     ) -> None:
+        """Propose each write alone, and fail only those that are too large or hit a bug."""
         for write, future in batch:
             try:
                 await self._propose(raft, [(write, future)])
-            except _UnfitError as error:
-                _refuse([(write, future)], error)
-            except _UndecidedError as error:
+            except _EntryTooLargeError as error:
+                _fail_writes([(write, future)], error)
+            except _DecisionFailedError as error:
                 log.exception(
                     "internal error while deciding a write", extra={"principal": write.principal}
                 )
-                _refuse([(write, future)], error)
+                _fail_writes([(write, future)], error)
 
-    async def _unwritten(self, writes: list[Write]) -> Version:
-        """The state that answers these: no entry says by its commit that it was the newest."""
+    async def _index_without_commit(self, writes: list[Write]) -> Version:
+        """Return the index with which to answer writes that produced no entry.
+
+        No commit proves that our state is current, so an answer to a client needs a read barrier.
+        """
         if any(write.is_answered for write in writes):
-            return await self._current()
+            return await self._read_barrier()
         return self._tables.index
 
     async def _propose_part(self, raft: Log, part: list[Decided], command: bytes) -> Version:
-        self._proposed = {command: tuple(one.entry for one in part if one.entry is not None)}
+        """Replicate one command, and return the index at which it was applied."""
+        self._proposed = {
+            command: tuple(decision.entry for decision in part if decision.entry is not None)
+        }
         return Version(int.from_bytes(await raft.propose(command), "big"))
 
 
-def _readable(read: Callable[[], T]) -> T:
+def _decode_or_stop(read: Callable[[], T]) -> T:
+    """Call `read`, and turn a WireError into a StateError, which stops the Raft member."""
     try:
         return read()
     except WireError as error:
         raise StateError(str(error)) from error
 
 
-def _refuse(batch: Iterable[tuple[Write, asyncio.Future[Version]]], error: SwarmError) -> None:
+def _fail_writes(batch: Iterable[tuple[Write, asyncio.Future[Version]]], error: SwarmError) -> None:
     for _, future in batch:
         if not future.done():
             future.set_exception(error)
-            future.exception()  # the caller may have gone
+            future.exception()  # mark it as retrieved: the caller may be gone
 
 
-def _settle(future: asyncio.Future[Version], decided: Decided, index: Version) -> None:
+def _resolve(future: asyncio.Future[Version], decided: Decided, index: Version) -> None:
+    """Complete a write's future with its refusal, or the index at which it is visible."""
     if decided.refused is not None:
         future.set_exception(decided.refused)
-        future.exception()  # the caller may have gone
+        future.exception()  # mark it as retrieved: the caller may be gone
     else:
         future.set_result(index if decided.done is None else decided.done)
 
 
-def _parts(decided: list[Decided]) -> list[tuple[list[Decided], bytes]]:
-    """What is decided, in parts that fit into the log, each with its command (empty: no entries).
+def _split_into_commands(decided: list[Decided]) -> list[tuple[list[Decided], bytes]]:
+    """Split decisions into parts that fit the log, each with its command (empty if no entries).
 
-    What needs no entry, and what was refused, was decided in sight of the entries before it, and
-    stays behind them.  Raises _UnfitError.
+    No-ops and refusals depend on the entries before them, so they stay after those.  Raises
+    _EntryTooLargeError.
     """
     parts: list[tuple[list[Decided], bytes]] = []
     part: list[Decided] = []
     encoded: list[bytes] = []
     size = ARRAY_HEAD_BYTES
-    for one in decided:
-        entry = b"" if one.entry is None else _encoded(one.entry)
+    for decision in decided:
+        entry = b"" if decision.entry is None else _encode_checked(decision.entry)
         if encoded and size + len(entry) > PROPOSAL_BYTES:
-            parts.append((part, _command(part, encoded)))
+            parts.append((part, _build_command(part, encoded)))
             part, encoded, size = [], [], ARRAY_HEAD_BYTES
-        part.append(one)
+        part.append(decision)
         if entry:
             encoded.append(entry)
             size += len(entry)
-    return [*parts, (part, _command(part, encoded) if encoded else b"")]
+    return [*parts, (part, _build_command(part, encoded) if encoded else b"")]
 
 
-def _command(part: list[Decided], encoded: list[bytes]) -> bytes:
-    """What goes into the log, with the keys of all secrets in it."""
+def _build_command(part: list[Decided], encoded: list[bytes]) -> bytes:
+    """Join a part's encoded entries and the keys of their secrets into one Raft command."""
     keys: dict[str, bytes] = {}
-    for one in part:
-        keys.update(keys_of(one.entry.changes) if one.entry else {})
+    for decision in part:
+        keys.update(keys_of(decision.entry.changes) if decision.entry else {})
     return joined(encoded, keys)
 
 
-def _encoded(entry: Entry) -> bytes:
-    """Raises _UnfitError."""
+def _encode_checked(entry: Entry) -> bytes:
+    """Encode an entry.  Raises _EntryTooLargeError if it, or a number in it, is too large."""
     try:
         data = encode(entry)
     except OverflowError as error:
-        raise _UnfitError("the request holds a number that does not fit into 64 bits") from error
+        raise _EntryTooLargeError(
+            "the request holds a number that does not fit into 64 bits"
+        ) from error
     if len(data) + ARRAY_HEAD_BYTES + KEY_ROOM * len(keys_of(entry.changes)) > MOST_BYTES:
-        raise _UnfitError(
+        raise _EntryTooLargeError(
             f"the request is too large: it takes {len(data)} bytes of the swarm's log, and the "
             f"limit is {MOST_BYTES}"
         )

@@ -71,7 +71,7 @@ _REPORTED: Mapping[type, str] = {TaskStatus: "timestamp", Backup: "at"}
 
 
 def list_event_times(view: View) -> Iterator[Timestamp]:
-    """When the things happened that the records tell of, in no order."""
+    """Yield the time of every past event in the records, in no order."""
     if view.cluster:
         yield view.cluster.restored_at
     for row in ROWS:
@@ -80,13 +80,13 @@ def list_event_times(view: View) -> Iterator[Timestamp]:
 
 
 def merge_with_history(view: View, times: Iterable[Timestamp]) -> Iterator[Timestamp]:
-    """These times and those of the history, newest first."""
+    """Merge `times` with the times of the history's events, newest first."""
     logs = map(_list_history_times, (view.object_history, view.task_history))
     return heapq.merge(sorted(times, reverse=True), *logs, reverse=True)
 
 
 def shift_times(tables: Tables, reset: TimeReset) -> None:
-    """Correct all records and the history.  No version changes."""
+    """Correct the times in all records and the history for a reset; no version changes."""
     for row in ROWS:
         for record in list(row.each(tables)):
             if (shifted := _shift(record, reset)) != record:
@@ -103,6 +103,7 @@ def _list_history_times(log: History) -> Iterator[Timestamp]:
 
 
 def _find_event_times(value: object) -> Iterator[Timestamp]:
+    """Yield the event times in a value, recursively."""
     if isinstance(value, int):
         yield value
     elif isinstance(value, msgspec.Struct):
@@ -115,6 +116,7 @@ def _find_event_times(value: object) -> Iterator[Timestamp]:
 
 
 def _shift(value: Any, reset: TimeReset) -> Any:
+    """Return the value with all its times corrected for the reset, recursively."""
     if value is None:
         return None
     if isinstance(value, int):
@@ -139,10 +141,12 @@ def _list_time_fields(kind: type) -> list[str]:
 
 @functools.cache
 def _list_nested_fields(kind: Any) -> list[str]:
+    """Return the fields of a struct type that contain other structs with times."""
     return [field.name for field in msgspec.structs.fields(kind) if _holds_times(field.type)]
 
 
 def _holds_times(annotation: Any) -> bool:
+    """Return whether a type contains a struct with time fields, at any depth."""
     if isinstance(annotation, type) and issubclass(annotation, msgspec.Struct):
         return bool(_list_time_fields(annotation) or _list_nested_fields(annotation))
     return any(map(_holds_times, typing.get_args(annotation)))

@@ -14,7 +14,7 @@ NOTHING = Reservations()
 class NodeUsage(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Sums over the tasks of one node."""
 
-    #: wanted and not ended, of all services: the scheduler's second criterion
+    #: the number of wanted, unfinished tasks of all services: the scheduler's second criterion
     active: int = 0
     nano_cpus: int = 0
     memory_bytes: int = 0

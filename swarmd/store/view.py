@@ -1,4 +1,4 @@
-"""The replicated records as passes and handlers read them.
+"""Read access to the replicated records, for passes and handlers.
 
 Views are copy-on-write: `Tables` copies a shared table before it writes to it.  Task tables have
 two levels (service → tasks, node → tasks), so a write copies the outer mapping and one inner one.
@@ -112,7 +112,7 @@ class View:
         #: node → id → task: its index by node, of tasks that have one
         self._by_node: MutableMapping[NodeID, dict[TaskID, Task]] = {}
         self._service_of: MutableMapping[TaskID, ServiceID] = {}
-        #: of every node, in their order, and of removed nodes that still have tasks
+        #: the usage of every node, in their order, and of removed nodes that still have tasks
         self._usage: MutableMapping[NodeID, NodeUsage] = {}
         #: mark → nodes that have it (`store.marks`)
         self._marked: MutableMapping[str, dict[NodeID, None]] = {}
@@ -128,7 +128,8 @@ class View:
         #: stack → services with its label
         self._in_stack: MutableMapping[str, dict[ServiceID, None]] = {}
         self._stack_of: MutableMapping[ServiceID, str] = {}
-        #: answered request → index of its entry, oldest first.  Never copied: nobody minds a newer one
+        #: answered request → index of its entry, oldest first.  It is never copied, because newer
+        #: answers do no harm in an older view
         self._results: OrderedDict[RequestID, Version] = OrderedDict()
         #: service → what was derived from its tasks, until one of them is written
         self._derived: dict[ServiceID, object] = {}
@@ -140,12 +141,12 @@ class View:
         return self._nodes.get(NodeID(node_id))
 
     def nodes(self) -> Mapping[NodeID, Node]:
-        """All nodes, in the order in which they came."""
+        """All nodes, in the order in which they joined."""
         return self._nodes
 
     def nodes_marked(self, mark: str) -> Iterator[Node]:
         """The nodes with one of `store.marks`, in order."""
-        return self._in_order(self._marked.get(mark, {}))
+        return self._nodes_in_order(self._marked.get(mark, {}))
 
     def nodes_outside(self, network_id: NetworkID) -> Iterator[Node]:
         """The nodes that have no address in a network, in order."""
@@ -156,7 +157,7 @@ class View:
     def nodes_in_removed_networks(self) -> Iterator[Node]:
         """The nodes that have an address in a removed network; once for each such network."""
         for network_id in sorted(filterfalse(self._networks.__contains__, self._attached)):
-            yield from self._in_order(self._attached[network_id])
+            yield from self._nodes_in_order(self._attached[network_id])
 
     def nodes_by_tasks(self) -> Iterator[Node]:
         """All nodes, those with the fewest active tasks first, else in order.
@@ -168,7 +169,8 @@ class View:
             ids = compress(self._usage, map(count.__eq__, counts))
             yield from map(self._nodes.__getitem__, filter(self._nodes.__contains__, ids))
 
-    def _in_order(self, ids: Mapping[NodeID, None]) -> Iterator[Node]:
+    def _nodes_in_order(self, ids: Mapping[NodeID, None]) -> Iterator[Node]:
+        """Return the nodes with these ids, in the order in which they joined."""
         found = filter(ids.__contains__, self._nodes if len(ids) > 1 else ids)
         return map(self._nodes.__getitem__, islice(found, len(ids)))
 
@@ -239,7 +241,7 @@ class View:
 
     def services_in(self, stack: str) -> list[Service]:
         """The services that carry a stack's label."""
-        return [self._services[identity] for identity in self._in_stack.get(stack, ())]
+        return [self._services[service_id] for service_id in self._in_stack.get(stack, ())]
 
     def stacks_with_services(self) -> Iterable[str]:
         """The stacks whose label a service carries."""
@@ -278,7 +280,7 @@ class View:
         return self._operations
 
     def open_operations(self) -> Mapping[str, Operation]:
-        """Those that have not ended."""
+        """The operations that have not ended, by id."""
         return self._open_operations
 
     def losses(self) -> Mapping[str, Loss]:
@@ -300,7 +302,7 @@ class View:
         return self._specs.get(service_id, {}).get(version)
 
     def specs_of(self, service_id: ServiceID) -> Mapping[Version, StoredSpec]:
-        """All versions that something still refers to."""
+        """The versions of a service's spec that something still refers to."""
         return self._specs.get(service_id, {})
 
     def all_specs(self) -> Iterator[StoredSpec]:
@@ -361,7 +363,7 @@ class View:
         return cast("T", self._derived[service_id])
 
     def task_ids(self, prefix: str) -> list[TaskID]:
-        """Ids that begin with `prefix`."""
+        """The task ids that begin with `prefix`."""
         return [task_id for task_id in self._service_of if task_id.startswith(prefix)]
 
     def usage(self, node_id: NodeID) -> NodeUsage:
@@ -389,13 +391,13 @@ class View:
         return self._results.get(request_id)
 
     def results(self) -> Mapping[RequestID, Version]:
-        """All requests remembered, oldest first."""
+        """The recently answered requests and the indexes of their entries, oldest first."""
         return self._results
 
     def shown_to(self, other: _V) -> _V:
         """Share all tables with `other`, without copying, and return it."""
         tables = vars(self).copy()
-        for apart in ("_own", "_shared", "_derived"):
-            tables.pop(apart, None)
+        for unshared in ("_own", "_shared", "_derived"):
+            tables.pop(unshared, None)
         vars(other).update(tables)
         return other

@@ -33,17 +33,17 @@ def a_read_from_an_old_leader(patch: pytest.MonkeyPatch) -> None:
     async def at_once(store: Store) -> Version:
         return store.view().index
 
-    patch.setattr(Store, "_current", at_once)
+    patch.setattr(Store, "_read_barrier", at_once)
 
 
 @breaks("a change of the spec is a new version", Seed(0))
 def a_version_given_twice(patch: pytest.MonkeyPatch) -> None:
-    stamp = applying._stamp
+    stamp = applying._stamp_meta
 
     def unchanged(old: Any, index: Version, now: Timestamp, *, spec: bool) -> Any:
         return stamp(old, index, now, spec=spec and old is None)
 
-    patch.setattr(applying, "_stamp", unchanged)
+    patch.setattr(applying, "_stamp_meta", unchanged)
 
 
 # ---- decisions ------------------------------------------------------------------------------------
@@ -67,7 +67,7 @@ def a_decision_before_the_barrier(patch: pytest.MonkeyPatch) -> None:
     async def ready(_store: Store, _raft: Log) -> None:
         """Whoever leads may write at once."""
 
-    patch.setattr(Store, "_be_ready", ready)
+    patch.setattr(Store, "_ensure_ready", ready)
 
 
 # ---- requests that are repeated -------------------------------------------------------------------
@@ -104,12 +104,12 @@ def a_snapshot_without_the_answers(patch: pytest.MonkeyPatch) -> None:
 
 @breaks("a snapshot holds every record", Seed(0))
 def a_snapshot_that_lacks_a_record(patch: pytest.MonkeyPatch) -> None:
-    puts = applying._puts
+    puts = applying._records_as_puts
 
     def but_one(view: View) -> Iterator[Put]:
         return iter(list(puts(view))[1:])
 
-    patch.setattr(applying, "_puts", but_one)
+    patch.setattr(applying, "_records_as_puts", but_one)
 
 
 @breaks("managers apply an entry with its time, not their own", Seed(0))

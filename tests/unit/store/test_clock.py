@@ -20,7 +20,7 @@ events = st.lists(
 
 
 @given(events)
-def test_it_never_goes_back_and_never_races(plan: list[tuple[str, int]]) -> None:
+def test_cluster_time_is_monotonic_and_its_rate_is_bounded(plan: list[tuple[str, int]]) -> None:
     wall, monotonic = 1000 * SECOND, 0
     clock = ClusterTime(wall, 0.0)
     last, last_at = clock.now(0.0), 0

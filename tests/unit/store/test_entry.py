@@ -49,7 +49,7 @@ CHANGES: list[Change] = [
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: type(change).__name__)
-def test_every_change_comes_back_from_its_bytes(change: Change) -> None:
+def test_every_change_round_trips(change: Change) -> None:
     batch = (entry(change, time=7, request_id="r"),)
     assert decode(command(*batch)) == batch
 
@@ -91,7 +91,7 @@ def test_a_field_that_a_later_version_adds_is_skipped() -> None:
 
 
 @pytest.mark.parametrize("noise", [b"", b"\xc1", b"\x91", b"\xa1\xff", msgspec.msgpack.encode([1])])
-def test_noise_is_refused_and_nothing_else(noise: bytes) -> None:
+def test_random_bytes_raise_only_wire_error(noise: bytes) -> None:
     with pytest.raises(WireError):
         decode(noise)
     with pytest.raises(WireError):
@@ -100,7 +100,7 @@ def test_noise_is_refused_and_nothing_else(noise: bytes) -> None:
         decode_slice(noise)
 
 
-def test_slices_and_heads_come_back_from_their_bytes() -> None:
+def test_snapshot_slices_and_heads_round_trip() -> None:
     head = SnapshotHead(
         feature_level=1, index=Version(9), time=5, results=((RequestID("r"), Version(3)),)
     )

@@ -52,14 +52,14 @@ def tables() -> Tables:
     return made
 
 
-def test_a_whole_id_comes_first(tables: Tables) -> None:
+def test_a_full_id_matches_first(tables: Tables) -> None:
     twin = msgspec.structs.replace(service("zz1", 1), name="ab1")
     spec = msgspec.structs.replace(stored("zz1", 1), service_id=ServiceID("zz1"))
     apply(tables, Version(2), entry(PutSpec(record=spec), PutService(record=twin)))
     assert find_service(tables, "ab1").id == "ab1"
 
 
-def test_then_a_name_as_it_is_written(tables: Tables) -> None:
+def test_an_exact_name_matches_second(tables: Tables) -> None:
     """Who removes `a` does not mean `A`, although there cannot be both."""
     apply(
         tables,
@@ -85,14 +85,14 @@ def test_a_secret_s_name_leads_to_its_newest_revision_and_an_id_to_any(tables: T
     assert find_payload(tables, Kind.SECRET, "s1").id == "s1"
 
 
-def test_then_the_beginning_of_an_id(tables: Tables) -> None:
+def test_an_id_prefix_matches_last(tables: Tables) -> None:
     assert find_network(tables, "a").id == "ab1"
     assert find_task(tables, "x").id == "x1"
     assert find_task(tables, "tt2").id == "tt2"
     assert find_node(tables, "ab").id == "ab1"
 
 
-def test_several_beginnings_are_told_apart_by_nobody(tables: Tables) -> None:
+def test_an_ambiguous_id_prefix_is_rejected(tables: Tables) -> None:
     with pytest.raises(AmbiguousError, match=r"service ab is ambiguous \(2 matches found\)"):
         find_service(tables, "ab")
     with pytest.raises(AmbiguousError, match=r"task t is ambiguous \(2 matches found\)"):
@@ -106,7 +106,7 @@ def test_nodes_may_have_the_same_host_name(tables: Tables) -> None:
         find_node(tables, "alpha")
 
 
-def test_a_node_that_came_again_is_meant_by_its_name_and_not_the_one_that_is_gone(
+def test_a_shared_host_name_resolves_to_the_node_that_is_not_down(
     tables: Tables,
 ) -> None:
     gone = tables.node("ab1")
@@ -118,7 +118,7 @@ def test_a_node_that_came_again_is_meant_by_its_name_and_not_the_one_that_is_gon
 
 @pytest.mark.parametrize("reference", ["nope", ""])
 @pytest.mark.parametrize("find", [find_service, find_network, find_node, find_task])
-def test_nothing_found_says_what_was_asked_for(
+def test_a_not_found_error_names_the_reference(
     tables: Tables, find: Callable[[View, str], object], reference: str
 ) -> None:
     with pytest.raises(NotFoundError, match=f"{reference} not found"):
@@ -148,7 +148,7 @@ def contained(name: str, container: str, state: TaskState, slot: int = 1) -> Tas
         ("x.tt1", None),
     ],
 )
-def test_a_container_is_meant_by_its_id_its_name_or_its_slot(
+def test_a_container_is_found_by_id_name_or_slot(
     tables: Tables, reference: str, found: str | None
 ) -> None:
     """Not by its task's id: that goes on meaning the task."""

@@ -33,7 +33,7 @@ def tell(cluster, node_id: str, *, is_home: bool, ago_s: int, **more) -> None:
     cluster.commit(*described(cluster.tables, node_id, description))
 
 
-def test_one_nodes_word_moves_no_slot_but_asks_for_a_decision() -> None:
+def test_one_nodes_claim_moves_no_slot_but_asks_for_a_decision() -> None:
     cluster, home, other = restored()
     tell(cluster, other, is_home=True, ago_s=50)
     assert places(cluster) == {1: home}
@@ -51,7 +51,7 @@ def test_a_claim_that_the_records_cannot_have_lost_is_ignored(ago_s: int) -> Non
     assert not whereabouts(cluster.tables, HOME).is_in_doubt
 
 
-def test_nothing_is_stored_or_told_while_a_manager_is_older() -> None:
+def test_home_changes_are_not_stored_or_sent_while_a_manager_is_older() -> None:
     cluster, home, other = restored(HOME_CHANGES_LEVEL - 1)
     tell(cluster, other, is_home=True, ago_s=50)
     view = cluster.tables
@@ -69,7 +69,7 @@ def test_the_newest_changes_are_kept_and_fit_into_a_description() -> None:
     assert len(pack(kept)) < MOST_DESCRIPTION_BYTES * 0.6
 
 
-def test_a_claim_that_has_lost_stays_lost_when_the_home_is_gone() -> None:
+def test_an_overruled_claim_stays_overruled_when_the_home_is_gone() -> None:
     cluster, home, other = restored()
     tell(cluster, other, is_home=True, ago_s=200)
     cluster.settle()

@@ -89,7 +89,7 @@ def test_a_name_is_free_again_when_its_last_revision_is_gone() -> None:
     assert not tables.revisions(config("a"))
 
 
-def test_who_names_a_secret_is_known_until_the_spec_is_gone() -> None:
+def test_the_users_of_a_secret_are_indexed_until_their_spec_is_deleted() -> None:
     tables = tables_with(
         PutSpec(record=naming(1, secrets="a b", configs="c")),
         PutSpec(record=naming(2, secrets="b")),
@@ -105,7 +105,7 @@ def test_who_names_a_secret_is_known_until_the_spec_is_gone() -> None:
     assert list(view.users("a")) == [("s1", 1)], "a view does not change"
 
 
-def test_a_snapshot_has_them_all() -> None:
+def test_a_snapshot_includes_secrets_configs_and_their_indexes() -> None:
     tables = tables_with(
         PutSecret(record=secret("a")),
         PutSecret(record=secret("b", revision=2)),
@@ -146,7 +146,7 @@ def test_a_leader_that_lost_a_key_does_not_take_it_from_the_others() -> None:
     assert tables.secrets()[SecretID("a")].key == KEY
 
 
-def test_they_go_through_the_log_with_their_keys_apart() -> None:
+def test_payloads_go_through_the_log_with_their_keys_stored_separately() -> None:
     one = entry(PutSecret(record=secret("a")), PutConfig(record=config("c")))
     assert decode(command(one)) == (one,)
     keys, body = parted(command(one))
@@ -161,7 +161,7 @@ def test_a_secret_whose_key_was_destroyed_is_read_without_it() -> None:
         assert read.changes == (PutSecret(record=msgspec.structs.replace(secret("a"), key=b"")),)
 
 
-def test_a_secrets_data_opens_with_its_own_key_alone() -> None:
+def test_a_secret_decrypts_only_with_its_own_key() -> None:
     crypto = X509Crypto()
     keys = [bytes([n]) * 32 for n in (1, 2)]
     sealed = seal(crypto, keys[0], b"s3cret")

@@ -58,7 +58,7 @@ def commit(tables: Tables, *writes: Write, now: Timestamp = 5) -> list[Decided]:
     return found
 
 
-def test_a_write_becomes_an_entry_that_says_who_when_and_what() -> None:
+def test_a_write_becomes_an_entry_with_principal_time_and_changes() -> None:
     (one,) = decided(Tables(), write(create("w1"), "r1"), now=7)
     assert one.entry is not None
     assert (one.entry.proposer, one.entry.principal, one.entry.time) == ("n1", "uid=0", 7)
@@ -111,7 +111,7 @@ def test_what_is_decided_but_not_committed_has_a_version_that_no_client_can_name
     assert seen == [PROPOSED]
 
 
-def test_a_refusal_is_the_answer_of_one_write_alone() -> None:
+def test_a_refusal_affects_only_its_own_write() -> None:
     def refuse(_view: View, _now: Timestamp) -> Sequence[Change]:
         raise SwarmError("no")
 
@@ -128,7 +128,7 @@ def test_a_bug_in_a_decision_is_no_refusal() -> None:
         decided(Tables(), write(broken, "a"))
 
 
-def test_nothing_to_write_succeeds_at_the_state_as_it_is() -> None:
+def test_an_empty_write_succeeds_at_the_current_index() -> None:
     tables = Tables()
     commit(tables, write(create("w1"), "a"))
     (one,) = decided(tables, write(lambda _view, _now: (), "b"))
@@ -156,7 +156,7 @@ def test_an_entry_that_was_proposed_twice_is_applied_once() -> None:
     assert tables.networks()[network("w1").id].meta.version == 1
 
 
-def test_requests_without_an_id_are_never_twins() -> None:
+def test_requests_without_an_id_are_not_deduplicated() -> None:
     tables = Tables()
     commit(tables, write(create("w1")), write(create("w2")))
     assert len(tables.networks()) == 2
@@ -183,7 +183,7 @@ def test_the_oldest_answers_are_forgotten() -> None:
 @pytest.mark.parametrize(
     ("version", "is_good"), [(4, False), (5, True), (9, True), (10, True), (11, False)]
 )
-def test_a_version_is_good_if_it_was_given_out_and_the_spec_has_not_changed_since(
+def test_a_version_is_valid_if_it_exists_and_the_spec_has_not_changed_since(
     version: int, is_good: bool
 ) -> None:
     """The spec was written at 5, and the newest entry is 10."""
@@ -212,7 +212,7 @@ def tables_with_a_task(state: TaskState = TaskState.NEW) -> Tables:
     return tables
 
 
-def test_what_an_entry_touched_is_told_in_order() -> None:
+def test_touched_objects_are_reported_in_order() -> None:
     tables = tables_with_a_task()
     status = task("t1", "s1", state=TaskState.RUNNING).status
     touched = apply(

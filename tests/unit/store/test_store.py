@@ -136,7 +136,7 @@ async def test_an_acknowledged_write_is_in_the_log_and_in_view(scene: Scene) -> 
     assert (one.proposer, one.principal) == ("n1", "p")
 
 
-async def test_writes_that_come_meanwhile_go_together(scene: Scene) -> None:
+async def test_writes_that_arrive_during_a_commit_are_batched(scene: Scene) -> None:
     """A batch costs one disk write whatever its size."""
     scene.log.open.clear()
     async with asyncio.TaskGroup() as group:
@@ -153,14 +153,14 @@ async def test_writes_that_come_meanwhile_go_together(scene: Scene) -> None:
     assert len(times) == 19
 
 
-async def test_a_refusal_reaches_the_one_who_asked(scene: Scene) -> None:
+async def test_a_refusal_reaches_its_caller(scene: Scene) -> None:
     await scene.create("w1")
     with pytest.raises(NameInUseError):
         await scene.create("w1")
     assert len(scene.log.commands) == 1
 
 
-async def test_twins_that_come_together_are_one_write(scene: Scene) -> None:
+async def test_concurrent_duplicate_requests_are_one_write(scene: Scene) -> None:
     scene.log.open.clear()
     async with asyncio.TaskGroup() as group:
         twins = [group.create_task(scene.create("w1", "r")) for _ in range(3)]
@@ -170,14 +170,14 @@ async def test_twins_that_come_together_are_one_write(scene: Scene) -> None:
     assert len(scene.log.commands) == 1
 
 
-async def test_who_does_not_lead_writes_nothing(scene: Scene) -> None:
+async def test_a_follower_writes_nothing(scene: Scene) -> None:
     scene.log.term = None
     with pytest.raises(NoLeaderError):
         await scene.create("w1")
     assert scene.log.commands == []
 
 
-async def test_an_unknown_outcome_is_told_and_a_retry_is_safe(scene: Scene) -> None:
+async def test_an_unknown_outcome_is_reported_and_a_retry_is_safe(scene: Scene) -> None:
     """The next batch is decided only when everything acknowledged before is applied here."""
     scene.log.lost = OutcomeUnknownError("the leader stepped down")
     with pytest.raises(OutcomeUnknownError):
@@ -204,7 +204,7 @@ async def test_an_answer_that_writes_nothing_waits_for_the_majority(scene: Scene
         await scene.store.write(read)
 
 
-async def test_a_plan_of_nothing_asks_no_majority(scene: Scene) -> None:
+async def test_an_empty_control_round_needs_no_barrier(scene: Scene) -> None:
     """Nobody is told of it, and the leader plans after every entry."""
     idle = Write(
         request_id=RequestID(""),
@@ -246,7 +246,7 @@ async def test_times_of_entries_rise_even_if_no_clock_does(scene: Scene) -> None
     assert scene.store.now() >= times[-1]
 
 
-async def test_watchers_hear_what_was_touched_until_they_leave(scene: Scene) -> None:
+async def test_watchers_are_notified_until_they_unsubscribe(scene: Scene) -> None:
     heard: list[Sequence[Touched] | None] = []
     leave = scene.store.watch(heard.append)
     await scene.create("w1")
@@ -259,7 +259,7 @@ async def test_watchers_hear_what_was_touched_until_they_leave(scene: Scene) -> 
     assert everything is None
 
 
-async def test_a_view_stays_as_it_was_and_is_made_once(scene: Scene) -> None:
+async def test_a_view_is_immutable_and_cached(scene: Scene) -> None:
     await scene.create("w1")
     view = scene.store.view()
     assert scene.store.view() is view
@@ -308,7 +308,7 @@ async def test_a_bug_in_one_writes_decision_fails_that_write_alone(
     assert "KeyError: 'a bug'" in caplog.text
 
 
-async def test_those_who_wait_when_the_loop_ends_are_told_at_once() -> None:
+async def test_waiting_writes_fail_at_once_when_the_loop_ends() -> None:
     """The manager is demoted; its clients ask another one."""
     scene = Scene()
     scene.log.open.clear()
@@ -329,7 +329,7 @@ async def _failure(write: Awaitable[Version]) -> str:
     return ""
 
 
-async def test_large_batches_are_cut_between_entries(
+async def test_large_batches_are_split_between_entries(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Raft refuses what is longer than 1.5 MiB."""
@@ -344,7 +344,7 @@ async def test_large_batches_are_cut_between_entries(
     assert len(scene.store.view().networks()) == 10
 
 
-async def test_what_is_in_the_log_is_answered_for_though_the_rest_of_its_batch_is_not(
+async def test_committed_writes_succeed_although_the_rest_of_their_batch_fails(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The leader lost its office between the two commands of a large batch."""
@@ -373,7 +373,7 @@ async def _told(scene: Scene, name: str) -> str:
     return "written"
 
 
-async def test_a_write_that_is_too_large_is_refused_and_takes_no_other_with_it(
+async def test_an_oversized_write_is_refused_without_failing_others(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A service whose environment holds somebody's whole archive, while others write, too."""
@@ -394,7 +394,7 @@ async def test_a_write_that_is_too_large_is_refused_and_takes_no_other_with_it(
     assert names == {"net-first", "net-before", "net-after"}
 
 
-async def test_a_number_that_no_log_entry_holds_is_refused_and_takes_no_other_with_it(
+async def test_an_overflowing_number_is_refused_without_failing_other_writes(
     scene: Scene,
 ) -> None:
     """A program that makes its own writes may forget what the API checks."""
@@ -456,7 +456,7 @@ def _command(name: str) -> bytes:
     return command(entry(PutNetwork(record=network(name))))
 
 
-def test_what_a_newer_version_wrote_stops_this_one_with_a_sentence() -> None:
+def test_data_from_a_newer_version_stops_the_store_with_an_explanation() -> None:
     """To leave an entry out would be another state than the others', for good."""
     scene = Scene()
     newer = msgspec.structs.replace(entry(), feature_level=FEATURE_LEVEL + 1)

@@ -65,7 +65,9 @@ def test_logical_time_keeps_its_order_and_meets_cluster_time_again(step: int, ti
         ([DAY, 0, -DAY], 3, 0, None),
     ],
 )
-def test_it_takes_a_majority(offsets: list[int], managers: int, median: int, agreed: int | None):
+def test_a_clock_offset_needs_a_majority_of_managers(
+    offsets: list[int], managers: int, median: int, agreed: int | None
+):
     assert find_median_offset(offsets, managers) == median
     assert find_agreed_offset(offsets, managers) == agreed
 

@@ -287,7 +287,7 @@ BASE = [(number, 1, False) for number in range(2)] + [(number, 2, False) for num
 
 @settings(max_examples=120)
 @given(steps)
-def test_tables_and_their_views_are_as_a_naive_model_says(
+def test_tables_and_views_match_a_naive_model(
     plan: list[tuple[int, int, bool]],
 ) -> None:
     """Also the old views, after everything that was written since."""
@@ -312,7 +312,7 @@ def test_tables_and_their_views_are_as_a_naive_model_says(
 
 @settings(max_examples=60)
 @given(steps, steps)
-def test_a_fork_is_a_world_of_its_own(
+def test_a_fork_is_isolated_from_its_origin(
     before: list[tuple[int, int, bool]], after: list[tuple[int, int, bool]]
 ) -> None:
     """A plan that is tried on a fork leaves no trace, whatever happens to either."""
@@ -346,7 +346,7 @@ def test_the_order_of_records_is_that_of_their_creation() -> None:
     assert list(restore(list(snapshot(tables.view()))).nodes()) == ["n2", "n1", "n3"]
 
 
-def test_a_derived_value_is_made_anew_when_a_task_was_written_or_deleted() -> None:
+def test_a_derived_value_is_recomputed_after_a_task_is_written_or_deleted() -> None:
     tables = Tables()
     apply(tables, Version(1), entry(PutSpec(record=stored("s1", 1))))
     made: list[int] = []
