@@ -20,29 +20,29 @@ from swarmd.linux.ruleset import Chain, Set
 from swarmd.model.networking.dataplane import Backend
 from swarmd.model.networking.dataplane_diff import differing
 
-#: From this many backends on, they have slots.  They keep them down to half as many, so that an
+#: From this many backends on, a chain uses slots.  It keeps them down to half as many, so that an
 #: update does not create and delete the map at each step.
-_MANY = 10
-#: A connection draws this often, and then goes to the fallback backend.
-_DRAWS = 3
-#: Empty slots are closed before the fallback backend gets this much more than its share.
-_MOST_EXCESS = 0.01
+_MIN_BACKENDS_FOR_SLOTS = 10
+#: A connection draws a slot at most this many times, and then goes to the fallback backend.
+_MAX_DRAWS = 3
+#: The map is compacted before the fallback backend gets this much more than its share.
+_MAX_FALLBACK_EXCESS = 0.01
 
 
 class Family(msgspec.Struct, frozen=True):
     """An address family."""
 
-    #: in nftables, of its tables and of its header
+    #: the nftables keyword for its tables and its header
     keyword: str
-    #: in conntrack, and in nftables' type of its addresses
+    #: its name in conntrack, and in the nftables type of its addresses
     name: str
 
     def among(self, texts: Iterable[str]) -> list[str]:
-        """The addresses or subnets of this family, in order."""
+        """Return those of the addresses or subnets that belong to this family, in order."""
         return [text for text in texts if family_of(text) is self]
 
     def of(self, backends: Iterable[Backend]) -> list[str]:
-        """Their addresses of this family, in order."""
+        """Return the backends' addresses of this family, in order."""
         return self.among(address for backend in backends for address in backend.addresses)
 
 
@@ -50,17 +50,17 @@ IPV4, IPV6 = Family("ip", "ipv4"), Family("ip6", "ipv6")
 
 
 class Slots(msgspec.Struct, frozen=True):
-    """The places of many backends in a chain's map."""
+    """The assignment of backends to the numbered slots of a chain's map."""
 
     #: address → its slot
     places: Mapping[str, int] = {}
-    #: the same as elements of the map
+    #: `places`, formatted as elements of the map
     elements: Members[str] = Members()
-    #: in order
+    #: the unused slots, ascending
     empty: tuple[int, ...] = ()
     #: The kernel allocates a map of a fixed size much faster, so it is replaced when it is full.
     capacity: int = 0
-    #: gets the connections that drew only empty slots
+    #: the backend for connections that drew only empty slots
     fallback: str = ""
 
     @property
@@ -69,13 +69,13 @@ class Slots(msgspec.Struct, frozen=True):
         return len(self.places) + len(self.empty)
 
     def changed(self, gone: Collection[str], come: Collection[str]) -> "Slots":
-        """The slots after backends went and others came.  Most of those that stay keep theirs."""
+        """Return the slots with `gone` removed and `come` added; most others keep their slot."""
         backends, count = len(self.places) - len(gone) + len(come), self.count
         if backends > count:
             # Spare slots let a large service grow without a new rule each time.
-            count = backends + (_most_empty(backends) // 2 if count else 0)
+            count = backends + (_max_empty_slots(backends) // 2 if count else 0)
         free = [*sorted((*self.empty, *(self.places[a] for a in gone))), *range(self.count, count)]
-        if count - backends > _most_empty(backends):
+        if count - backends > _max_empty_slots(backends):
             moved = [a for a, slot in self.places.items() if slot >= backends and a not in gone]
             gone, come, count = [*gone, *moved], [*come, *moved], backends
             free = [slot for slot in free if slot < count]
@@ -97,23 +97,25 @@ class Slots(msgspec.Struct, frozen=True):
         if not self.places:
             return ()
         kind = f"typeof numgen inc mod 1 : {family_of(self.fallback).keyword} daddr"
-        return (Set(self._map(chain), f"{kind}; size {self.capacity}", self.elements),)
+        return (Set(self._map_name(chain), f"{kind}; size {self.capacity}", self.elements),)
 
     def statements(self, chain: str, port: int) -> tuple[str, ...]:
         """The statements that balance over the map."""
-        draw = f"dnat to numgen inc mod {self.count} map @{self._map(chain)}"
-        return *[f"{draw}:{port}" if port else draw] * _DRAWS, _to_one(self.fallback, port)
+        draw = f"dnat to numgen inc mod {self.count} map @{self._map_name(chain)}"
+        return *[f"{draw}:{port}" if port else draw] * _MAX_DRAWS, _dnat_statement(
+            self.fallback, port
+        )
 
-    def _map(self, chain: str) -> str:
+    def _map_name(self, chain: str) -> str:
         return f"slots_{chain}_{self.capacity}"
 
 
 NO_SLOTS = Slots()
 
 
-def _most_empty(backends: int) -> int:
-    """How many slots may be empty beside these."""
-    share: float = (_MOST_EXCESS / backends) ** (1 / _DRAWS)
+def _max_empty_slots(backends: int) -> int:
+    """Return how many slots may be empty without overloading the fallback backend."""
+    share: float = (_MAX_FALLBACK_EXCESS / backends) ** (1 / _MAX_DRAWS)
     return int(backends * share / (1 - share))
 
 
@@ -134,28 +136,31 @@ class Targets(msgspec.Struct, frozen=True):
     canaries: Canaries | None = None
 
     def following(self, backends: tuple[Backend, ...], family: Family) -> "Targets":
-        """The same for these backends.  Raises ValueError as `family_of` does."""
+        """Return the targets updated to `backends`.  Raises ValueError for an invalid address."""
         if backends is self.backends:
             return self
-        _, come = ((), backends) if self.canaries else differing(self.backends, backends)
-        if any(one.canary_share is not None for one in come):
+        _, added = ((), backends) if self.canaries else differing(self.backends, backends)
+        if any(backend.canary_share is not None for backend in added):
             canaries = Canaries(
-                tuple(family.of(one for one in backends if one.canary_share)),
-                max(one.canary_share or 0 for one in backends),
+                tuple(family.of(backend for backend in backends if backend.canary_share)),
+                max(backend.canary_share or 0 for backend in backends),
             )
-            served = family.of(one for one in backends if one.canary_share != 0)
+            served = family.of(backend for backend in backends if backend.canary_share != 0)
             return Targets(backends, Members(served), canaries=canaries)
-        addresses = self._addresses(backends, family)
-        if len(addresses) < (_MANY // 2 if self.slots.places else _MANY):
+        addresses = self._updated_addresses(backends, family)
+        if len(addresses) < (
+            _MIN_BACKENDS_FOR_SLOTS // 2 if self.slots.places else _MIN_BACKENDS_FOR_SLOTS
+        ):
             return Targets(backends, addresses)
         known = self.addresses if self.slots.places else Members()
         return Targets(
             backends, addresses, self.slots.changed(known - addresses, addresses - known)
         )
 
-    def _addresses(self, backends: tuple[Backend, ...], family: Family) -> Members[str]:
+    def _updated_addresses(self, backends: tuple[Backend, ...], family: Family) -> Members[str]:
+        """Return the addresses of `backends`, computed as a difference if there are many."""
         # A difference is only right while each backend has an address of its own.
-        if len(backends) >= _MANY and len(self.addresses) == len(self.backends):
+        if len(backends) >= _MIN_BACKENDS_FOR_SLOTS and len(self.addresses) == len(self.backends):
             addresses = self.addresses.edited(*map(family.of, differing(self.backends, backends)))
             if len(addresses) == len(backends):
                 return addresses
@@ -176,9 +181,9 @@ def to_addresses(
     mapped = (
         f"{protocol} dport {port} {rule}"
         for protocol, port, target in port_map
-        for rule in _shared(name, addresses, target, slots, canaries)
+        for rule in _statements_with_canaries(name, addresses, target, slots, canaries)
     )
-    return Chain(name, (*mapped, *_shared(name, addresses, 0, slots, canaries)))
+    return Chain(name, (*mapped, *_statements_with_canaries(name, addresses, 0, slots, canaries)))
 
 
 def to_ports(
@@ -191,51 +196,65 @@ def to_ports(
     canaries: Canaries | None = None,
 ) -> Chain:
     """A chain that balances round robin over `addresses`, all on `port`."""
-    rules = _shared(name, addresses, port, slots, canaries)
+    rules = _statements_with_canaries(name, addresses, port, slots, canaries)
     return Chain(name, tuple(f"meta l4proto {protocol} {rule}" for rule in rules))
 
 
-def _shared(
+def _statements_with_canaries(
     chain: str, addresses: Collection[str], port: int, slots: Slots, canaries: Canaries | None
 ) -> tuple[str, ...]:
-    """`_balancing`, after the canaries have got their share.  Without other backends they get all."""
+    """Return statements that give canaries their share, and balance the rest over the others.
+
+    Without other backends, the canaries get all connections.
+    """
     if canaries is None or len(canaries.addresses) in (0, len(addresses)):
-        return _balancing(chain, addresses, port, slots)
-    new = frozenset(canaries.addresses)
-    drawn = _balancing(chain, canaries.addresses, port, NO_SLOTS)[0]
-    rest = _balancing(chain, [one for one in addresses if one not in new], port, NO_SLOTS)
-    return f"numgen random mod 100 < {canaries.share} {drawn}", *rest
+        return _round_robin_statements(chain, addresses, port, slots)
+    canary_addresses = frozenset(canaries.addresses)
+    to_canaries = _round_robin_statements(chain, canaries.addresses, port, NO_SLOTS)[0]
+    to_others = _round_robin_statements(
+        chain, [address for address in addresses if address not in canary_addresses], port, NO_SLOTS
+    )
+    return f"numgen random mod 100 < {canaries.share} {to_canaries}", *to_others
 
 
-def _balancing(chain: str, addresses: Collection[str], port: int, slots: Slots) -> tuple[str, ...]:
-    """Port 0 keeps the port.  With another, nftables needs a match on the protocol before each."""
+def _round_robin_statements(
+    chain: str, addresses: Collection[str], port: int, slots: Slots
+) -> tuple[str, ...]:
+    """Return the DNAT statements that balance over `addresses`; port 0 keeps the port.
+
+    With another port, nftables needs a match on the protocol before each statement.
+    """
     if slots.places:
         return slots.statements(chain, port)
     first = next(iter(addresses))
     if len(addresses) == 1:
-        return (_to_one(first, port),)
+        return (_dnat_statement(first, port),)
     suffix = f" . {port}" if port else ""
-    picks = ", ".join(f"{i} : {address}{suffix}" for i, address in enumerate(addresses))
+    elements = ", ".join(f"{i} : {address}{suffix}" for i, address in enumerate(addresses))
     kind = f"{family_of(first).keyword} addr . port " if port else ""
-    in_turn = f"dnat {kind}to numgen inc mod {len(addresses)} map {{ {picks} }}"
+    round_robin = f"dnat {kind}to numgen inc mod {len(addresses)} map {{ {elements} }}"
     # While the chain is refilled, a lookup in the old rule's map can miss, and the connection would
     # stay un-translated in conntrack: 37 of 28,022 did without the second rule, none with it.
-    return in_turn, _to_one(first, port)
+    return round_robin, _dnat_statement(first, port)
 
 
-def _to_one(address: str, port: int) -> str:
+def _dnat_statement(address: str, port: int) -> str:
+    """Return the statement that translates to one address; port 0 keeps the port."""
     if not port:
         return f"dnat to {address}"
     return f"dnat to {address if family_of(address) is IPV4 else f'[{address}]'}:{port}"
 
 
 def ipv4(texts: Iterable[str]) -> list[str]:
-    """The IPv4 addresses or subnets among them, in order."""
+    """Return the IPv4 addresses or subnets among `texts`, in order."""
     return IPV4.among(texts)
 
 
-# The same few texts with every plane: parsed anew, they took an eighth of an agent's time.
+# Cached, because every plane repeats the same texts: parsing took an eighth of an agent's time.
 @lru_cache(maxsize=32_768)
 def family_of(text: str) -> Family:
-    """Raises ValueError for what is no address: nodes tell their own, and it goes into rules."""
+    """Return the family of an address or subnet.
+
+    Raises ValueError for any other text: nodes report their own addresses, which end up in rules.
+    """
     return IPV4 if ipaddress.ip_network(text).version == 4 else IPV6

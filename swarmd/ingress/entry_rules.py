@@ -16,11 +16,13 @@ def entry_chains(
     On `loopback`, the ports of `inside` are left to local programs.
     """
     rules = tuple(f"fib daddr type local {statement}" for statement in statements)
-    programs = ", ".join(f"{protocol} . {number}" for protocol, number in sorted(inside))
-    spared = [f"{loopback} meta l4proto . th dport {{ {programs} }} accept"] if inside else []
+    local_ports = ", ".join(f"{protocol} . {number}" for protocol, number in sorted(inside))
+    exemptions = (
+        [f"{loopback} meta l4proto . th dport {{ {local_ports} }} accept"] if inside else []
+    )
     # Before the engine's own rules at -100.
     yield Chain("arriving", rules, hook("nat", "prerouting", -110))
-    yield Chain("leaving", (*spared, *rules), hook("nat", "output", -110))
+    yield Chain("leaving", (*exemptions, *rules), hook("nat", "output", -110))
 
 
 def unserved(ports: Mapping[int, Addresses], family: Family) -> Iterator[Chain]:
@@ -29,15 +31,17 @@ def unserved(ports: Mapping[int, Addresses], family: Family) -> Iterator[Chain]:
     The host refuses datagrams to these ports.  If it tracked them, a client that keeps its socket
     would still be refused when there is a backend again.
     """
-    numbers: dict[str, list[int]] = {}
+    ports_by_match: dict[str, list[int]] = {}
     for number, addresses in sorted(ports.items()):
-        own = ", ".join(of_family(addresses, is_ipv6=family is IPV6))
-        if own or not addresses:
-            numbers.setdefault(own and f"{family.keyword} daddr {{ {own} }} ", []).append(number)
+        listed = ", ".join(of_family(addresses, is_ipv6=family is IPV6))
+        if listed or not addresses:
+            ports_by_match.setdefault(
+                listed and f"{family.keyword} daddr {{ {listed} }} ", []
+            ).append(number)
     rules = tuple(
-        f"fib daddr type local {match}udp dport {{ {', '.join(map(str, some))} }} notrack"
-        for match, some in numbers.items()
+        f"fib daddr type local {match}udp dport {{ {', '.join(map(str, numbers))} }} notrack"
+        for match, numbers in ports_by_match.items()
     )
     if rules:
-        for chain, place in (("unserved", "prerouting"), ("unserved_here", "output")):
-            yield Chain(chain, rules, hook("filter", place, -300))
+        for chain, hook_name in (("unserved", "prerouting"), ("unserved_here", "output")):
+            yield Chain(chain, rules, hook("filter", hook_name, -300))

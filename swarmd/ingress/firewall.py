@@ -15,29 +15,29 @@ from swarmd.ingress.marks import MARK, MARK_MASK, TABLE
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.model.networking.devices import ACCEPT_ROUTED, BRIDGE_PREFIX, RESOLVER_PORT, bridge_name
 
-#: Waits for whoever holds the lock of iptables.
+#: With `-w`, iptables waits for its lock instead of failing.
 IPTABLES = ("iptables", "-w", "5")
 #: The command whose output is read here.
 LIST = (*IPTABLES, "-S")
 
 FORWARD = "SWARMD-FORWARD"
-_USER = "DOCKER-USER"
-#: As nftables calls the table and the chains that have rules of ours.
+_DOCKER_USER = "DOCKER-USER"
+#: The nftables names of the table and the chains that contain our rules.
 _TABLE = "filter"
-_PLACES = {(_TABLE, chain) for chain in ("INPUT", "FORWARD", _USER, FORWARD)}
+_WATCHED_CHAINS = {(_TABLE, chain) for chain in ("INPUT", "FORWARD", _DOCKER_USER, FORWARD)}
 _JUMP = f"-j {FORWARD}"
-_ASK_USER = f"-j {_USER}"
-_MARKED = f"-m connmark --mark {MARK:#x}/{MARK_MASK:#x} -j ACCEPT"
-#: Our rules in INPUT.  Containers ask this node's resolver, behind the translation in `rules`.
+_JUMP_TO_USER = f"-j {_DOCKER_USER}"
+_ACCEPT_MARKED = f"-m connmark --mark {MARK:#x}/{MARK_MASK:#x} -j ACCEPT"
+#: Our rules in INPUT.  Containers query this node's resolver, after the translation in `rules`.
 #: `swarmd doctor` on other nodes sends echoes through the ingress network.
-_QUESTIONS = (
+_INPUT_RULES = (
     f"-i {BRIDGE_PREFIX}+ -p udp -m udp --dport {RESOLVER_PORT} -j ACCEPT",
     f"-i {BRIDGE_PREFIX}+ -p tcp -m tcp --dport {RESOLVER_PORT} -j ACCEPT",
     f"-i {BRIDGE_PREFIX}+ -p icmp -m icmp --icmp-type 8 -j ACCEPT",
 )
 #: Rules that the first versions wrote straight into DOCKER-USER.
-_OLD = re.compile(
-    rf"-[io] {BRIDGE_PREFIX}\d+ -m conntrack --ctstate DNAT -j ACCEPT|{re.escape(_MARKED)}"
+_LEGACY_RULE = re.compile(
+    rf"-[io] {BRIDGE_PREFIX}\d+ -m conntrack --ctstate DNAT -j ACCEPT|{re.escape(_ACCEPT_MARKED)}"
 )
 
 
@@ -46,8 +46,8 @@ def changes(plane: DataPlane, listed: str) -> list[tuple[str, ...]]:
 
     Other programs' rules stay.
     """
-    there = _Rules(listed)
-    return [(*IPTABLES, *line.split()) for line in _changes(plane, there)]
+    current = _FilterTable(listed)
+    return [(*IPTABLES, *line.split()) for line in _diff_commands(plane, current)]
 
 
 def lacks_rules(plane: DataPlane, listed: str) -> bool:
@@ -56,13 +56,15 @@ def lacks_rules(plane: DataPlane, listed: str) -> bool:
     The engine moves its own rules to the top when it starts or creates a network.  Following it is
     routine, and no repair.
     """
-    there, accepts = _Rules(listed), _accepts(plane)
+    current, accepts = _FilterTable(listed), _forward_rules(plane)
     wanted = {
         FORWARD: accepts,
         "FORWARD": (_JUMP,) if accepts else (),
-        "INPUT": _QUESTIONS if plane.networks else (),
+        "INPUT": _INPUT_RULES if plane.networks else (),
     }
-    return any(rule not in there.of(chain) for chain, rules in wanted.items() for rule in rules)
+    return any(
+        rule not in current.rules_in(chain) for chain, rules in wanted.items() for rule in rules
+    )
 
 
 def is_ours(table: str, chain: str) -> bool:
@@ -70,11 +72,13 @@ def is_ours(table: str, chain: str) -> bool:
 
     An empty `chain` means that the table was deleted.  An empty `table` means an unknown place.
     """
-    return not table or (not chain and table in (TABLE, _TABLE)) or (table, chain) in _PLACES
+    return (
+        not table or (not chain and table in (TABLE, _TABLE)) or (table, chain) in _WATCHED_CHAINS
+    )
 
 
-class _Rules:
-    """The table as it is listed."""
+class _FilterTable:
+    """The filter table, parsed from `iptables -S`."""
 
     def __init__(self, listed: str) -> None:
         lines = [line.split(" ", 2) for line in listed.splitlines()]
@@ -83,39 +87,51 @@ class _Rules:
         self.drops_bridged = ["-P", "FORWARD", "DROP"] in lines and "DOCKER" not in self.chains
         self._rules = [(words[1], words[2]) for words in lines if words[0] == "-A" and words[2:]]
 
-    def of(self, chain: str) -> list[str]:
-        """Without `-A` and the chain's name."""
+    def rules_in(self, chain: str) -> list[str]:
+        """Return a chain's rules, without `-A` and the chain's name."""
         return [rule for name, rule in self._rules if name == chain]
 
-    def put_first(self, chain: str, rule: str) -> str:
-        """The command that does it."""
+    def insert_first(self, chain: str, rule: str) -> str:
+        """Insert a rule at the top of a chain in this copy, and return the matching command."""
         self._rules.insert(0, (chain, rule))
         return f"-I {chain} 1 {rule}"
 
 
-def _changes(plane: DataPlane, there: _Rules) -> Iterator[str]:
-    accepts = (*_accepts(plane), *_within(plane, there))
-    if accepts and FORWARD not in there.chains:
+def _diff_commands(plane: DataPlane, current: _FilterTable) -> Iterator[str]:
+    """Yield the iptables arguments that turn the current rules into the wanted ones."""
+    accepts = (*_forward_rules(plane), *_intra_network_rules(plane, current))
+    if accepts and FORWARD not in current.chains:
         yield f"-N {FORWARD}"
-    # One by one: at no time is nothing accepted.
-    yield from (f"-A {FORWARD} {rule}" for rule in accepts if rule not in there.of(FORWARD))
-    yield from (f"-D {FORWARD} {rule}" for rule in there.of(FORWARD) if rule not in accepts)
-    if accepts and _USER in there.chains and _ASK_USER not in there.of("FORWARD"):
-        # Saved rules that are loaded again take the engine's jump away: the administrator's rules
-        # in the chain would hold for nothing that we accept behind it.
-        yield there.put_first("FORWARD", _ASK_USER)
-    for chain, place in ((_USER, _end_of_user(there)), ("FORWARD", _behind_user(there))):
-        yield from _jump(chain, place if accepts else None, there)
-    if not accepts and FORWARD in there.chains:
+    # Add before deleting, and never flush, so that traffic is accepted throughout.
+    yield from (f"-A {FORWARD} {rule}" for rule in accepts if rule not in current.rules_in(FORWARD))
+    yield from (f"-D {FORWARD} {rule}" for rule in current.rules_in(FORWARD) if rule not in accepts)
+    if (
+        accepts
+        and _DOCKER_USER in current.chains
+        and _JUMP_TO_USER not in current.rules_in("FORWARD")
+    ):
+        # Reloading saved rules removes the engine's jump to DOCKER-USER.  Without it, the traffic
+        # that we accept would bypass the administrator's rules there.
+        yield current.insert_first("FORWARD", _JUMP_TO_USER)
+    for chain, position in (
+        (_DOCKER_USER, _position_in_docker_user(current)),
+        ("FORWARD", _position_in_forward(current)),
+    ):
+        yield from _place_jump(chain, position if accepts else None, current)
+    if not accepts and FORWARD in current.chains:
         yield f"-X {FORWARD}"
     if plane.networks:
-        yield from (f"-I INPUT {rule}" for rule in _QUESTIONS if rule not in there.of("INPUT"))
+        yield from (
+            f"-I INPUT {rule}" for rule in _INPUT_RULES if rule not in current.rules_in("INPUT")
+        )
     else:
-        yield from (f"-D INPUT {rule}" for rule in there.of("INPUT") if rule in _QUESTIONS)
+        yield from (
+            f"-D INPUT {rule}" for rule in current.rules_in("INPUT") if rule in _INPUT_RULES
+        )
 
 
-def _accepts(plane: DataPlane) -> tuple[str, ...]:
-    """What the mesh forwards, and what is routed between segments."""
+def _forward_rules(plane: DataPlane) -> tuple[str, ...]:
+    """Return the rules that accept the mesh's traffic, and traffic routed between segments."""
     routed = (ACCEPT_ROUTED,) if any(network.segments for network in plane.networks) else ()
     if plane.ingress is None:
         return routed
@@ -125,16 +141,16 @@ def _accepts(plane: DataPlane) -> tuple[str, ...]:
         f"-i {BRIDGE_PREFIX}+ -o {BRIDGE_PREFIX}+ -m conntrack --ctstate ESTABLISHED -j ACCEPT",
         f"-o {bridge} -m conntrack --ctstate DNAT -j ACCEPT",
         f"-i {bridge} -m conntrack --ctstate DNAT -j ACCEPT",
-        _MARKED,
-        # To a task here, by another node.  Engines accept it themselves, unless they filter with
-        # nftables: then ufw's FORWARD is closed all the same.
+        _ACCEPT_MARKED,
+        # Traffic from another node to a local task.  Engines accept it themselves, unless they
+        # filter with nftables; ufw's FORWARD chain is then still closed.
         f"-i {bridge} -o {bridge} -j ACCEPT",
         *routed,
     )
 
 
-def _within(plane: DataPlane, there: _Rules) -> list[str]:
-    """Traffic inside each of the other networks.  With br_netfilter it passes FORWARD, too.
+def _intra_network_rules(plane: DataPlane, current: _FilterTable) -> list[str]:
+    """Return rules that accept traffic inside each network: br_netfilter sends it to FORWARD.
 
     An engine that filters here accepts it as well, but only after several rules for each of its
     networks.  Internal networks are left to it, because it also checks their addresses.
@@ -143,36 +159,45 @@ def _within(plane: DataPlane, there: _Rules) -> list[str]:
         bridge_name(network.vni)
         for network in plane.networks
         if not network.is_ingress
-        and (there.drops_bridged or ("DOCKER" in there.chains and not network.is_internal))
+        and (current.drops_bridged or ("DOCKER" in current.chains and not network.is_internal))
     )
     return [f"-i {bridge} -o {bridge} -j ACCEPT" for bridge in bridges]
 
 
-def _end_of_user(there: _Rules) -> int | None:
-    """Before the RETURN with which engines up to 27 close the chain; None without the chain."""
-    if _USER not in there.chains:
+def _position_in_docker_user(current: _FilterTable) -> int | None:
+    """Return where our jump belongs in DOCKER-USER; None if that chain does not exist.
+
+    That is at its end, but before the RETURN with which engines up to 27 close it.
+    """
+    if _DOCKER_USER not in current.chains:
         return None
-    others = _others(there.of(_USER))
-    return others.index("-j RETURN") if "-j RETURN" in others else len(others)
+    foreign = _foreign_rules(current.rules_in(_DOCKER_USER))
+    return foreign.index("-j RETURN") if "-j RETURN" in foreign else len(foreign)
 
 
-def _behind_user(there: _Rules) -> int:
-    """At the end if the engine has no such chain: it filters with nftables, or not at all."""
-    others = _others(there.of("FORWARD"))
-    return others.index(_ASK_USER) + 1 if _ASK_USER in others else len(others)
+def _position_in_forward(current: _FilterTable) -> int:
+    """Return where our jump belongs in FORWARD: right after the jump to DOCKER-USER.
+
+    It goes last if there is none, because the engine filters with nftables or not at all.
+    """
+    foreign = _foreign_rules(current.rules_in("FORWARD"))
+    return foreign.index(_JUMP_TO_USER) + 1 if _JUMP_TO_USER in foreign else len(foreign)
 
 
-def _others(rules: Sequence[str]) -> list[str]:
-    return [rule for rule in rules if rule != _JUMP and not _OLD.fullmatch(rule)]
+def _foreign_rules(rules: Sequence[str]) -> list[str]:
+    """Return the rules that no version of swarmd wrote."""
+    return [rule for rule in rules if rule != _JUMP and not _LEGACY_RULE.fullmatch(rule)]
 
 
-def _jump(chain: str, place: int | None, there: _Rules) -> Iterator[str]:
-    """Our chain is asked behind so many rules of others, and nowhere else; None = not at all."""
-    rules = there.of(chain)
-    wanted = _others(rules)
-    if place is not None:
-        wanted.insert(place, _JUMP)
+def _place_jump(chain: str, position: int | None, current: _FilterTable) -> Iterator[str]:
+    """Yield commands that put our jump after `position` foreign rules; None removes it."""
+    rules = current.rules_in(chain)
+    wanted = _foreign_rules(rules)
+    if position is not None:
+        wanted.insert(position, _JUMP)
     if rules != wanted:
-        yield from (f"-D {chain} {rule}" for rule in rules if rule == _JUMP or _OLD.fullmatch(rule))
-        if place is not None:
-            yield f"-I {chain} {place + 1} {_JUMP}"
+        yield from (
+            f"-D {chain} {rule}" for rule in rules if rule == _JUMP or _LEGACY_RULE.fullmatch(rule)
+        )
+        if position is not None:
+            yield f"-I {chain} {position + 1} {_JUMP}"

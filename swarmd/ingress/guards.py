@@ -1,4 +1,4 @@
-"""The host's rules that keep its networks apart: from one another, from the hosts and from strangers.
+"""The host's rules that isolate its networks from one another, from hosts and from outsiders.
 
 Every packet passes the base chains, and each costs as much as several rules.  So a table has one
 for each hook.  Cheap matches come first; interface names are costly.
@@ -26,8 +26,8 @@ from swarmd.model.networking.devices import (
 
 _OVERLAY = f'"{BRIDGE_PREFIX}*"'
 #: The bridges of containers, unless an administrator has named them.
-_OF_CONTAINERS = (_OVERLAY, '"docker0"', '"docker_gwbridge"', '"br-*"')
-_DROP_LEAVING = tuple(f"iifname {bridge} oifname != {bridge} drop" for bridge in _OF_CONTAINERS)
+_CONTAINER_BRIDGES = (_OVERLAY, '"docker0"', '"docker_gwbridge"', '"br-*"')
+_DROP_LEAVING = tuple(f"iifname {bridge} oifname != {bridge} drop" for bridge in _CONTAINER_BRIDGES)
 #: The VXLAN id: 24 bits, after 8 bytes of UDP header and 4 of flags.
 _VNI = "@th,96,24"
 
@@ -35,8 +35,8 @@ _VNI = "@th,96,24"
 def ipv4_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets) -> Iterator[Chain | Set]:
     """The guards for IPv4.  `left` has the VXLAN ids of removed networks that still have a bridge."""
     yield Set("data_paths", "type ipv4_addr", nodes.data_paths)
-    yield from _input(plane, left, IPV4)
-    # From elsewhere only what somebody published.
+    yield from _input_chains(plane, left, IPV4)
+    # From outside the overlays, only published ports are reachable.
     inward = f"iifname != {_OVERLAY} oifname {_OVERLAY}"
     # The engine may leave these open to all, other networks of the swarm too (`overlay.quirks`).
     opened = [n.vni for n in plane.networks if n.is_ingress or not (n.is_internal or n.segments)]
@@ -46,15 +46,15 @@ def ipv4_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets) -> Ite
         'ct original ip daddr 127.0.0.0/8 iifname != "loopback0" drop',
         # With its host's address, a container could win the election for the floating address.
         f"ip protocol {VRRP_PROTOCOL} jump guard_vrrp",
-        *_internal(plane),
+        *_internal_network_rules(plane),
         f"{inward} ct status dnat accept",
         f"{inward} ct state new drop",
-        *map(_only_answers, (*opened, *left)),
+        *map(_replies_only_rule, (*opened, *left)),
     )
-    yield from _forward(plane, left, IPV4, rules)
+    yield from _forward_chains(plane, left, IPV4, rules)
     yield Chain("guard_vrrp", _DROP_LEAVING)
     # route_localnet would let containers reach services that listen on the host's loopback.
-    arriving = [f"ip daddr 127.0.0.0/8 iifname {_OVERLAY} drop", _forged_frames(plane, left)]
+    arriving = [f"ip daddr 127.0.0.0/8 iifname {_OVERLAY} drop", _drop_forged_vxlan(plane, left)]
     for network in plane.networks:
         if network.is_internal and (subnets := ipv4(network.subnets)):
             subnets = [segment.subnets[0] for segment in network.segments] or subnets
@@ -69,13 +69,18 @@ def ipv6_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets | None 
     if not (plane.networks or left):
         return table
     closed = (*(network.vni for network in plane.networks if not network.segments), *left)
-    rules = (*_internal(plane), *map(_only_answers, closed))
+    rules = (*_internal_network_rules(plane), *map(_replies_only_rule, closed))
     arriving = Chain(
-        "guard_source", (_forged_frames(plane, left),), hook("filter", "prerouting", -300)
+        "guard_source", (_drop_forged_vxlan(plane, left),), hook("filter", "prerouting", -300)
     )
     paths = Set("data_paths", "type ipv6_addr", (nodes or node_sets(plane)).data_paths6)
     return table.having(
-        [paths, arriving, *_input(plane, left, IPV6), *_forward(plane, left, IPV6, rules)]
+        [
+            paths,
+            arriving,
+            *_input_chains(plane, left, IPV6),
+            *_forward_chains(plane, left, IPV6, rules),
+        ]
     )
 
 
@@ -88,30 +93,35 @@ def from_nodes() -> Chain:
     return Chain("from_nodes", (rule,), hook("filter", "input", 0))
 
 
-def _forged_frames(plane: DataPlane, left: Collection[int]) -> str:
-    """A container can forge a node's address, but the route to that node does not lead to its bridge.
+def _drop_forged_vxlan(plane: DataPlane, removed_vnis: Collection[int]) -> str:
+    """Return the rule that drops VXLAN packets which a container sends with a node's address.
 
-    Kernels before 5.19 allow this lookup only in the hook prerouting.
+    It checks the reverse path: the route to that node does not lead to the container's bridge.
+    Kernels before 5.19 allow this lookup only in the prerouting hook.
     """
-    frames = f"udp dport {plane.vxlan_port} {_VNI} {_vnis(plane, left)}"
+    frames = f"udp dport {plane.vxlan_port} {_VNI} {_vni_set(plane, removed_vnis)}"
     return f'{frames} meta iifkind "bridge" fib daddr type local fib saddr . iif oif missing drop'
 
 
-def _input(plane: DataPlane, left: Collection[int], family: Family) -> Iterator[Chain]:
-    """What may reach the host itself."""
-    frames = f"udp dport {plane.vxlan_port} {_VNI} {_vnis(plane, left)} goto guard_sender"
+def _input_chains(
+    plane: DataPlane, removed_vnis: Collection[int], family: Family
+) -> Iterator[Chain]:
+    """Yield the chains that filter VXLAN and overlay traffic addressed to the host itself."""
+    frames = (
+        f"udp dport {plane.vxlan_port} {_VNI} {_vni_set(plane, removed_vnis)} goto guard_sender"
+    )
     rules = (frames, f"iifname {_OVERLAY} goto guard_host")
     yield Chain("guard_tunnel", rules, hook("filter", "input", 0))
 
     # Frames of our networks come from other nodes only.  WireGuard has verified its own senders.
     senders = [f'iifname "{TUNNEL}" accept'] if family is IPV6 else []
     senders.append('iifname "lo" drop')
-    strangers = f"{family.keyword} saddr != @data_paths drop"
-    yield Chain("guard_sender", (*senders, *([strangers] if plane.nodes else [])))
+    drop_unknown = f"{family.keyword} saddr != @data_paths drop"
+    yield Chain("guard_sender", (*senders, *([drop_unknown] if plane.nodes else [])))
 
     # A task reaches its own host, as in Docker, unless its network is internal.
     internal = [bridge_name(network.vni) for network in plane.networks if network.is_internal]
-    rules_of_host = (
+    host_rules = (
         "ct state established,related accept",
         f"meta l4proto {{ tcp, udp }} th dport {RESOLVER_PORT} accept",
         f"meta l4proto {'ipv6-icmp' if family is IPV6 else 'icmp'} accept",
@@ -119,13 +129,13 @@ def _input(plane: DataPlane, left: Collection[int], family: Family) -> Iterator[
         f"meta mark {FROM_NODE:#x} ct status dnat accept",
         f"meta mark {FROM_NODE:#x} drop",
     )
-    yield Chain("guard_host", rules_of_host)
+    yield Chain("guard_host", host_rules)
 
 
-def _forward(
-    plane: DataPlane, left: Collection[int], family: Family, rules: Collection[str]
+def _forward_chains(
+    plane: DataPlane, removed_vnis: Collection[int], family: Family, rules: Collection[str]
 ) -> Iterator[Chain | Set]:
-    """What the host may pass on.  `rules` judge the rest of the new connections."""
+    """Yield the chains that filter forwarded traffic; `rules` decide the other new connections."""
     first = (
         f"udp dport {plane.vxlan_port} jump guard_frames",
         "oifname vmap @bridges",
@@ -134,22 +144,26 @@ def _forward(
     # Another node's task would leave with this host's address, and reach what only this host may.
     last = f"meta mark {FROM_NODE:#x} oifname != {_OVERLAY} goto guard_open"
     yield Chain("guard_forward", (*first, *rules, last), hook("filter", "forward", -10))
-    yield from _by_bridge(plane, family)
+    yield from _per_bridge_chains(plane, family)
     yield Chain("guard_open", ("ct state related accept", "ct status dnat accept", "drop"))
 
-    # They would get this node's address, and any address of another node takes them.  That node may
-    # have networks of which this one knows nothing.
+    # A container's VXLAN packets would be masqueraded to this node's address, and another node
+    # accepts those on any of its addresses.  That node may have networks that this one does not
+    # know.
     ip = family.keyword
     guards = (
         f"{ip} daddr @data_paths {ip} saddr != @data_paths drop",
-        f"{_VNI} < {VNIS.start} {_VNI} != {_vnis(plane, left)} return",
+        f"{_VNI} < {VNIS.start} {_VNI} != {_vni_set(plane, removed_vnis)} return",
         *_DROP_LEAVING,
     )
     yield Chain("guard_frames", guards)
 
 
-def _internal(plane: DataPlane) -> Iterator[str]:
-    """Some engines are not told that a network is internal.  `overlay.routing` guards segments."""
+def _internal_network_rules(plane: DataPlane) -> Iterator[str]:
+    """Yield rules that isolate internal networks, which some engines are not told are internal.
+
+    `overlay.routing` guards networks with segments.
+    """
     for network in plane.networks:
         if network.is_internal and not network.segments:
             bridge = f'"{bridge_name(network.vni)}"'
@@ -157,12 +171,13 @@ def _internal(plane: DataPlane) -> Iterator[str]:
             yield f"iifname != {bridge} oifname {bridge} drop"
 
 
-def _only_answers(vni: int) -> str:
+def _replies_only_rule(vni: int) -> str:
+    """Return the rule that admits only related or DNATed traffic to a network from outside."""
     bridge = f'"{bridge_name(vni)}"'
     return f"oifname {bridge} iifname != {bridge} goto guard_open"
 
 
-def _by_bridge(plane: DataPlane, family: Family) -> Iterator[Chain | Set]:
+def _per_bridge_chains(plane: DataPlane, family: Family) -> Iterator[Chain | Set]:
     """A chain for what is forwarded into each network, and the map to them.
 
     It accepts traffic inside the network, so that costs the same with any number of networks.  It
@@ -175,12 +190,14 @@ def _by_bridge(plane: DataPlane, family: Family) -> Iterator[Chain | Set]:
             bridge = bridge_name(network.vni)
             subnets = () if network.is_ingress else family.among(network.subnets)
             forged = (
-                f"ct original {ip} saddr {one} ct reply {ip} saddr {one} drop" for one in subnets
+                f"ct original {ip} saddr {subnet} ct reply {ip} saddr {subnet} drop"
+                for subnet in subnets
             )
             yield Chain(f"into_{bridge}", (f'iifname "{bridge}" accept', *forged))
             jumps.append(f'"{bridge}" : jump into_{bridge}')
     yield Set("bridges", "type ifname : verdict", frozenset(jumps))
 
 
-def _vnis(plane: DataPlane, left: Collection[int]) -> str:
-    return f"{{ {', '.join(map(str, (*(network.vni for network in plane.networks), *left)))} }}"
+def _vni_set(plane: DataPlane, removed: Collection[int]) -> str:
+    """Return the VXLAN ids of current and removed networks as an nftables set literal."""
+    return f"{{ {', '.join(map(str, (*(network.vni for network in plane.networks), *removed)))} }}"

@@ -17,14 +17,14 @@ from swarmd.model.networking.devices import vxlan_name
 class BridgePorts(msgspec.Struct, frozen=True):
     """The ports of the ingress bridge."""
 
-    #: the overlay has finished it
+    #: whether the overlay has attached its VXLAN port, which completes the bridge
     has_tunnel: bool
-    #: `bridge` lines for the ports of containers that are no hairpins yet
+    #: `bridge` commands for the containers' ports that are not in hairpin mode yet
     lines: tuple[str, ...]
 
 
 def read_ports(ingress: PlaneNetwork, modes: Mapping[str, bool]) -> BridgePorts:
-    """Evaluate the result of `Kernel.hairpin_modes`."""
+    """Derive the bridge's state and missing hairpin commands from `Kernel.hairpin_modes`."""
     tunnel = vxlan_name(ingress.vni)
     return BridgePorts(
         has_tunnel=tunnel in modes,

@@ -40,7 +40,7 @@ from swarmd.ports import Kernel, Link, Seconds
 log = logging.getLogger(__name__)
 
 
-def _vnis(links: Iterable[Link]) -> frozenset[int]:
+def _bridge_vnis(links: Iterable[Link]) -> frozenset[int]:
     """The VXLAN ids of swarmd's bridges."""
     names = (link.name for link in links if link.kind == "bridge")
     numbers = (n.removeprefix(BRIDGE_PREFIX) for n in names if n.startswith(BRIDGE_PREFIX))
@@ -48,10 +48,10 @@ def _vnis(links: Iterable[Link]) -> frozenset[int]:
 
 
 class _Rules(msgspec.Struct, frozen=True):
-    """What nftables have been told."""
+    """The state that was written to nftables."""
 
     tables: tuple[Table, ...] = ()
-    #: where datagrams go; None = not known
+    #: the backends of each UDP port; None if unknown
     ways: Reachability | None = None
     #: conntrack zone for UDP flows whose backend was removed
     zone: int = 0
@@ -65,31 +65,32 @@ class HostMesh:
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self._reservations = Reservations(kernel)
-        #: those of the last plane
+        #: the published ports of the last plane
         self.ports = NO_PORTS
         #: address → the counter of the service whose backend it is, or was last
         self._counters: dict[str, str] = {}
         #: ports that other programs use
         self.taken = NONE_TAKEN
-        #: the plane whose routes are there; None = not known
-        self._routed: DataPlane | None = None
+        #: the plane whose routes are in the kernel; None if unknown
+        self._routed_plane: DataPlane | None = None
         #: None = the table of an earlier run has not been read yet
         self._tables: HostRules | None = None
-        self._entrances = RecentClients()
-        self._outlasting = Outlasting()
+        self._recent_clients = RecentClients()
+        self._lingering_udp = Outlasting()
         self._rules = _Rules()
         self._writer, self._ipv6_writer = TableWriter(kernel), TableWriter(kernel)
         #: why the IPv6 guards are missing; empty if they are not
         self._ipv6_problem = ""
         #: VXLAN ids of the last plane's networks; None = there was none yet
         self._vnis: frozenset[int] | None = None
-        #: those of removed networks whose bridges still exist
-        self._left: frozenset[int] = frozenset()
-        #: those of the networks of tasks whose guards are in the kernel
+        #: VXLAN ids of removed networks whose bridges still exist
+        self._removed_vnis: frozenset[int] = frozenset()
+        #: VXLAN ids of the tasks' networks whose guards are in the kernel
         self.guarded: frozenset[int] = frozenset()
-        #: said once, not every half minute
+        #: False once a failure of iptables was logged, so that not every check repeats it
         self._has_iptables = True
-        #: the last check found it correct for this plane, so a missing rule was removed by others
+        #: the last check found the firewall correct for this plane, so others removed any missing
+        #: rule
         self.is_firewall_right = False
         #: what a check found missing or changed
         self.mended: list[str] = []
@@ -124,7 +125,7 @@ class HostMesh:
 
     def forget(self, *, rules_too: bool) -> None:
         """Make the next write read the routes from the kernel, and with `rules_too` the rules."""
-        self._routed = None
+        self._routed_plane = None
         if rules_too:
             self._writer.forget()
             self._ipv6_writer.forget()
@@ -134,25 +135,27 @@ class HostMesh:
 
         Raises OSError.
         """
-        self._follow_ports(plane)
-        ways = self._outlasting.ways(self.ports.datagrams, now) if plane.ingress else {}
-        is_same_zone = self._rules.ways is not None and not has_lost(self._rules.ways, ways)
+        self._update_ports(plane)
+        udp_backends = self._lingering_udp.ways(self.ports.datagrams, now) if plane.ingress else {}
+        is_same_zone = self._rules.ways is not None and not has_lost(self._rules.ways, udp_backends)
         zone = self._rules.zone if is_same_zone else next_zone(self._rules.zone, now)
         self.taken = await self._reservations.take(self.ports)
-        await self._find_left(plane)
+        await self._update_removed_vnis(plane)
         guarded = frozenset(network.vni for network in plane.networks if network.is_guarded)
         if self._tables is None:
             name = f"ip {TABLE}"
             self._tables = HostRules(read_table(name, await list_table(self._kernel, name)))
-        rules = _Rules(self._tables.of(self.ports, self.taken, self._left), ways, zone, guarded)
-        known, self._routed = self._routed, None
+        rules = _Rules(
+            self._tables.of(self.ports, self.taken, self._removed_vnis), udp_backends, zone, guarded
+        )
+        known, self._routed_plane = self._routed_plane, None
         if known is None:
             return await self._write_all(plane, rules)
         work = moved_work(known, plane)
         await self._kernel.ip(work.before)
         await self._write_rules(rules)
         await self._kernel.ip(work.after)
-        self._routed = plane
+        self._routed_plane = plane
         return True
 
     async def make_hairpins(self, plane: DataPlane) -> None:
@@ -173,10 +176,10 @@ class HostMesh:
         for address in backends:
             by_counter.setdefault(self._counters.pop(address, ""), []).append(address)
         tables = self._rules.tables
-        self._entrances.keep_only(tables[0].counters if tables else ())
+        self._recent_clients.keep_only(tables[0].counters if tables else ())
         used = by_counter.pop("", [])
         for name, addresses in by_counter.items():
-            if self._entrances.is_used(name, await self._kernel.counter(TABLE, name), now):
+            if self._recent_clients.is_used(name, await self._kernel.counter(TABLE, name), now):
                 used += addresses
         if used:
             await self._kernel.forget_closed(used)
@@ -208,61 +211,69 @@ class HostMesh:
         """Release all reserved ports; the rules stay."""
         self._reservations.release()
 
-    def _follow_ports(self, plane: DataPlane) -> None:
+    def _update_ports(self, plane: DataPlane) -> None:
+        """Update the published ports, and note which service's counter each new backend has."""
         before, self.ports = self.ports.ways, self.ports.following(plane)
         for port in changed_keys(before, self.ports.ways):
             if way := self.ports.ways.get(port):
-                old, come = before.get(port), way.targets.addresses
+                old, added = before.get(port), way.targets.addresses
                 if old and old.service_id == way.service_id:
-                    come -= old.targets.addresses
-                self._counters.update(dict.fromkeys(come, COUNTER_PREFIX + way.service_id))
+                    added -= old.targets.addresses
+                self._counters.update(dict.fromkeys(added, COUNTER_PREFIX + way.service_id))
 
-    async def _find_left(self, plane: DataPlane) -> None:
-        """A removed network needs its guards until its last container has stopped."""
+    async def _update_removed_vnis(self, plane: DataPlane) -> None:
+        """Track removed networks that still have a bridge: their containers still need guards."""
         vnis = frozenset(network.vni for network in plane.networks)
-        if self._vnis is None or self._vnis - vnis or (self._left and self._routed is None):
-            self._left = _vnis(await self._kernel.list_links())
-        self._vnis, self._left = vnis, self._left - vnis
+        if (
+            self._vnis is None
+            or self._vnis - vnis
+            or (self._removed_vnis and self._routed_plane is None)
+        ):
+            self._removed_vnis = _bridge_vnis(await self._kernel.list_links())
+        self._vnis, self._removed_vnis = vnis, self._removed_vnis - vnis
 
     async def _write_all(self, plane: DataPlane, rules: _Rules) -> bool:
+        """Reconcile with the kernel's actual routes; return False if the bridge is not ready."""
         observed = own_routes(await self._kernel.list_routes(), await self._kernel.list_rules())
         ports = await self._ingress_ports(plane)
         if not ports.has_tunnel:
             await self._write_rules(rules)
             return False
-        work, nobody = route_work(plane, observed), nobody_lines(plane)
+        work, placeholder = route_work(plane, observed), nobody_lines(plane)
         self.mended += ["the routes of published ports"] if work.before else []
-        await self._kernel.ip([*nobody.neighbours, *work.before])
-        await self._kernel.bridge([*nobody.forwarding, *ports.lines])
+        await self._kernel.ip([*placeholder.neighbours, *work.before])
+        await self._kernel.bridge([*placeholder.forwarding, *ports.lines])
         await self._write_rules(rules)
         await self._kernel.ip(work.after)
-        self._routed = plane
+        self._routed_plane = plane
         return True
 
     async def _write_rules(self, rules: _Rules) -> None:
+        """Write the nftables tables, with the rules that move UDP flows.  Raises OSError."""
         before = self._rules
 
-        async def leading() -> str:
+        async def full_flow_rules() -> str:
             if not rules.ways:
                 return no_leading()
             listed = await listed_backends(self._kernel)
             return leading_rules(listed, rules.ways, rules.zone, are_ports=True)
 
         if (rules.ways, rules.zone) == (before.ways, before.zone):
-            moved = ""
+            flow_rules = ""
         elif before.ways and rules.ways:
-            moved = moved_rules(before.ways, rules.ways, rules.zone, are_ports=True)
+            flow_rules = moved_rules(before.ways, rules.ways, rules.zone, are_ports=True)
         else:
-            moved = await leading()
-        await self._guard_ipv6()
+            flow_rules = await full_flow_rules()
+        await self._write_ipv6_guards()
         try:
-            await self._writer.write(rules.tables, moved, leading)
+            await self._writer.write(rules.tables, flow_rules, full_flow_rules)
         except OSError:
             self.guarded = frozenset()
             raise
         self._rules, self.guarded = rules, rules.guarded
 
-    async def _guard_ipv6(self) -> None:
+    async def _write_ipv6_guards(self) -> None:
+        """Write the IPv6 guards; a failure becomes a warning, so that IPv4 still works."""
         try:
             if self._tables and self._kernel.has_ipv6():
                 await self._ipv6_writer.write([self._tables.ipv6])
@@ -272,7 +283,7 @@ class HostMesh:
             self._ipv6_problem = ""
 
     async def _ingress_ports(self, plane: DataPlane) -> BridgePorts:
-        """Without an ingress network there is nothing to wait for."""
+        """Read the ingress bridge's ports; without an ingress network, report it as ready."""
         if plane.ingress is None:
             return BridgePorts(has_tunnel=True, lines=())
         try:

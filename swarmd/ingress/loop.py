@@ -29,13 +29,13 @@ log = logging.getLogger(__name__)
 PERIOD_S = 5.0
 #: Retry interval for ports that other programs use.
 FREED_S = 1.0
-#: Pause after a round that could not do all it should.
+#: Retry delay after a round that failed or was incomplete.
 AGAIN_S = 2.0
 #: Longest pause after a round that read the kernel.
 REST_S = 0.25
 #: Longest time that the creation of a network waits for its guards.
 GUARDS_S = 1.0
-_WHO = "published ports"
+_COMPONENT = "published ports"
 
 
 class MeshLoop:
@@ -47,16 +47,17 @@ class MeshLoop:
         self._kernel, self._pace = kernel, Pace(period_s)
         self._repairs = repairs or Repairs()
         self._host = HostMesh(kernel)
-        #: has a loop of its own
+        #: the IPv6 relay, which has a loop of its own
         self.relaying = RelayLoop(kernel)
         self._plane: DataPlane | None = None
-        #: that all was right for at the end of a round
-        self._kept: DataPlane | None = None
+        #: the plane that the last round wrote completely
+        self._converged_plane: DataPlane | None = None
         self._bell = Bell()
         self._settled = Settled()
-        #: everything is to be looked at; on the loop's clock also when the period is over
-        self._is_look_due = True
-        self._look_at: Seconds = 0.0
+        #: whether a full check was requested, and when the next periodic one is due, on the loop's
+        #: clock
+        self._is_full_check_due = True
+        self._full_check_at: Seconds = 0.0
         self._has_new_ports = False
 
     @property
@@ -78,7 +79,7 @@ class MeshLoop:
 
     def resync(self) -> None:
         """Request a full check, such as after a new bridge or a restart of the engine."""
-        self._is_look_due = True
+        self._is_full_check_due = True
         self._bell.ring()
 
     def container_started(self) -> None:
@@ -122,9 +123,11 @@ class MeshLoop:
         `backends` has the network of each address.  Call after `settled`.
         """
         ingress = self._plane and self._plane.ingress
-        if found := ipv4(a for a, network in backends.items() if ingress and network == ingress.id):
+        if addresses := ipv4(
+            a for a, network in backends.items() if ingress and network == ingress.id
+        ):
             try:
-                await self._host.forget_closed(found, asyncio.get_running_loop().time())
+                await self._host.forget_closed(addresses, asyncio.get_running_loop().time())
             except OSError as error:
                 log.warning(
                     "could not delete the closed connections of stopped tasks",
@@ -137,26 +140,26 @@ class MeshLoop:
         pause_s = None if self._plane is None else 0.0
         try:
             while True:
-                await self._rest(pause_s)
+                await self._wait_for_work(pause_s)
                 if self._plane is not None:
-                    is_look, self._is_look_due = self._is_look_due, False
+                    is_full_check, self._is_full_check_due = self._is_full_check_due, False
                     began, is_costly = loop.time(), self._has_new_ports
-                    is_look = is_look or began >= self._look_at
-                    if await self._round(self._plane, is_look=is_look):
-                        if is_look:
+                    is_full_check = is_full_check or began >= self._full_check_at
+                    if await self._reconcile(self._plane, is_full_check=is_full_check):
+                        if is_full_check:
                             now = loop.time()
-                            self._look_at = now + self._pace.pause_after(now - began)
-                        pause_s = max(0.0, self._look_at - loop.time())
+                            self._full_check_at = now + self._pace.pause_after(now - began)
+                        pause_s = max(0.0, self._full_check_at - loop.time())
                     else:
-                        self._is_look_due = True
+                        self._is_full_check_due = True
                         pause_s = AGAIN_S
-                    if is_look or is_costly:
+                    if is_full_check or is_costly:
                         await asyncio.sleep(min(loop.time() - began, REST_S))
         finally:
             self._host.release_ports()
 
-    async def _rest(self, pause_s: Seconds | None) -> None:
-        """Until there is news, the pause is over, or a program gives up a port that is published."""
+    async def _wait_for_work(self, pause_s: Seconds | None) -> None:
+        """Wait for a change, the end of the pause, or another program to free a published port."""
         while self._host.lacks_ports and pause_s:
             step = min(pause_s, FREED_S)
             if await self._bell.wait(step) or self._host.can_have_more():
@@ -164,55 +167,61 @@ class MeshLoop:
             pause_s -= step
         await self._bell.wait(pause_s)
 
-    async def _round(self, plane: DataPlane, *, is_look: bool) -> bool:
-        """False if not all is as it should be."""
-        number = self._settled.begin()
+    async def _reconcile(self, plane: DataPlane, *, is_full_check: bool) -> bool:
+        """Write the plane, and in a full check repair drift; return False if it needs a retry."""
+        generation = self._settled.begin()
         has_new_ports, self._has_new_ports = self._has_new_ports, False
-        is_known = self._kept is not None and _has_same_mesh(self._kept, plane)
-        self._kept, self._host.mended = None, []
+        is_known = self._converged_plane is not None and _has_same_mesh(
+            self._converged_plane, plane
+        )
+        self._converged_plane, self._host.mended = None, []
         self._host.is_firewall_right = self._host.is_firewall_right and is_known
         try:
-            is_touched = is_look and bool(await self._kernel.touched((0,)))
-            if is_look:
+            is_touched = is_full_check and bool(await self._kernel.touched((0,)))
+            if is_full_check:
                 self._host.forget(rules_too=is_touched)
-            found = await self._listed() if is_touched and is_known else None
+            listed = await self._list_rules() if is_touched and is_known else None
             rules = self._host.rules
-            is_whole = await self._host.write(plane, asyncio.get_running_loop().time())
-            self._settled.end(number)
-            self.relaying.follow(self._host.ports, self._host.taken, is_look=is_look)
-            if is_look:
+            is_complete = await self._host.write(plane, asyncio.get_running_loop().time())
+            self._settled.end(generation)
+            self.relaying.follow(self._host.ports, self._host.taken, is_look=is_full_check)
+            if is_full_check:
                 await self._host.open_firewall(plane)
             elif has_new_ports:
                 await self._host.make_hairpins(plane)
             # The wanted rules also change when a bridge goes, a program frees a port, or UDP flows expire.
-            if found is not None and rules == self._host.rules and found != await self._listed():
+            if (
+                listed is not None
+                and rules == self._host.rules
+                and listed != await self._list_rules()
+            ):
                 self._host.mended.append("the rules of published ports")
         except OSError as error:
             log.warning(
                 "could not update the routing mesh, trying again", extra={"reason": str(error)}
             )
-            self._repairs.ended(_WHO, f"{_WHO} could not be updated: {error}")
+            self._repairs.ended(_COMPONENT, f"{_COMPONENT} could not be updated: {error}")
             return False
-        if is_look and is_known:
+        if is_full_check and is_known:
             now = asyncio.get_running_loop().time()
             self._repairs.repaired(dict.fromkeys(self._host.mended), now)
-        self._repairs.ended(_WHO)
-        self._kept = plane if is_whole else None
-        return is_whole
+        self._repairs.ended(_COMPONENT)
+        self._converged_plane = plane if is_complete else None
+        return is_complete
 
-    async def _listed(self) -> str:
-        """The same for the same rules; a table that is not there has none."""
+    async def _list_rules(self) -> str:
+        """List the mesh's tables in a normal form for comparison; a missing one adds nothing."""
         return await listed_tables(self._kernel, ("ip", "bridge"))
 
 
 def _has_same_mesh(old: DataPlane, new: DataPlane) -> bool:
-    """Services that publish nothing change none of it."""
-    gone, come = (list(sources(one)) for one in changed_services(old, new))
-    return gone == come and _concern(old) == _concern(new)
+    """Return whether two planes need the same mesh; unpublished services do not matter."""
+    removed, added = (list(sources(plane)) for plane in changed_services(old, new))
+    return removed == added and _mesh_inputs(old) == _mesh_inputs(new)
 
 
-def _concern(plane: DataPlane) -> tuple[object, ...]:
-    """What else of a plane the mesh is made of."""
+def _mesh_inputs(plane: DataPlane) -> tuple[object, ...]:
+    """Return the parts of a plane, other than its services, that the mesh depends on."""
     networks = [(n.id, n.vni, n.subnets, n.node_addresses(plane.node_id)) for n in plane.networks]
     return plane.node_id, plane.nodes, networks, plane.ingress, plane.vxlan_port
 

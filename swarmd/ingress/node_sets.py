@@ -16,24 +16,24 @@ from swarmd.model.networking.dataplane import NO_TASK, DataPlane
 from swarmd.model.networking.dataplane_diff import narrowed
 from swarmd.model.networking.devices import mac_of
 
-_NONE: Members[str] = Members()
+_EMPTY: Members[str] = Members()
 
 
 class NodeSets(msgspec.Struct, frozen=True):
     """The elements of each set."""
 
-    #: from which nodes send VXLAN
-    data_paths: Members[str] = _NONE
-    data_paths6: Members[str] = _NONE
+    #: the addresses from which nodes send VXLAN
+    data_paths: Members[str] = _EMPTY
+    data_paths6: Members[str] = _EMPTY
     #: all IPv4 addresses from which nodes may connect
-    hosts: Members[str] = _NONE
+    hosts: Members[str] = _EMPTY
     #: by the MAC address of each other node's ingress bridge: the mark and zone of what comes through it
-    marks: Members[str] = _NONE
-    zones: Members[str] = _NONE
+    marks: Members[str] = _EMPTY
+    zones: Members[str] = _EMPTY
     #: these MAC addresses by their marks
-    macs: Members[str] = _NONE
+    macs: Members[str] = _EMPTY
     #: the subnets of cluster networks in which a node's own address lies
-    overlapped: Members[str] = _NONE
+    overlapped: Members[str] = _EMPTY
 
     def following(self, before: DataPlane, plane: DataPlane) -> "NodeSets | None":
         """The sets of `plane`, given those of `before`; None unless they only gain elements.
@@ -42,11 +42,13 @@ class NodeSets(msgspec.Struct, frozen=True):
         """
         if (planes := narrowed(before, plane)) is None:
             return None
-        then, now = (msgspec.structs.astuple(node_sets(one)) for one in planes)
-        if any(old - new for old, new in zip(then, now, strict=True)):
+        old_sets, new_sets = (msgspec.structs.astuple(node_sets(part)) for part in planes)
+        if any(old - new for old, new in zip(old_sets, new_sets, strict=True)):
             return None
         known = msgspec.structs.astuple(self)
-        return NodeSets(*(one.edited((), new) for one, new in zip(known, now, strict=True)))
+        return NodeSets(
+            *(members.edited((), new) for members, new in zip(known, new_sets, strict=True))
+        )
 
 
 def node_sets(plane: DataPlane) -> NodeSets:
@@ -55,7 +57,7 @@ def node_sets(plane: DataPlane) -> NodeSets:
     own = ipv4([*paths, *(address for node in plane.nodes for address in node.addresses)])
     # A host drops what comes from its own address, so its tasks would not get its connections.
     others = ipv4(address for node in plane.nodes for address in node.other_addresses)
-    bridges = list(_bridges(plane))
+    bridges = list(_remote_bridges(plane))
     numbers = sorted(int(ipaddress.IPv4Address(address)) for address in set(own))
     subnets = (subnet for network in plane.networks for subnet in ipv4(network.subnets))
     return NodeSets(
@@ -65,18 +67,20 @@ def node_sets(plane: DataPlane) -> NodeSets:
         marks=Members(f"{mac} : {mark:#x}" for mac, mark in bridges),
         zones=Members(f"{mac} : {node_zone(mark)}" for mac, mark in bridges),
         macs=Members(f"{mark:#x} : {mac}" for mac, mark in bridges),
-        overlapped=Members(subnet for subnet in subnets if _has_any(subnet, numbers)),
+        overlapped=Members(subnet for subnet in subnets if _contains_any(subnet, numbers)),
     )
 
 
-def _bridges(plane: DataPlane) -> Iterator[tuple[str, int]]:
+def _remote_bridges(plane: DataPlane) -> Iterator[tuple[str, int]]:
+    """Yield the MAC address and connection mark of each other node's ingress bridge."""
     for endpoint in plane.ingress.endpoints if plane.ingress else ():
         if endpoint.task_id == NO_TASK and endpoint.node_id != plane.node_id:
             for address in ipv4(endpoint.addresses):
                 yield mac_of(endpoint.addresses), node_mark(address)
 
 
-def _has_any(subnet: str, addresses: list[int]) -> bool:
+def _contains_any(subnet: str, addresses: list[int]) -> bool:
+    """Return whether the subnet contains one of the sorted, numeric `addresses`."""
     network = ipaddress.IPv4Network(subnet)
     first, last = int(network.network_address), int(network.broadcast_address)
     return bisect_left(addresses, first) != bisect_left(addresses, last + 1)

@@ -27,8 +27,8 @@ from swarmd.ports import HeldPort, Kernel, PortUser
 
 log = logging.getLogger(__name__)
 
-#: All addresses, by whether they are IPv6.
-_ALL = {False: "0.0.0.0", True: "::"}  # noqa: S104 - nothing is served there
+#: The wildcard address, keyed by whether it is IPv6.
+_WILDCARD = {False: "0.0.0.0", True: "::"}  # noqa: S104 - nothing is served there
 
 
 class Reservations:
@@ -41,9 +41,9 @@ class Reservations:
         self._addresses: Mapping[Port, Addresses] = {}
         self._excluded: frozenset[Port] = frozenset()
         self._held: dict[Port, HeldPort] = {}
-        #: wanted, but not held
+        #: ports that are wanted, but not reserved yet
         self._missing: dict[Port, None] = {}
-        #: who has a port that should be ours
+        #: the other program that uses each conflicting port
         self._taken: dict[Port, PortUser] = {}
 
     async def take(self, ports: Published, *, excluding: frozenset[Port] = frozenset()) -> Taken:
@@ -51,18 +51,18 @@ class Reservations:
 
         Raises OSError.
         """
-        self._follow(ports, excluding)
+        self._update_wanted(ports, excluding)
         taken, inside = {}, set()
         for port in list(self._missing):
-            if not (others := await self._hold(port, ports.plane)):
+            if not (others := await self._try_reserve(port, ports.plane)):
                 continue
             outside = [other for other in others if not _is_loopback(other.address)]
-            own = self._own(port)
-            if outside or (own and all(map(_is_loopback, own))):
+            limited = self._limited_addresses(port)
+            if outside or (limited and all(map(_is_loopback, limited))):
                 taken[port] = (outside or others)[0]
             else:
                 inside.add(port)
-        self._say(taken)
+        self._log_conflicts(taken)
         self._taken = taken
         return Taken(everywhere=frozenset(taken), inside=frozenset(inside))
 
@@ -83,7 +83,7 @@ class Reservations:
     def can_have_more(self) -> bool:
         """Whether a published port that another program used is free now."""
         return not all(
-            self._kernel.is_port_served(*port, self._place(port)) for port in self._taken
+            self._kernel.is_port_served(*port, self._bind_address(port)) for port in self._taken
         )
 
     def release(self) -> None:
@@ -92,52 +92,56 @@ class Reservations:
             held.close()
         self._held, self._missing, self._is_served = {}, {}, {}
 
-    def _follow(self, ports: Published, excluding: frozenset[Port]) -> None:
+    def _update_wanted(self, ports: Published, excluding: frozenset[Port]) -> None:
         """Release the ports that are no longer wanted, and note those that are missing."""
         moved = changed_keys(self._addresses, ports.addresses)
         changed = changed_keys(self._is_served, ports.is_served)
         self._addresses = ports.addresses
         for port in moved:
-            self._drop(port)
+            self._release_port(port)
         for port in (*changed, *moved, *sorted(self._excluded ^ excluding)):
-            is_here = port not in self._addresses or self._own(port)
-            if port in excluding or not (is_here and _is_wanted(port, ports.is_served)):
-                self._drop(port)
+            is_in_family = port not in self._addresses or self._limited_addresses(port)
+            if port in excluding or not (is_in_family and _should_reserve(port, ports.is_served)):
+                self._release_port(port)
             elif port not in self._held:
                 self._missing[port] = None
         self._is_served, self._excluded = ports.is_served, excluding
 
-    def _drop(self, port: Port) -> None:
+    def _release_port(self, port: Port) -> None:
         self._missing.pop(port, None)
         if port in self._held:
             self._held.pop(port).close()
 
-    def _own(self, port: Port) -> Sequence[str]:
+    def _limited_addresses(self, port: Port) -> Sequence[str]:
         """The addresses of this family that the port is limited to."""
         return of_family(self._addresses.get(port, ()), is_ipv6=self._is_ipv6)
 
-    def _place(self, port: Port) -> str:
-        """The address to bind."""
-        own = self._own(port)
-        return own[0] if len(own) == 1 and "/" not in own[0] else _ALL[self._is_ipv6]
+    def _bind_address(self, port: Port) -> str:
+        """Return the port's only address, or else the wildcard address."""
+        limited = self._limited_addresses(port)
+        return (
+            limited[0] if len(limited) == 1 and "/" not in limited[0] else _WILDCARD[self._is_ipv6]
+        )
 
-    def _is_rival(self, address: str, port: Port) -> bool:
+    def _conflicts(self, address: str, port: Port) -> bool:
         """Whether a socket at this address gets clients that the published port would get."""
-        if address in ("*", _ALL[self._is_ipv6]):
+        if address in ("*", _WILDCARD[self._is_ipv6]):
             return True
-        own = self._own(port)
-        return matches(own, address) if own else (":" in address) == self._is_ipv6
+        limited = self._limited_addresses(port)
+        return matches(limited, address) if limited else (":" in address) == self._is_ipv6
 
-    async def _hold(self, port: Port, plane: DataPlane) -> Sequence[PortUser]:
-        """Who has the port."""
+    async def _try_reserve(self, port: Port, plane: DataPlane) -> Sequence[PortUser]:
+        """Try to bind the port; return the conflicting programs, if any prevent it."""
         try:
-            self._held[port] = self._kernel.hold_port(*port, self._place(port))
+            self._held[port] = self._kernel.hold_port(*port, self._bind_address(port))
         except OSError as error:
-            # A connection of ours to somewhere may come from this port: that is nobody's service.
+            # An outgoing connection may use this as its source port, which is no conflict.
             users = await self._kernel.port_users(*port)
-            inner = plane.own_addresses()
+            overlay_addresses = plane.own_addresses()
             others = [
-                u for u in users if u.address not in inner and self._is_rival(u.address, port)
+                user
+                for user in users
+                if user.address not in overlay_addresses and self._conflicts(user.address, port)
             ]
             if not others:
                 log.debug(
@@ -147,7 +151,8 @@ class Reservations:
         del self._missing[port]
         return ()
 
-    def _say(self, taken: dict[Port, PortUser]) -> None:
+    def _log_conflicts(self, taken: dict[Port, PortUser]) -> None:
+        """Log the port conflicts that began or ended since the last call."""
         for (protocol, number), user in taken.items():
             if self._taken.get((protocol, number)) != user:
                 log.warning(
@@ -162,9 +167,10 @@ def _is_loopback(address: str) -> bool:
     return address != "*" and ipaddress.ip_network(address).is_loopback
 
 
-def _is_wanted(port: Port, is_served: Mapping[Port, bool]) -> bool:
+def _should_reserve(port: Port, is_served: Mapping[Port, bool]) -> bool:
+    """Return whether to bind a published port: for TCP always, for UDP only while served."""
     protocol, number = port
-    # A port that is held on all addresses would be taken from the resolver on its own.
+    # Binding this port on all addresses would keep the resolver from binding its own.
     if port not in is_served or number == RESOLVER_PORT:
         return False
     return protocol == "tcp" or (protocol == "udp" and is_served[port])

@@ -20,16 +20,16 @@ class Taken(msgspec.Struct, frozen=True):
     """Published ports that other programs on this node use."""
 
     everywhere: frozenset[Port] = frozenset()
-    #: on addresses of the loopback alone
+    #: those that they use only on loopback addresses
     inside: frozenset[Port] = frozenset()
 
 
-#: No program has a port that is published.
+#: No other program uses a published port.
 NONE_TAKEN = Taken()
 
 
 class Way(msgspec.Struct, frozen=True):
-    """Where a published port leads."""
+    """A published port with its service and its backends."""
 
     service_id: ServiceID
     port: PlanePort
@@ -45,38 +45,38 @@ class Published(msgspec.Struct, frozen=True):
     """A data plane's published ports.  Each field keeps its identity until it changes."""
 
     derived: Derived[Port, Way] = Derived()
-    #: as `Way.is_served`
+    #: each port's `Way.is_served`
     is_served: Mapping[Port, bool] = {}
     #: number of a UDP port → the addresses of its backends
     datagrams: Mapping[str, Members[str]] = {}
     #: the UDP ports that are not served
     refused: Mapping[int, Addresses] = {}
-    #: those of the ports that have some
+    #: the addresses of each port that is limited to some
     addresses: Mapping[Port, Addresses] = {}
 
     @property
     def plane(self) -> DataPlane:
-        """The plane that has them."""
+        """The data plane that these ports were derived from."""
         return self.derived.plane
 
     @property
     def ways(self) -> Mapping[Port, Way]:
-        """Where each leads."""
+        """The service and the backends of each published port."""
         return self.derived.values
 
     def following(self, plane: DataPlane) -> "Published":
-        """The ports of a later plane.  Raises ValueError if a backend's address is invalid."""
-        derived = self.derived.following(plane, sources, _way)
+        """Return the ports updated to `plane`.  Raises ValueError for an invalid address."""
+        derived = self.derived.following(plane, sources, _build_way)
         ports = changed_keys(self.ways, derived.values)
-        come = {port: derived.values[port] for port in ports if port in derived.values}
+        updated = {port: derived.values[port] for port in ports if port in derived.values}
         udp = [number for protocol, number in ports if protocol == "udp"]
-        new_udp = {number: way for (protocol, number), way in come.items() if protocol == "udp"}
+        new_udp = {number: way for (protocol, number), way in updated.items() if protocol == "udp"}
         addresses = {str(number): way.targets.addresses for number, way in new_udp.items()}
         refused = {n: way.port.addresses for n, way in new_udp.items() if not way.is_served}
-        limited = {port: way.port.addresses for port, way in come.items() if way.port.addresses}
+        limited = {port: way.port.addresses for port, way in updated.items() if way.port.addresses}
         return Published(
             derived,
-            edited(self.is_served, ports, {port: way.is_served for port, way in come.items()}),
+            edited(self.is_served, ports, {port: way.is_served for port, way in updated.items()}),
             edited(self.datagrams, map(str, udp), addresses),
             edited(self.refused, udp, refused),
             edited(self.addresses, ports, limited),
@@ -85,15 +85,19 @@ class Published(msgspec.Struct, frozen=True):
     def changes(
         self, before: "Published", taken: Taken, taken_before: Taken
     ) -> tuple[list[Way], list[Way]]:
-        """The ports that were served, and those that are, as far as they differ.
+        """Return the old and the new versions of the served ports that changed since `before`.
 
         A port that another program uses is not served.
         """
         others = sorted(taken.everywhere ^ taken_before.everywhere)
         ports = dict.fromkeys((*changed_keys(before.ways, self.ways), *others))
         old, new = (
-            [one.ways[p] for p in ports if one.is_served.get(p) and p not in used.everywhere]
-            for one, used in ((before, taken_before), (self, taken))
+            [
+                published.ways[p]
+                for p in ports
+                if published.is_served.get(p) and p not in used.everywhere
+            ]
+            for published, used in ((before, taken_before), (self, taken))
         )
         return old, new
 
@@ -112,7 +116,8 @@ def sources(plane: DataPlane) -> Iterator[tuple[Port, _Source]]:
             yield (port.protocol, port.published_port), source
 
 
-def _way(_: Port, source: _Source, before: Way | None) -> Way:
+def _build_way(_: Port, source: _Source, before: Way | None) -> Way:
+    """Build a port's `Way`, updating the targets of its previous one."""
     service_id, port, backends = source
     return Way(
         service_id, port, (before.targets if before else NO_TARGETS).following(backends, IPV4)

@@ -22,7 +22,9 @@ class RecentClients:
     def keep_only(self, counters: Collection[str]) -> None:
         """Forget other counters, once there are more readings than these."""
         if len(self._readings) > len(counters):
-            self._readings = {name: one for name, one in self._readings.items() if name in counters}
+            self._readings = {
+                name: reading for name, reading in self._readings.items() if name in counters
+            }
 
     def is_used(self, counter: str, count: int | None, now: Seconds) -> bool:
         """Take a reading, and return whether the counter may have counted a connection lately.

@@ -36,7 +36,7 @@ class Way(msgspec.Struct, frozen=True):
 class Routes(msgspec.Struct, frozen=True):
     """The mesh's routes, and whether its routing rule exists."""
 
-    #: (table, destination) → way
+    #: (table, destination) → next hop
     ways: Mapping[tuple[int, str], Way]
     has_rule: bool
 
@@ -44,7 +44,7 @@ class Routes(msgspec.Struct, frozen=True):
 def own_routes(routes: Iterable[Route], rules: Collection[RoutingRule]) -> Routes:
     """The mesh's part of the host's routes and rules."""
     return Routes(
-        # Whoever else uses our protocol's number has nothing to do with our bridges.
+        # Another program may use our protocol number, but not on our bridges.
         ways={
             (route.table, route.destination): Way(route.gateway, route.device)
             for route in routes
@@ -62,7 +62,7 @@ class RouteWork(msgspec.Struct, frozen=True):
 
 
 class Nobody(msgspec.Struct, frozen=True):
-    """`ip` and `bridge` lines for the neighbour that does not exist."""
+    """`ip` and `bridge` commands for the placeholder neighbour (`marks.BACK_ADDRESS`)."""
 
     neighbours: tuple[str, ...] = ()
     forwarding: tuple[str, ...] = ()
@@ -70,7 +70,7 @@ class Nobody(msgspec.Struct, frozen=True):
 
 def wanted_routes(plane: DataPlane) -> Routes:
     """The routes that `plane` needs."""
-    ways = dict(_wanted(plane))
+    ways = dict(_wanted_next_hops(plane))
     return Routes(ways=ways, has_rule=bool(ways))
 
 
@@ -79,19 +79,19 @@ def route_work(plane: DataPlane, observed: Routes) -> RouteWork:
 
     A changed route is replaced, never deleted first.
     """
-    wanted = dict(_wanted(plane))
+    wanted = dict(_wanted_next_hops(plane))
     before = []
-    for (table, destination), way in wanted.items():
-        if observed.ways.get((table, destination)) != way:
+    for (table, destination), hop in wanted.items():
+        if observed.ways.get((table, destination)) != hop:
             onlink = "onlink " if table == ROUTE_TABLE else ""
             before.append(
-                f"route replace {destination} via {way.gateway} dev {way.device} "
-                f"{onlink}{_table(table)}proto {ROUTE_PROTOCOL}"
+                f"route replace {destination} via {hop.gateway} dev {hop.device} "
+                f"{onlink}{_table_argument(table)}proto {ROUTE_PROTOCOL}"
             )
     if wanted and not observed.has_rule:
         before.append(f"rule add {_RULE}")
     after = [
-        f"route del {destination} {_table(table)}proto {ROUTE_PROTOCOL}"
+        f"route del {destination} {_table_argument(table)}proto {ROUTE_PROTOCOL}"
         for table, destination in observed.ways
         if (table, destination) not in wanted
     ]
@@ -101,7 +101,7 @@ def route_work(plane: DataPlane, observed: Routes) -> RouteWork:
 
 
 def moved_work(before: DataPlane, plane: DataPlane) -> RouteWork:
-    """Like `route_work`, assuming that the kernel has the routes of `before`."""
+    """Return the route changes from `before` to `plane`, without reading the kernel."""
     before, plane = narrowed(before, plane) or (before, plane)
     return route_work(plane, wanted_routes(before))
 
@@ -118,7 +118,8 @@ def nobody_lines(plane: DataPlane) -> Nobody:
     return Nobody((neighbour,), (f"fdb replace {BACK_MAC} dev {port} master static",))
 
 
-def _wanted(plane: DataPlane) -> Iterator[tuple[tuple[int, str], Way]]:
+def _wanted_next_hops(plane: DataPlane) -> Iterator[tuple[tuple[int, str], Way]]:
+    """Yield ((table, destination), next hop) for each remote task, and for the return path."""
     ingress = plane.ingress
     if ingress is None or not ipv4(ingress.node_addresses(plane.node_id)):
         return
@@ -134,5 +135,5 @@ def _wanted(plane: DataPlane) -> Iterator[tuple[tuple[int, str], Way]]:
     yield (ROUTE_TABLE, "default"), Way(BACK_ADDRESS, bridge)
 
 
-def _table(table: int) -> str:
+def _table_argument(table: int) -> str:
     return "" if table == MAIN_TABLE else f"table {table} "

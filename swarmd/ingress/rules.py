@@ -57,8 +57,8 @@ from swarmd.model.networking.devices import (
 from swarmd.model.networking.port_addresses import of_family
 
 
-class _Led(msgspec.Struct, frozen=True):
-    """The IPv4 table, and the ports that it has."""
+class _PortTable(msgspec.Struct, frozen=True):
+    """The IPv4 table, and the published ports that it was built for."""
 
     table: Table
     ports: Published = NO_PORTS
@@ -67,34 +67,36 @@ class _Led(msgspec.Struct, frozen=True):
     #: how many ports each service publishes; it keeps its counter while it has one, served or not
     services: Mapping[ServiceID, int] = {}
 
-    def following(self, ports: Published, taken: Taken) -> "_Led":
-        """The same with other ports."""
+    def following(self, ports: Published, taken: Taken) -> "_PortTable":
+        """Return the table updated to these ports, rebuilding only those that changed."""
         old, new = ports.changes(self.ports, taken, self.taken)
-        jumps = self.jumps.edited(map(_jump, old), map(_jump, new))
-        counts = self._counts(ports)
-        left = {service_id: count for service_id, count in counts.items() if count}
-        gone: list[Part] = [*_leading(old), *map(_counter, counts)]
-        come: list[Part] = [*_leading(new), *map(_counter, left)]
-        come.append(Set("ports", "type inet_proto . inet_service : verdict", jumps))
+        jumps = self.jumps.edited(map(_verdict_element, old), map(_verdict_element, new))
+        counts = self._changed_port_counts(ports)
+        remaining = {service_id: count for service_id, count in counts.items() if count}
+        removed: list[Part] = [*_port_chains(old), *map(_counter, counts)]
+        added: list[Part] = [*_port_chains(new), *map(_counter, remaining)]
+        added.append(Set("ports", "type inet_proto . inet_service : verdict", jumps))
         if ports.refused != self.ports.refused:
-            gone += unserved(self.ports.refused, IPV4)
-            come += unserved(ports.refused, IPV4)
-        table = self.table.having(come, instead_of=gone)
-        return _Led(table, ports, taken, jumps, edited(self.services, counts, left))
+            removed += unserved(self.ports.refused, IPV4)
+            added += unserved(ports.refused, IPV4)
+        table = self.table.having(added, instead_of=removed)
+        return _PortTable(table, ports, taken, jumps, edited(self.services, counts, remaining))
 
-    def _counts(self, ports: Published) -> dict[ServiceID, int]:
+    def _changed_port_counts(self, ports: Published) -> dict[ServiceID, int]:
         """The new number of ports of each service that has a changed one."""
         counts: dict[ServiceID, int] = {}
         for port in changed_keys(self.ports.ways, ports.ways):
             for way, step in ((self.ports.ways.get(port), -1), (ports.ways.get(port), 1)):
                 if way is not None:
-                    i = way.service_id
-                    counts[i] = counts.get(i, self.services.get(i, 0)) + step
+                    service_id = way.service_id
+                    counts[service_id] = (
+                        counts.get(service_id, self.services.get(service_id, 0)) + step
+                    )
         return counts
 
 
-class _Frame(msgspec.Struct, frozen=True):
-    """All that depends neither on services nor on tasks."""
+class _BaseTables(msgspec.Struct, frozen=True):
+    """The parts of the host's tables that depend on neither services nor tasks."""
 
     routed: Table
     bridged: Table
@@ -109,19 +111,21 @@ class HostRules:
 
     def __init__(self, found: Table | None = None) -> None:
         self._unzoned = _unzoned_in(found)
-        #: as of the last tables
+        #: the inputs of the last tables
         self._plane = DataPlane()
-        self._here: TasksHere = {}
-        self._inside: frozenset[Port] = frozenset()
-        self._left: frozenset[int] = frozenset()
+        self._local_tasks: TasksHere = {}
+        self._loopback_taken: frozenset[Port] = frozenset()
+        self._removed_vnis: frozenset[int] = frozenset()
         self._nodes = NodeSets()
-        self._frame = _frame(self._plane, self._nodes, self._inside, self._left)
-        self._led = _Led(self._frame.routed)
+        self._base = _build_base_tables(
+            self._plane, self._nodes, self._loopback_taken, self._removed_vnis
+        )
+        self._port_table = _PortTable(self._base.routed)
 
     @property
     def ipv6(self) -> Table:
         """The IPv6 guards that go with the last tables."""
-        return self._frame.ipv6
+        return self._base.ipv6
 
     def of(
         self, ports: Published, taken: Taken = NONE_TAKEN, left: frozenset[int] = frozenset()
@@ -130,37 +134,39 @@ class HostRules:
 
         `left` has the VXLAN ids of networks that the plane lacks, but whose bridges still exist.
         """
-        plane, frame, table = ports.plane, self._frame, self._led.table
-        is_same = (taken.inside, left) == (self._inside, self._left)
+        plane, base, table = ports.plane, self._base, self._port_table.table
+        is_same = (taken.inside, left) == (self._loopback_taken, self._removed_vnis)
         if not (is_same and is_same_but_tasks(self._plane, plane)):
             self._nodes = self._nodes.following(self._plane, plane) or node_sets(plane)
-            frame = _frame(plane, self._nodes, taken.inside, left)
-            table = table.having(frame.routed.parts, instead_of=self._frame.routed.parts)
-        here, routed, bridged = (
-            tasks_here(self._here, self._plane, plane),
-            frame.routed,
-            frame.bridged,
+            base = _build_base_tables(plane, self._nodes, taken.inside, left)
+            table = table.having(base.routed.parts, instead_of=self._base.routed.parts)
+        local_tasks, routed, bridged = (
+            tasks_here(self._local_tasks, self._plane, plane),
+            base.routed,
+            base.bridged,
         )
         if plane.ingress is None or not bridged.sets:  # the node is not in the ingress network
-            self._led = _Led(routed)
+            self._port_table = _PortTable(routed)
         else:
-            if frame is not self._frame or here is not self._here:
-                local = _addresses(here[plane.ingress.id])
+            if base is not self._base or local_tasks is not self._local_tasks:
+                local = _ipv4_addresses(local_tasks[plane.ingress.id])
                 self._unzoned &= local
                 tasks = (("local", local), ("unzoned", self._unzoned))
-                table = table.having(Set(name, "type ipv4_addr", one) for name, one in tasks)
-            self._led = replace(self._led, table=table).following(ports, taken)
-        self._plane, self._here, self._frame = plane, here, frame
-        self._inside, self._left = taken.inside, left
-        return self._led.table, bridged
+                table = table.having(
+                    Set(name, "type ipv4_addr", addresses) for name, addresses in tasks
+                )
+            self._port_table = replace(self._port_table, table=table).following(ports, taken)
+        self._plane, self._local_tasks, self._base = plane, local_tasks, base
+        self._loopback_taken, self._removed_vnis = taken.inside, left
+        return self._port_table.table, bridged
 
 
-def _addresses(endpoints: Iterable[Endpoint]) -> frozenset[str]:
+def _ipv4_addresses(endpoints: Iterable[Endpoint]) -> frozenset[str]:
     return frozenset(ipv4(address for endpoint in endpoints for address in endpoint.addresses))
 
 
 def _unzoned_in(table: Table | None) -> frozenset[str]:
-    """The addresses of the tasks whose connections this table gives no zone (`_zoning`)."""
+    """The addresses of the tasks whose connections this table gives no zone (`_zone_rule`)."""
     sets = table.sets if table else {}
     tasks = sets.get("unzoned" if "zones" in sets else "local")
     return frozenset(tasks.elements if tasks else ())
@@ -174,11 +180,12 @@ def _chain_name(port: PlanePort) -> str:
     return f"{port.protocol}_{port.published_port}"
 
 
-def _jump(way: Way) -> str:
+def _verdict_element(way: Way) -> str:
+    """Return the element of the `ports` map that sends a port to its chain."""
     return f"{way.port.protocol} . {way.port.published_port} : goto {_chain_name(way.port)}"
 
 
-def _leading(ways: Iterable[Way]) -> Iterator[Chain | Set]:
+def _port_chains(ways: Iterable[Way]) -> Iterator[Chain | Set]:
     """The chain of each served port, and the map of its slots."""
     for way in ways:
         port, addresses, slots = way.port, way.targets.addresses, way.targets.slots
@@ -193,89 +200,100 @@ def _leading(ways: Iterable[Way]) -> Iterator[Chain | Set]:
                 slots,
                 canaries=way.targets.canaries,
             ).rules
-            yield Chain(name, (*_limit(port), count, *rules))
+            yield Chain(name, (*_address_filter(port), count, *rules))
             yield from slots.maps(name)
         else:
-            yield Chain(name, (*_limit(port), count, "drop"))
+            yield Chain(name, (*_address_filter(port), count, "drop"))
 
 
-def _limit(port: PlanePort) -> Iterator[str]:
-    """The rule that leaves a port to the host on all addresses but its own."""
+def _address_filter(port: PlanePort) -> Iterator[str]:
+    """Yield the rule that leaves a port to the host on addresses where it is not published."""
     if port.addresses:
         relay = [RELAY_ENTRY] if of_family(port.addresses, is_ipv6=True) else []
         own = of_family((*port.addresses, *relay), is_ipv6=False)
         yield f"ip daddr != {{ {', '.join(own)} }} accept"
 
 
-def _frame(
-    plane: DataPlane, nodes: NodeSets, inside: Collection[Port], left: Collection[int]
-) -> _Frame:
+def _build_base_tables(
+    plane: DataPlane,
+    nodes: NodeSets,
+    loopback_taken: Collection[Port],
+    removed_vnis: Collection[int],
+) -> _BaseTables:
     routed, bridged = Table(f"ip {TABLE}"), Table(f"bridge {TABLE}")
-    ipv6 = ipv6_guards(plane, sorted(left), nodes)
-    if plane.networks or left:
-        routed = routed.having([*ipv4_guards(plane, sorted(left), nodes), *_questions(plane)])
+    ipv6 = ipv6_guards(plane, sorted(removed_vnis), nodes)
+    if plane.networks or removed_vnis:
+        routed = routed.having(
+            [*ipv4_guards(plane, sorted(removed_vnis), nodes), *_dns_redirect(plane)]
+        )
         bridged = bridged.having([from_nodes()])
     ingress = plane.ingress
     if ingress is None or not ipv4(ingress.node_addresses(plane.node_id)):
-        return _Frame(routed, bridged, ipv6)
+        return _BaseTables(routed, bridged, ipv6)
     mesh: list[Chain | Set] = [
         Set("nodes", "type ether_addr : mark", nodes.marks),
         Set("zones", "typeof ether saddr : ct original zone", nodes.zones),
-        *_translation(plane, ingress, nodes, inside),
-        *_way_back(ingress),
+        *_nat_chains(plane, ingress, nodes, loopback_taken),
+        *_return_path_chains(ingress),
     ]
     first = routed.chains["guard_loopback"]
-    mesh.append(replace(first, rules=(*first.rules, _zoning(ingress))))
-    return _Frame(routed.having(mesh), bridged.having(_last_step(plane, ingress, nodes)), ipv6)
+    mesh.append(replace(first, rules=(*first.rules, _zone_rule(ingress))))
+    return _BaseTables(
+        routed.having(mesh), bridged.having(_bridge_output_parts(plane, ingress, nodes)), ipv6
+    )
 
 
-def _questions(plane: DataPlane) -> Iterator[Chain]:
-    """Containers ask this node's resolver at port 53 of its addresses."""
+def _dns_redirect(plane: DataPlane) -> Iterator[Chain]:
+    """Yield the chain that redirects containers' queries on port 53 to this node's resolver."""
     own = ipv4(plane.own_addresses())
     if own:
-        asked = f'ip daddr {{ {", ".join(own)} }} iifname "{BRIDGE_PREFIX}*"'
-        rule = f"th dport 53 meta l4proto {{ tcp, udp }} {asked} dnat to :{RESOLVER_PORT}"
+        match = f'ip daddr {{ {", ".join(own)} }} iifname "{BRIDGE_PREFIX}*"'
+        rule = f"th dport 53 meta l4proto {{ tcp, udp }} {match} dnat to :{RESOLVER_PORT}"
         # Before the mesh, which may have a published port 53.
         yield Chain("questions", (rule,), hook("nat", "prerouting", -111))
 
 
-def _translation(
-    plane: DataPlane, ingress: PlaneNetwork, nodes: NodeSets, inside: Collection[tuple[str, int]]
+def _nat_chains(
+    plane: DataPlane,
+    ingress: PlaneNetwork,
+    nodes: NodeSets,
+    loopback_taken: Collection[tuple[str, int]],
 ) -> Iterator[Chain | Set]:
-    # The relay asks for clients from elsewhere.
+    """Yield the chains that DNAT published ports, and SNAT clients from inside the cluster."""
+    # The relay connects on behalf of remote clients, so it does not count as loopback.
     loopback = f"ip daddr 127.0.0.0/8 ip daddr != {RELAY_ENTRY}"
-    yield from entry_chains(["meta l4proto . th dport vmap @ports"], loopback, inside)
+    yield from entry_chains(["meta l4proto . th dport vmap @ports"], loopback, loopback_taken)
     (entry,) = ipv4(ingress.node_addresses(plane.node_id))
     out = f'ct status dnat oifname "{bridge_name(ingress.vni)}"'
     yield Set("hosts", "type ipv4_addr", nodes.hosts)
     sources = ["ip saddr @hosts", "fib saddr type local"]
     if subnets := _cluster_subnets(plane, nodes):
         sources.insert(0, f"ip saddr {{ {', '.join(subnets)} }}")
-    hidden = tuple(f"{out} {source} snat to {entry}" for source in sources)
+    snat_rules = tuple(f"{out} {source} snat to {entry}" for source in sources)
     # Before the engine's own rules at 100.
-    yield Chain("hide", hidden, hook("nat", "postrouting", 90))
+    yield Chain("hide", snat_rules, hook("nat", "postrouting", 90))
 
 
 def _cluster_subnets(plane: DataPlane, nodes: NodeSets) -> list[str]:
-    """Those of the cluster networks; none within another, as a set of intervals wants.
+    """Return the cluster networks' subnets, collapsed as an interval set requires.
 
-    A network that overlaps the nodes' own stands nowhere (`overlay.subnet_conflicts`): its addresses are those
-    of clients outside.
+    A network that overlaps the nodes' own is created on no node (`overlay.subnet_conflicts`).  It
+    is left out, because its addresses belong to external clients.
     """
     subnets = (subnet for network in plane.networks for subnet in ipv4(network.subnets))
-    standing = (ipaddress.IPv4Network(one) for one in subnets if one not in nodes.overlapped)
-    return list(map(str, ipaddress.collapse_addresses(standing)))
+    usable = (ipaddress.IPv4Network(subnet) for subnet in subnets if subnet not in nodes.overlapped)
+    return list(map(str, ipaddress.collapse_addresses(usable)))
 
 
-def _from_outside(ingress: PlaneNetwork) -> str:
-    """Matches what a client outside the cluster sends to a task here, through another node."""
+def _external_client_match(ingress: PlaneNetwork) -> str:
+    """Return the match for what an external client sends to a local task through another node."""
     # Answers to sources inside the network are bridged and need no mark.
     (subnet,) = ipv4(ingress.subnets)
     inward = f"ip daddr {subnet} ip saddr != {subnet}"
     return f'{inward} iifname "{bridge_name(ingress.vni)}" ip daddr @local'
 
 
-def _zoning(ingress: PlaneNetwork) -> str:
+def _zone_rule(ingress: PlaneNetwork) -> str:
     """The rule that gives each entry node its own conntrack zone.
 
     A client may use one source port for connections through several nodes, as load balancers do.
@@ -285,18 +303,22 @@ def _zoning(ingress: PlaneNetwork) -> str:
     packets of its open connections would get another port too, and the task would reset them.
     """
     zone = "ct original zone set ether saddr map @zones"
-    return f"{_from_outside(ingress)} ip daddr != @unzoned {zone}"
+    return f"{_external_client_match(ingress)} ip daddr != @unzoned {zone}"
 
 
-def _way_back(ingress: PlaneNetwork) -> Iterator[Chain]:
+def _return_path_chains(ingress: PlaneNetwork) -> Iterator[Chain]:
+    """Yield the chain that marks a connection and its replies with its entry node."""
     marking = (
         f"ct mark and {MARK_MASK:#x} == {MARK:#x} ct direction reply meta mark set ct mark accept",
-        f"{_from_outside(ingress)} ct state new ct mark set ether saddr map @nodes",
+        f"{_external_client_match(ingress)} ct state new ct mark set ether saddr map @nodes",
     )
     yield Chain("remember", marking, hook("filter", "prerouting", -150))
 
 
-def _last_step(plane: DataPlane, ingress: PlaneNetwork, nodes: NodeSets) -> Iterator[Chain | Set]:
+def _bridge_output_parts(
+    plane: DataPlane, ingress: PlaneNetwork, nodes: NodeSets
+) -> Iterator[Chain | Set]:
+    """Yield the bridge table's map and chain that address marked replies to their entry node."""
     yield Set("nodes", "type mark : ether_addr", nodes.macs)
     ours = f'meta mark and {MARK_MASK:#x} == {MARK:#x} oifname "{vxlan_name(ingress.vni)}"'
     step = "ether daddr set meta mark map @nodes meta mark set 0"

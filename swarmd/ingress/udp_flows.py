@@ -20,47 +20,51 @@ from swarmd.linux.ruleset import element_lines, hook, removal
 from swarmd.linux.table_writer import list_set
 from swarmd.ports import Kernel, Seconds
 
-#: What datagrams are sent to → the addresses of the backends that get them.  In the host that is a
-#: published port, in a container a virtual address.
+#: Frontend → the addresses of its backends.  A *frontend* is what datagrams are sent to: a
+#: published port on the host, or a virtual address in a container.
 Reachability = Mapping[str, Members[str]]
-_NOBODY = Members[str]()
+_NO_BACKENDS = Members[str]()
 #: (virtual address, UDP port) → the backends' port, where the two differ.
 PortMap = Mapping[tuple[str, int], int]
 
 #: A separate table, so that its content survives changes of the main one.
 FLOWS = f"{TABLE}_flows"
 _LAST_ZONE = 0xFFFF
-#: Zones follow the clock, faster than changes come.  They repeat after 21 minutes, twice `_SILENT`.
+#: Zones follow the clock, faster than changes come.  They repeat after 21 minutes, which is twice
+#: `_ZONE_TIMEOUT`.
 _ZONES_PER_S = 50
 #: A burst of changes may run ahead of the clock by so many zones.
-_MOST_AHEAD = 1000
-#: Longer than the kernel remembers a silent connection.
-_SILENT = "10m"
-#: Connections of one transaction.
-_PORTION = 1000
-#: What nft says of a key that is in another zone.
-_HAS_ANOTHER = "File exists"
+_MAX_ZONES_AHEAD = 1000
+#: How long an idle flow keeps its zone: longer than the kernel tracks an idle connection.
+_ZONE_TIMEOUT = "10m"
+#: How many flows one nft transaction moves.
+_MAX_FLOWS_PER_TRANSACTION = 1000
+#: The error of nft for a key that is already mapped to another zone.
+_KEY_EXISTS_MESSAGE = "File exists"
 #: An idle flow stays in its new zone this much longer than its entry lasts.  Then it falls back to
 #: zone 0, where an entry may be left for as long as the kernel keeps a UDP stream.
 _MARGIN_S = 180
 #: A line of conntrack: how long it is kept, the original tuple, its zone, and the backend's port.
-_CONNECTION = re.compile(
+_CONNTRACK_LINE = re.compile(
     r"^udp +17 (\d+) src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)(?: zone-orig=(\d+))?"
     r"(?:.* sport=(?P<target>\d+))?",
     re.MULTILINE,
 )
-_ZONES_OPTIONS = f"flags dynamic,timeout; timeout {_SILENT}; size 1000000;"
+_ZONES_OPTIONS = f"flags dynamic,timeout; timeout {_ZONE_TIMEOUT}; size 1000000;"
 
 
 def has_lost(before: Reachability, now: Reachability) -> bool:
-    """Whether a backend has left."""
-    goals = changed_keys(before, now)
-    return any(before.get(goal, _NOBODY) - now.get(goal, _NOBODY) for goal in goals)
+    """Return whether any frontend has lost a backend since `before`."""
+    frontends = changed_keys(before, now)
+    return any(
+        before.get(frontend, _NO_BACKENDS) - now.get(frontend, _NO_BACKENDS)
+        for frontend in frontends
+    )
 
 
 def has_same_goals(before: Reachability, now: Reachability) -> bool:
-    """Whether only backends differ."""
-    return all(goal in before and goal in now for goal in changed_keys(before, now))
+    """Return whether both have the same frontends, whatever their backends."""
+    return all(frontend in before and frontend in now for frontend in changed_keys(before, now))
 
 
 class Outlasting:
@@ -75,11 +79,11 @@ class Outlasting:
         self._until: Seconds | None = None
 
     def ways(self, published: Reachability, now: Seconds) -> Reachability:
-        """The ways for the table of flows."""
+        """Return the ports for the table of flows: the published ones, or else those lingering."""
         if published:
             self._last, self._until = published, None
         elif self._until is None:
-            self._last, self._until = dict.fromkeys(self._last, _NOBODY), now + 2 * _MARGIN_S
+            self._last, self._until = dict.fromkeys(self._last, _NO_BACKENDS), now + 2 * _MARGIN_S
         elif now >= self._until:
             self._last = {}
         return self._last
@@ -91,9 +95,9 @@ def next_zone(zone: int, now: Seconds) -> int:
     `zone` is the last one, or 0 after a start.  `now` is the machine's clock, so this also holds
     across restarts of the daemon.
     """
-    of_now = int(now * _ZONES_PER_S) % _LAST_ZONE
-    is_ahead = zone and (zone - of_now) % _LAST_ZONE < _MOST_AHEAD
-    return ((zone + 1) % _LAST_ZONE if is_ahead else of_now) or 1
+    clock_zone = int(now * _ZONES_PER_S) % _LAST_ZONE
+    is_ahead = zone and (zone - clock_zone) % _LAST_ZONE < _MAX_ZONES_AHEAD
+    return ((zone + 1) % _LAST_ZONE if is_ahead else clock_zone) or 1
 
 
 async def listed_backends(
@@ -115,23 +119,23 @@ def leading_rules(
 
     `listed` is the result of `listed_backends`.
     """
-    goal = "udp dport" if are_ports else f"{family.keyword} daddr"
+    frontend = "udp dport" if are_ports else f"{family.keyword} daddr"
     table, address = flows_table(family), f"{family.name}_addr"
     kind = "inet_service" if are_ports else address
-    served, known = _pairs(ways), listed or frozenset()
+    served, known = _served_elements(ways), listed or frozenset()
     lines = [
         f"add table {table}",
-        f"add map {table} zones {{ typeof {_socket(family)} : ct original zone; {_ZONES_OPTIONS} }}",
+        f"add map {table} zones {{ typeof {_flow_key(family)} : ct original zone; {_ZONES_OPTIONS} }}",
         f"add set {table} served {{ type {kind} . {address}; }}",
         f"add chain {table} judge",
         f"add chain {table} move",
     ]
     if listed is None:
         lines.append(f"flush set {table} served")
-    lines += _served(served - known, known - served, family)
-    lines += _hooked(goal, ways, family, are_ports=are_ports)
-    lines += _judging(goal, family)
-    lines += _moving(zone, family)
+    lines += _served_set_lines(served - known, known - served, family)
+    lines += _base_chain_lines(frontend, ways, family, are_ports=are_ports)
+    lines += _judge_chain_lines(frontend, family)
+    lines += _move_chain_lines(zone, family)
     return "\n".join(lines) + "\n"
 
 
@@ -139,15 +143,17 @@ def moved_rules(
     before: Reachability, ways: Reachability, zone: int, family: Family = IPV4, *, are_ports: bool
 ) -> str:
     """Like `leading_rules`, but only the differences from `before`, which the kernel has."""
-    moved = changed_keys(before, ways)
-    come, gone = (
-        _pairs({g: one[g] - other.get(g, _NOBODY) for g in moved if g in one})
-        for one, other in ((ways, before), (before, ways))
+    changed = changed_keys(before, ways)
+    added, removed = (
+        _served_elements(
+            {key: side[key] - other.get(key, _NO_BACKENDS) for key in changed if key in side}
+        )
+        for side, other in ((ways, before), (before, ways))
     )
-    goal = "udp dport" if are_ports else f"{family.keyword} daddr"
-    lines = [*_served(come, gone, family), *_moving(zone, family)]
+    frontend = "udp dport" if are_ports else f"{family.keyword} daddr"
+    lines = [*_served_set_lines(added, removed, family), *_move_chain_lines(zone, family)]
     if not has_same_goals(before, ways):
-        lines += _hooked(goal, ways, family, are_ports=are_ports)
+        lines += _base_chain_lines(frontend, ways, family, are_ports=are_ports)
     return "\n".join(lines) + "\n"
 
 
@@ -156,7 +162,7 @@ def flows_table(family: Family) -> str:
     return f"{family.keyword} {FLOWS}"
 
 
-def _socket(family: Family) -> str:
+def _flow_key(family: Family) -> str:
     """The key of a flow in the map of zones.
 
     nftables 1.0.6 aborts the process at a rule that adds a key of more than 16 bytes to a map.  So
@@ -167,54 +173,69 @@ def _socket(family: Family) -> str:
     )
 
 
-def _hooked(goal: str, ways: Reachability, family: Family, *, are_ports: bool) -> Iterator[str]:
+def _base_chain_lines(
+    frontend: str, ways: Reachability, family: Family, *, are_ports: bool
+) -> Iterator[str]:
+    """Yield the nft lines of the base chains, which set a flow's zone and jump to `judge`."""
     table = flows_table(family)
     is_udp = "ip protocol udp" if family is IPV4 else "meta l4proto udp"
-    zoning = f"ct original zone set {_socket(family)} map @zones"
-    is_balanced = f"{goal} {{ {', '.join(ways)} }}"
+    set_zone = f"ct original zone set {_flow_key(family)} map @zones"
+    is_balanced = f"{frontend} {{ {', '.join(ways)} }}"
     if family is not IPV4:  # The key has no addresses, and other flows must keep their zone.
-        zoning = f"{is_balanced} {zoning}"
+        set_zone = f"{is_balanced} {set_zone}"
     sent = f"ct direction original ct status dnat {is_balanced} jump judge"
-    chains = [("leaving", "output", -300, zoning), ("left", "output", -150, sent)]
+    chains = [("leaving", "output", -300, set_zone), ("left", "output", -150, sent)]
     if are_ports:  # Only the container itself sends to its virtual addresses.
-        chains += ("arriving", "prerouting", -300, zoning), ("arrived", "prerouting", -150, sent)
-    for chain, place, priority, rule in chains:
-        yield f"add chain {table} {chain} {{ {hook('filter', place, priority)} }}"
+        chains += ("arriving", "prerouting", -300, set_zone), ("arrived", "prerouting", -150, sent)
+    for chain, hook_name, priority, rule in chains:
+        yield f"add chain {table} {chain} {{ {hook('filter', hook_name, priority)} }}"
         yield f"flush chain {table} {chain}"
         yield f"add rule {table} {chain} {is_udp} {rule}"
 
 
-def _served(there: Collection[str], gone: Collection[str], family: Family) -> Iterator[str]:
-    """One that stays must not be missed for a moment: its sockets would go elsewhere."""
-    for verb, pairs in (("add", there), ("delete", gone)):
+def _served_set_lines(
+    added: Collection[str], removed: Collection[str], family: Family
+) -> Iterator[str]:
+    """Yield the nft lines that update the set `served` element by element.
+
+    It is not flushed: if a remaining backend were missing for a moment, its flows would move.
+    """
+    for verb, pairs in (("add", added), ("delete", removed)):
         yield from element_lines(verb, f"{flows_table(family)} served", sorted(pairs))
 
 
-def _judging(goal: str, family: Family) -> list[str]:
+def _judge_chain_lines(frontend: str, family: Family) -> list[str]:
+    """Return the nft lines of the chain that sends flows with a removed backend to `move`."""
     table = flows_table(family)
-    is_served = f"{goal} . ct reply {family.keyword} saddr @served"
-    here = f"@zones {{ {_socket(family)} : ct original zone }}"
+    is_served = f"{frontend} . ct reply {family.keyword} saddr @served"
+    element = f"@zones {{ {_flow_key(family)} : ct original zone }}"
     return [
         f"flush chain {table} judge",
-        f"add rule {table} judge {is_served} ct original zone != 0 update {here}",
+        f"add rule {table} judge {is_served} ct original zone != 0 update {element}",
         f"add rule {table} judge {is_served} return",
         f"add rule {table} judge ct mark set ct mark and {MARK_MASK ^ 0xFFFFFFFF:#x} or {LED_ON:#x}",
-        f"add rule {table} judge delete {here}",
+        f"add rule {table} judge delete {element}",
         f"add rule {table} judge goto move",
     ]
 
 
-def _moving(zone: int, family: Family) -> list[str]:
-    """The only rule that changes with the zone has its own chain, which is cheap to refill."""
+def _move_chain_lines(zone: int, family: Family) -> list[str]:
+    """Return the nft lines of the chain that assigns a flow to `zone`.
+
+    This is the only rule that changes with the zone, and a chain of its own is cheap to refill.
+    """
     table = flows_table(family)
     return [
         f"flush chain {table} move",
-        f"add rule {table} move add @zones {{ {_socket(family)} : {zone} }}",
+        f"add rule {table} move add @zones {{ {_flow_key(family)} : {zone} }}",
     ]
 
 
-def _pairs(ways: Reachability) -> set[str]:
-    return {f"{goal} . {backend}" for goal, backends in ways.items() for backend in backends}
+def _served_elements(ways: Reachability) -> set[str]:
+    """Return a `frontend . backend` element for every backend."""
+    return {
+        f"{frontend} . {backend}" for frontend, backends in ways.items() for backend in backends
+    }
 
 
 async def move_idle_flows(
@@ -222,8 +243,10 @@ async def move_idle_flows(
 ) -> None:
     """Move UDP flows that were idle since these backends left into `zone`.  Raises OSError."""
     for backend in backends:
-        unled = ("--reply-src", backend, "--mark", f"0/{MARK_MASK:#x}")
-        await _move(kernel, await _flows(kernel, family_of(backend), unled, pid), zone, pid)
+        unmoved = ("--reply-src", backend, "--mark", f"0/{MARK_MASK:#x}")
+        await _move_flows(
+            kernel, await _list_flows(kernel, family_of(backend), unmoved, pid), zone, pid
+        )
 
 
 async def move_remapped(
@@ -233,55 +256,58 @@ async def move_remapped(
     for vip in sorted({vip for vip, _ in changed_keys(before, now)}):
         stale = [
             flow
-            for flow in await _flows(kernel, family_of(vip), ("--orig-dst", vip), pid)
+            for flow in await _list_flows(kernel, family_of(vip), ("--orig-dst", vip), pid)
             if flow["target"] != str(now.get((vip, int(flow[5])), flow[5]))
         ]
-        await _move(kernel, stale, zone, pid)
+        await _move_flows(kernel, stale, zone, pid)
 
 
-async def _flows(
+async def _list_flows(
     kernel: Kernel, family: Family, filters: Sequence[str], pid: int
 ) -> list[re.Match[str]]:
+    """List the matching UDP conntrack entries, on the host or in the namespace of `pid`."""
     enter = ("nsenter", "-t", str(pid), "-n", "--") if pid else ()
     listed = await kernel.output(
         *enter, "conntrack", "-L", "-f", family.name, "-p", "udp", *filters
     )
-    return list(_CONNECTION.finditer(listed))
+    return list(_CONNTRACK_LINE.finditer(listed))
 
 
-async def _move(kernel: Kernel, sockets: Sequence[re.Match[str]], zone: int, pid: int) -> None:
-    for start in range(0, len(sockets), _PORTION):
-        await _put(kernel, sockets[start : start + _PORTION], zone, pid)
+async def _move_flows(kernel: Kernel, flows: Sequence[re.Match[str]], zone: int, pid: int) -> None:
+    for start in range(0, len(flows), _MAX_FLOWS_PER_TRANSACTION):
+        await _move_batch(kernel, flows[start : start + _MAX_FLOWS_PER_TRANSACTION], zone, pid)
 
 
-async def _put(kernel: Kernel, sockets: Sequence[re.Match[str]], zone: int, pid: int) -> None:
+async def _move_batch(kernel: Kernel, flows: Sequence[re.Match[str]], zone: int, pid: int) -> None:
+    """Move flows into `zone` in one transaction; bisect to skip any that moved meanwhile."""
     try:
-        await kernel.nft(into_zone(sockets, zone), pid=pid)
+        await kernel.nft(into_zone(flows, zone), pid=pid)
     except OSError as error:
-        if _HAS_ANOTHER not in str(error):
+        if _KEY_EXISTS_MESSAGE not in str(error):
             raise
-        # One of them has just spoken, and was led on by that.
-        half = len(sockets) // 2
-        for portion in (sockets[:half], sockets[half:]) if half else ():
-            await _put(kernel, portion, zone, pid)
+        # One of the flows has just sent a datagram, which moved it.
+        half = len(flows) // 2
+        for batch in (flows[:half], flows[half:]) if half else ():
+            await _move_batch(kernel, batch, zone, pid)
 
 
 def into_zone(sockets: Sequence[re.Match[str]], zone: int) -> str:
-    """The transaction that puts listed sockets, all of one family, into a zone."""
+    """Return the nft transaction that moves conntrack flows, all of one family, into `zone`."""
     family = family_of(sockets[0][3])
     fields = (2, 4, 3, 5) if family is IPV4 else (4, 5)
-    keys = [" . ".join(one[field] for field in fields) for one in sockets]
-    # Another value for a key is refused, so that goes first; what has expired is there again for it.
-    led = [(key, one[6]) for key, one in zip(keys, sockets, strict=True) if one[6]]
-    # Most sockets send once, so their elements expire sooner than `_SILENT`.
+    keys = [" . ".join(flow[field] for field in fields) for flow in sockets]
+    # nft refuses a second value for a key, so the old element is deleted first.  It is added before
+    # that, because deleting would fail if it had expired.
+    zoned = [(key, flow[6]) for key, flow in zip(keys, sockets, strict=True) if flow[6]]
+    # Most sockets send once, so their elements expire sooner than `_ZONE_TIMEOUT`.
     new = [
-        f"{key} timeout {int(one[1]) + _MARGIN_S}s : {zone}"
-        for key, one in zip(keys, sockets, strict=True)
+        f"{key} timeout {int(flow[1]) + _MARGIN_S}s : {zone}"
+        for key, flow in zip(keys, sockets, strict=True)
     ]
     zones = f"{flows_table(family)} zones"
     lines = (
-        *element_lines("add", zones, (f"{key} : {old}" for key, old in led)),
-        *element_lines("delete", zones, (key for key, _ in led)),
+        *element_lines("add", zones, (f"{key} : {old}" for key, old in zoned)),
+        *element_lines("delete", zones, (key for key, _ in zoned)),
         *element_lines("add", zones, new),
     )
     return "".join(f"{line}\n" for line in lines)

@@ -11,33 +11,37 @@ import msgspec
 
 from swarmd.ingress.marks import RELAY_ENTRY, relayed_port
 
-#: What is read before others have their turn.
-_AT_ONCE = 64
-#: Pause when there are more clients than descriptors.
-_REST_S = 0.1
-_DATAGRAM_BYTES = 65_535
-#: A client of UDP that is silent for so long is forgotten, as the kernel forgets where it was led.
-_SILENT_S = 120.0
-#: Clients of UDP at once; then the one goes that has been silent for the longest.
-_CLIENTS = 10_000
-#: Silence, pause between questions, questions: then a peer is gone.
-_ALIVE = ((socket.TCP_KEEPIDLE, 60), (socket.TCP_KEEPINTVL, 15), (socket.TCP_KEEPCNT, 4))
+#: How many connections or datagrams one callback reads before other sockets get their turn.
+_MAX_READS_PER_EVENT = 64
+#: How long accepting pauses when the process has run out of file descriptors.
+_ACCEPT_RETRY_DELAY_S = 0.1
+_MAX_DATAGRAM_BYTES = 65_535
+#: An idle UDP client is forgotten after this time, as the kernel forgets its NAT entry.
+_UDP_IDLE_TIMEOUT_S = 120.0
+#: Beyond this many UDP clients, the one that has been idle longest is evicted.
+_MAX_UDP_CLIENTS = 10_000
+#: TCP keep-alive: the idle time, the probe interval, and the probes after which a peer is dead.
+_KEEPALIVE_OPTIONS = (
+    (socket.TCP_KEEPIDLE, 60),
+    (socket.TCP_KEEPINTVL, 15),
+    (socket.TCP_KEEPCNT, 4),
+)
 #: `struct in6_pktinfo`: an address of ours and an interface.
-_PLACE = struct.Struct("@16sI")
-#: A socket that is closed so tells its peer that the connection broke.
-_BREAK = struct.pack("ii", 1, 0)
+_PKTINFO = struct.Struct("@16sI")
+#: The SO_LINGER value with which closing a socket resets its connection.
+_LINGER_RESET = struct.pack("ii", 1, 0)
 
 
 class Streams:
     """Relays the TCP connections that arrive at one listening socket."""
 
     def __init__(self, listening: socket.socket, group: asyncio.TaskGroup) -> None:
-        self._listening, self._group = listening, group
+        self._listener, self._group = listening, group
         self._loop = asyncio.get_running_loop()
         self._sides: set[_Side] = set()
         self._connecting = 0
         listening.setblocking(False)
-        self._listen()
+        self._resume_accepting()
 
     @property
     def are_there(self) -> bool:
@@ -45,58 +49,60 @@ class Streams:
         return bool(self._sides or self._connecting)
 
     def stop(self) -> None:
-        """Take no more clients."""
-        self._loop.remove_reader(self._listening)
-        self._listening.close()
+        """Stop accepting clients; open connections go on."""
+        self._loop.remove_reader(self._listener)
+        self._listener.close()
 
-    def _listen(self) -> None:
-        if self._listening.fileno() >= 0:
-            self._loop.add_reader(self._listening, self._accept)
+    def _resume_accepting(self) -> None:
+        if self._listener.fileno() >= 0:
+            self._loop.add_reader(self._listener, self._accept)
 
     def _accept(self) -> None:
-        for _ in range(_AT_ONCE):
+        """Accept the waiting clients, and start a task for each."""
+        for _ in range(_MAX_READS_PER_EVENT):
             try:
-                client, _ = self._listening.accept()
+                client, _ = self._listener.accept()
             except BlockingIOError:
                 return
             except OSError:  # no descriptor is left: clients wait for one
-                self._loop.remove_reader(self._listening)
-                self._loop.call_later(_REST_S, self._listen)
+                self._loop.remove_reader(self._listener)
+                self._loop.call_later(_ACCEPT_RETRY_DELAY_S, self._resume_accepting)
                 return
             self._connecting += 1
-            self._group.create_task(self._connect(client))
+            self._group.create_task(self._relay_client(client))
 
-    async def _connect(self, client: socket.socket) -> None:
+    async def _relay_client(self, client: socket.socket) -> None:
+        """Connect a client to its published port, or reset its connection if that fails."""
         try:
-            server = await self._asked(client)
+            server = await self._connect_upstream(client)
         except OSError:
-            _break(client)
+            _reset_on_close(client)
             client.close()
         else:
-            far, near = _Side(server, self._sides), _Side(client, self._sides)
-            far.other, near.other = near, far
-            await self._loop.connect_accepted_socket(lambda: far, server)
-            await self._loop.connect_accepted_socket(lambda: near, client)
+            upstream, downstream = _Side(server, self._sides), _Side(client, self._sides)
+            upstream.other, downstream.other = downstream, upstream
+            await self._loop.connect_accepted_socket(lambda: upstream, server)
+            await self._loop.connect_accepted_socket(lambda: downstream, client)
         finally:
             self._connecting -= 1
 
-    async def _asked(self, client: socket.socket) -> socket.socket:
-        """Connected to what the client asked for.  Raises OSError."""
+    async def _connect_upstream(self, client: socket.socket) -> socket.socket:
+        """Connect over IPv4 to the published port that the client addressed.  Raises OSError."""
         server = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
         try:
-            for one in (client, server):
-                one.setblocking(False)
-                _watch(one)
-            place = RELAY_ENTRY, relayed_port(client.getsockname()[0])
+            for sock in (client, server):
+                sock.setblocking(False)
+                _enable_keepalive(sock)
+            address = RELAY_ENTRY, relayed_port(client.getsockname()[0])
             # `sock_connect` of uvloop would resolve the address in a thread.
-            if server.connect_ex(place) == errno.EINPROGRESS:
+            if server.connect_ex(address) == errno.EINPROGRESS:
                 is_done = asyncio.Event()
                 self._loop.add_writer(server, is_done.set)
                 try:
                     await is_done.wait()
                 finally:
                     self._loop.remove_writer(server)
-            # Raises if it is not.
+            # This raises if the connection failed.
             server.getpeername()
         except OSError:
             server.close()
@@ -105,39 +111,39 @@ class Streams:
 
 
 class _Side(asyncio.Protocol):
-    """One of the two sockets of a relayed connection: what comes here goes to the other."""
+    """One of a relayed connection's two sockets; it writes what it receives to the other."""
 
     other: "_Side"
 
-    def __init__(self, own: socket.socket, sides: "set[_Side]") -> None:
-        self.own, self._sides = own, sides
+    def __init__(self, sock: socket.socket, sides: "set[_Side]") -> None:
+        self.sock, self._sides = sock, sides
         self.transport: asyncio.Transport | None = None
         #: data received before the other side connected; uvloop reads even if `connection_made`
         #: pauses
-        self.early = b""
-        self.has_ended = False
+        self.buffered = b""
+        self.has_eof = False
         self.is_lost = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """The second of the two hears what the first has heard already."""
-        # uvloop's transports are none of asyncio's classes.
+        """If the other side connected first, replay the data, EOF or loss that it has seen."""
+        # uvloop's transports do not inherit from asyncio's.
         self.transport = cast(asyncio.Transport, transport)
         self._sides.add(self)
         if self.other.transport is None:
             return
         if self.other.is_lost:
-            _break(self.own)
+            _reset_on_close(self.sock)
             self.transport.abort()
             return
-        if self.other.early:
-            self.transport.write(self.other.early)
-        if self.other.has_ended:
+        if self.other.buffered:
+            self.transport.write(self.other.buffered)
+        if self.other.has_eof:
             self.transport.write_eof()
         self.other.transport.resume_reading()
 
     def data_received(self, data: bytes) -> None:
         if self.other.transport is None:
-            self.early += data
+            self.buffered += data
             assert self.transport is not None
             self.transport.pause_reading()
         else:
@@ -145,10 +151,10 @@ class _Side(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """Handle a half-close: a peer that has finished sending may still receive."""
-        self.has_ended = True
+        self.has_eof = True
         if self.other.transport is None:
             return True
-        if self.other.has_ended:
+        if self.other.has_eof:
             self.other.transport.close()
             return False
         self.other.transport.write_eof()
@@ -165,116 +171,121 @@ class _Side(asyncio.Protocol):
     def connection_lost(self, error: Exception | None) -> None:
         self._sides.discard(self)
         self.is_lost = True
-        there = self.other.transport
-        if there is None:
+        other_transport = self.other.transport
+        if other_transport is None:
             return
         if error is None:
-            there.close()
-        elif not there.is_closing():
-            _break(self.other.own)
-            there.abort()
+            other_transport.close()
+        elif not other_transport.is_closing():
+            _reset_on_close(self.other.sock)
+            other_transport.abort()
 
 
-def _watch(one: socket.socket) -> None:
-    """A peer that is gone without a word is noticed."""
-    one.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for option, value in _ALIVE:
-        one.setsockopt(socket.IPPROTO_TCP, option, value)
+def _enable_keepalive(sock: socket.socket) -> None:
+    """Enable TCP keep-alive, to detect a peer that vanishes without closing."""
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for option, value in _KEEPALIVE_OPTIONS:
+        sock.setsockopt(socket.IPPROTO_TCP, option, value)
 
 
-def _break(one: socket.socket) -> None:
-    """Its peer will be told that the connection broke, once it is closed."""
-    one.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _BREAK)
+def _reset_on_close(sock: socket.socket) -> None:
+    """Make closing this socket send a TCP reset to its peer."""
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _LINGER_RESET)
 
 
 class _Client(NamedTuple):
-    """Who asks by UDP, and which of our addresses."""
+    """Identifies a UDP client: its source address, and the local address that it sent to."""
 
     source: tuple[str, int, int, int]
-    place: bytes
+    local_address: bytes
 
 
-class _Asking(msgspec.Struct):
-    """The socket that asks for one client."""
+class _UdpSession(msgspec.Struct):
+    """The upstream socket of one UDP client, and when that client last sent."""
 
     socket: socket.socket
-    heard_at: float
+    active_at: float
 
 
 class Datagrams:
     """Relays the UDP datagrams that arrive at one socket, and sends the replies from it."""
 
     def __init__(self, arriving: socket.socket) -> None:
-        self._arriving = arriving
+        self._socket = arriving
         self._loop = asyncio.get_running_loop()
-        #: the one that was silent for the longest comes first
-        self._asking: dict[_Client, _Asking] = {}
+        #: ordered by activity; the longest idle comes first
+        self._sessions: dict[_Client, _UdpSession] = {}
         arriving.setblocking(False)
-        self._loop.add_reader(arriving, self._arrive)
+        self._loop.add_reader(arriving, self._read_requests)
 
     @property
     def are_there(self) -> bool:
-        """Whether an answer may be under way."""
-        return bool(self._asking)
+        """Whether a client has a session, so that a reply may still come."""
+        return bool(self._sessions)
 
     def stop(self) -> None:
         """Stop reading from clients; replies are still forwarded."""
-        self._loop.remove_reader(self._arriving)
+        self._loop.remove_reader(self._socket)
 
     def close(self) -> None:
         """Forget all clients and release the port.  Call after `stop`."""
-        for client in list(self._asking):
-            self._forget(client)
-        self._arriving.close()
+        for client in list(self._sessions):
+            self._close_session(client)
+        self._socket.close()
 
     def forget_silent(self) -> None:
         """Forget clients that have been idle for too long.  Called periodically."""
-        silent_since = self._loop.time() - _SILENT_S
-        for client in [c for c, asking in self._asking.items() if asking.heard_at < silent_since]:
-            self._forget(client)
+        cutoff = self._loop.time() - _UDP_IDLE_TIMEOUT_S
+        for client in [c for c, session in self._sessions.items() if session.active_at < cutoff]:
+            self._close_session(client)
 
-    def _arrive(self) -> None:
-        for _ in range(_AT_ONCE):
+    def _read_requests(self) -> None:
+        """Read the waiting datagrams of clients, and forward each."""
+        for _ in range(_MAX_READS_PER_EVENT):
             try:
-                data, notes, _, source = self._arriving.recvmsg(
-                    _DATAGRAM_BYTES, socket.CMSG_SPACE(_PLACE.size)
+                data, ancillary, _, source = self._socket.recvmsg(
+                    _MAX_DATAGRAM_BYTES, socket.CMSG_SPACE(_PKTINFO.size)
                 )
             except OSError:
                 return
-            for level, kind, place in notes:
+            for level, kind, pktinfo in ancillary:
                 if (level, kind) == (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO):
-                    self._ask(_Client(source, _PLACE.unpack(place)[0]), data)
+                    self._forward_request(_Client(source, _PKTINFO.unpack(pktinfo)[0]), data)
 
-    def _ask(self, client: _Client, data: bytes) -> None:
-        asking = self._asking.pop(client, None)
-        with suppress(OSError):  # as on any way, a datagram may be lost
-            if asking is None:
-                asking = _Asking(self._socket_for(client), 0.0)
-            asking.heard_at = self._loop.time()
-            self._asking[client] = asking
-            asking.socket.send(data)
+    def _forward_request(self, client: _Client, data: bytes) -> None:
+        """Send a client's datagram upstream, opening a session if it has none."""
+        session = self._sessions.pop(client, None)
+        with suppress(OSError):  # UDP may lose a datagram anywhere
+            if session is None:
+                session = _UdpSession(self._open_upstream(client), 0.0)
+            session.active_at = self._loop.time()
+            self._sessions[client] = session
+            session.socket.send(data)
 
-    def _socket_for(self, client: _Client) -> socket.socket:
-        if len(self._asking) >= _CLIENTS:
-            self._forget(next(iter(self._asking)))
-        made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    def _open_upstream(self, client: _Client) -> socket.socket:
+        """Open a socket to the client's published port; at the limit, evict the idlest client."""
+        if len(self._sessions) >= _MAX_UDP_CLIENTS:
+            self._close_session(next(iter(self._sessions)))
+        upstream = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         try:
-            made.connect((RELAY_ENTRY, relayed_port(client.place)))
+            upstream.connect((RELAY_ENTRY, relayed_port(client.local_address)))
         except OSError:
-            made.close()
+            upstream.close()
             raise
-        self._loop.add_reader(made, self._answer, client, made)
-        return made
+        self._loop.add_reader(upstream, self._forward_replies, client, upstream)
+        return upstream
 
-    def _answer(self, client: _Client, asking: socket.socket) -> None:
-        """Sent from the address at which the client arrived, as it expects."""
-        place = _PLACE.pack(client.place, 0)
-        notes = [(socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, place)]
-        with suppress(OSError):  # none is left, or the port is refused at the moment
-            for _ in range(_AT_ONCE):
-                self._arriving.sendmsg([asking.recv(_DATAGRAM_BYTES)], notes, 0, client.source)
+    def _forward_replies(self, client: _Client, upstream: socket.socket) -> None:
+        """Send waiting replies to the client, from the address that it sent to and expects."""
+        pktinfo = _PKTINFO.pack(client.local_address, 0)
+        ancillary = [(socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, pktinfo)]
+        with suppress(OSError):  # no reply is left, or the port is refused at the moment
+            for _ in range(_MAX_READS_PER_EVENT):
+                self._socket.sendmsg(
+                    [upstream.recv(_MAX_DATAGRAM_BYTES)], ancillary, 0, client.source
+                )
 
-    def _forget(self, client: _Client) -> None:
-        asking = self._asking.pop(client)
-        self._loop.remove_reader(asking.socket)
-        asking.socket.close()
+    def _close_session(self, client: _Client) -> None:
+        session = self._sessions.pop(client)
+        self._loop.remove_reader(session.socket)
+        session.socket.close()

@@ -27,8 +27,8 @@ class RelayLoop:
         self._bell = Bell()
         #: the newest wanted state, and ports that programs have on IPv4 addresses
         self._wanted: tuple[Published, Taken] | None = None
-        self._is_look_due = True
-        #: this swarmd has started a relay, which is of its version
+        self._is_full_check_due = True
+        #: whether this swarmd has started a relay, which then has the same version
         self._has_started = False
         self._rules = rules.RelayRules()
         self._writer = TableWriter(kernel)
@@ -48,10 +48,10 @@ class RelayLoop:
     def follow(self, ports: Published, taken: Taken, *, is_look: bool) -> None:
         """Set the state that the mesh has just written for IPv4; `is_look` requests a full check."""
         before, self._wanted = self._wanted, (ports, taken)
-        is_same = before and _concern(*before) == _concern(ports, taken)
+        is_same = before and _relay_inputs(*before) == _relay_inputs(ports, taken)
         if is_same and not is_look and not (self._problem or self._reservations.lacks_ports):
             return
-        self._is_look_due = self._is_look_due or is_look
+        self._is_full_check_due = self._is_full_check_due or is_look
         self._bell.ring()
 
     async def run(self) -> None:
@@ -60,15 +60,15 @@ class RelayLoop:
             while True:
                 await self._bell.wait()
                 if self._wanted is not None:
-                    await self._round(*self._wanted)
+                    await self._reconcile(*self._wanted)
         finally:
             self._reservations.release()
 
-    async def _round(self, ports: Published, taken: Taken) -> None:
-        """What fails is tried again with the next look."""
-        is_look, self._is_look_due = self._is_look_due, False
+    async def _reconcile(self, ports: Published, taken: Taken) -> None:
+        """Write the wanted state.  A failure becomes a warning, and the next check retries."""
+        is_full_check, self._is_full_check_due = self._is_full_check_due, False
         try:
-            await self._write(ports, taken, is_look=is_look)
+            await self._write(ports, taken, is_full_check=is_full_check)
         except OSError as error:
             if str(error) != self._problem:
                 log.warning(
@@ -79,7 +79,8 @@ class RelayLoop:
         else:
             self._problem = ""
 
-    async def _write(self, ports: Published, taken: Taken, *, is_look: bool) -> None:
+    async def _write(self, ports: Published, taken: Taken, *, is_full_check: bool) -> None:
+        """Set up relay, route and rules, or remove them if no port is published."""
         if not ports.ways:
             await self._reservations.take(ports)
             if self._is_up is not False:
@@ -88,10 +89,10 @@ class RelayLoop:
         if not self._kernel.has_ipv6():
             self._is_up = None
             return
-        if is_look or not self._is_up:
+        if is_full_check or not self._is_up:
             self._writer.forget()
             self._is_up = None
-            await self._start()
+            await self._ensure_relay()
             await self._kernel.ip([rules.WAY])
             await self._open_firewall(is_wanted=True)
         others = await self._reservations.take(ports, excluding=taken.everywhere)
@@ -113,8 +114,8 @@ class RelayLoop:
             await self._kernel.run(*rules.NO_WAY)
         self._is_up, self._has_started, self._rules = False, False, rules.RelayRules()
 
-    async def _start(self) -> None:
-        """The first of this swarmd takes the place of one that may be of another version."""
+    async def _ensure_relay(self) -> None:
+        """Start the relay unless ours runs; replace an inherited one, whose version may differ."""
         if self._has_started and await self._is_listening():
             return
         description = "Published ports of the swarm for IPv6 clients"
@@ -127,15 +128,17 @@ class RelayLoop:
         return any(user.address == "*" or ":" in user.address for user in users)
 
     async def _open_firewall(self, *, is_wanted: bool) -> None:
+        """Add or remove the ip6tables rules that admit clients to the relay."""
         try:
             listed = await self._kernel.output(*rules.LIST)
         except OSError as error:
-            # Without the program nobody has such rules.
+            # A host without ip6tables has no such rules.
             log.debug("could not read the ip6tables rules", extra={"reason": str(error)})
             return
         for command in rules.firewall_changes(listed, is_wanted=is_wanted):
             await self._kernel.output(*command)
 
 
-def _concern(ports: Published, taken: Taken) -> tuple[object, ...]:
+def _relay_inputs(ports: Published, taken: Taken) -> tuple[object, ...]:
+    """Return the parts of the state that the relay's rules depend on."""
     return taken, ports.is_served, ports.addresses

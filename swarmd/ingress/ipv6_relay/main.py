@@ -22,19 +22,19 @@ from swarmd.ingress.ipv6_relay.connections import Datagrams, Streams
 from swarmd.ingress.marks import RELAY_PORT
 from swarmd.linux.background import detach
 
-#: Of Linux's abstract ones: it is of a network namespace, and is gone with its process.
-_CONTROL = "\0swarmd-relay"
-_ROOT = 0
+#: An abstract Unix socket: it is local to the network namespace, and vanishes with its process.
+_CONTROL_SOCKET = "\0swarmd-relay"
+_ROOT_UID = 0
 _BACKLOG = 4096
 #: linux/in6.h
 _IPV6_FREEBIND = 78
-#: What a relay that runs may be told, and how long it may take to answer.
+#: The commands that a running relay accepts, and how long it may take to answer.
 _HAND_OVER, _END = b"h", b"e"
-_ANSWER_S = 10.0
-#: How long it waits for that word.
-_WORD_S = 1.0
-#: How often it looks for clients that are gone.
-_SWEEP_S = 5.0
+_REPLY_TIMEOUT_S = 10.0
+#: How long the relay waits for the command on a new control connection.
+_COMMAND_TIMEOUT_S = 1.0
+#: How often the relay drops idle clients.
+_SWEEP_INTERVAL_S = 5.0
 
 
 class Sockets(NamedTuple):
@@ -49,60 +49,60 @@ def end() -> None:
 
     Raises OSError.
     """
-    _ask(_END)
+    _send_command(_END)
 
 
 def start() -> None:
-    """Go into the background and take the place of the relay that runs, if any.  Raises OSError."""
-    sockets = _ask(_HAND_OVER) or _bound()
+    """Daemonize, and take over from the running relay if there is one.  Raises OSError."""
+    sockets = _send_command(_HAND_OVER) or _bind_sockets()
     control = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    control.bind(_CONTROL)
+    control.bind(_CONTROL_SOCKET)
     control.listen()
     detach()
     uvloop.run(_serve(sockets, control))
 
 
-def _bound() -> Sockets:
-    made = []
+def _bind_sockets() -> Sockets:
+    sockets = []
     for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
-        one = socket.socket(socket.AF_INET6, kind)
-        one.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        sock = socket.socket(socket.AF_INET6, kind)
+        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         if kind == socket.SOCK_STREAM:
-            one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         else:
-            one.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
-            # Answers leave from addresses that are no interface's.
-            one.setsockopt(socket.IPPROTO_IPV6, _IPV6_FREEBIND, 1)
-        one.bind(("::", RELAY_PORT))
-        made.append(one)
-    made[0].listen(_BACKLOG)
-    return Sockets(*made)
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
+            # Replies are sent from addresses that no interface has.
+            sock.setsockopt(socket.IPPROTO_IPV6, _IPV6_FREEBIND, 1)
+        sock.bind(("::", RELAY_PORT))
+        sockets.append(sock)
+    sockets[0].listen(_BACKLOG)
+    return Sockets(*sockets)
 
 
-def _ask(wish: bytes) -> Sockets | None:
-    """Tell the relay that runs; the sockets that it hands over."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as other:
-        other.settimeout(_ANSWER_S)
+def _send_command(command: bytes) -> Sockets | None:
+    """Send a command to the running relay, if any; return the sockets that it hands over."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as control:
+        control.settimeout(_REPLY_TIMEOUT_S)
         try:
-            other.connect(_CONTROL)
+            control.connect(_CONTROL_SOCKET)
         except ConnectionRefusedError:
             return None
-        if _user(other) != _ROOT:
-            raise PermissionError(f"a non-root program holds the socket @{_CONTROL[1:]}")
-        other.sendall(wish)
-        _, numbers, _, _ = socket.recv_fds(other, 1, 2)
-    # Without any it has just ended.
-    return Sockets(*(socket.socket(fileno=number) for number in numbers)) if numbers else None
+        if _peer_uid(control) != _ROOT_UID:
+            raise PermissionError(f"a non-root program holds the socket @{_CONTROL_SOCKET[1:]}")
+        control.sendall(command)
+        _, fds, _, _ = socket.recv_fds(control, 1, 2)
+    # A relay that sends no descriptors has just ended.
+    return Sockets(*(socket.socket(fileno=fd) for fd in fds)) if fds else None
 
 
-def _user(peer: socket.socket) -> int:
-    """Whose process is, or was when it began to listen, at the other end."""
-    of_peer = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-    return cast(int, struct.unpack("3i", of_peer)[1])
+def _peer_uid(peer: socket.socket) -> int:
+    """Return the user id of the socket's peer; of a listener, as of when it began to listen."""
+    credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
+    return cast(int, struct.unpack("3i", credentials)[1])
 
 
 async def _serve(sockets: Sockets, control: socket.socket) -> None:
-    """Until it is told to end, or another has taken over, and the last client is gone."""
+    """Relay clients until told to end or to hand over, and then until the last one is gone."""
     loop = asyncio.get_running_loop()
     control.setblocking(False)
     is_over = False
@@ -110,32 +110,32 @@ async def _serve(sockets: Sockets, control: socket.socket) -> None:
         streams = Streams(sockets.streams, group)
         datagrams = Datagrams(sockets.datagrams)
 
-        def listen_to_root() -> None:
+        def handle_command() -> None:
             nonlocal is_over
-            asker, _ = control.accept()
-            with asker, suppress(OSError):
-                asker.settimeout(_WORD_S)
-                if _user(asker) != _ROOT or not (wish := asker.recv(1)):
+            caller, _ = control.accept()
+            with caller, suppress(OSError):
+                caller.settimeout(_COMMAND_TIMEOUT_S)
+                if _peer_uid(caller) != _ROOT_UID or not (command := caller.recv(1)):
                     return
                 is_over = True
-                if wish == _HAND_OVER:
+                if command == _HAND_OVER:
                     loop.remove_reader(control)
-                    # Its name is free before the other asks for it.
+                    # Free the socket's name before the new relay binds it.
                     control.close()
-                    socket.send_fds(asker, [wish], [one.fileno() for one in sockets])
+                    socket.send_fds(caller, [command], [sock.fileno() for sock in sockets])
                     streams.stop()
                     datagrams.stop()
 
-        loop.add_reader(control, listen_to_root)
+        loop.add_reader(control, handle_command)
         while not is_over or streams.are_there or datagrams.are_there:
             was_replaced = control.fileno() < 0
-            await asyncio.sleep(_SWEEP_S)
+            await asyncio.sleep(_SWEEP_INTERVAL_S)
             datagrams.forget_silent()
             # Its successors have ended, so nobody can pass on the port that it still holds.
-            if was_replaced and not _is_any_listening():
+            if was_replaced and not _is_any_relay_listening():
                 datagrams.close()
 
 
-def _is_any_listening() -> bool:
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as other:
-        return other.connect_ex(_CONTROL) != errno.ECONNREFUSED
+def _is_any_relay_listening() -> bool:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as control:
+        return control.connect_ex(_CONTROL_SOCKET) != errno.ECONNREFUSED

@@ -17,17 +17,18 @@ from swarmd.model.networking.port_addresses import of_family
 IP6TABLES = ("ip6tables", "-w", "5")
 #: The command whose output is read here.
 LIST = (*IP6TABLES, "-S")
-#: Asks the administrator's rules for forwarded ports, as the engine has them, then accepts.
+#: Our chain: it applies the administrator's rules for forwarded ports, as the engine does, and then
+#: accepts.
 CHAIN = "SWARMD-RELAY"
-_USER = "DOCKER-USER"
-#: The host's own programs are asked for nothing, as with IPv4.
+_DOCKER_USER = "DOCKER-USER"
+#: The host's own programs bypass those rules, as with IPv4.
 _JUMP = f"-d {RELAY_NET} ! -i lo -j {CHAIN}"
 
 #: A line for `ip`: the relay's addresses are local to the host.
 WAY = f"route replace local {RELAY_NET} dev lo"
 NO_WAY = ("ip", "route", "del", "local", RELAY_NET, "dev", "lo")
 NO_TABLE = Table(f"ip6 {TABLE}")
-_RELAYED = ("tcp", "udp")
+_RELAYED_PROTOCOLS = ("tcp", "udp")
 
 
 class RelayRules:
@@ -38,41 +39,48 @@ class RelayRules:
 
     def __init__(self) -> None:
         self._ports, self._taken = NO_PORTS, NONE_TAKEN
-        self._elements = dict.fromkeys(_RELAYED, Members[str]())
+        self._elements = dict.fromkeys(_RELAYED_PROTOCOLS, Members[str]())
 
     def of(self, ports: Published, taken: Taken) -> Table:
         """The wanted table; empty if no port is published."""
         old, new = ports.changes(self._ports, taken, self._taken)
         self._ports, self._taken = ports, taken
         self._elements = {
-            protocol: known.edited(_to_relay(old, protocol), _to_relay(new, protocol))
+            protocol: known.edited(
+                _relay_map_elements(old, protocol), _relay_map_elements(new, protocol)
+            )
             for protocol, known in self._elements.items()
         }
         if not ports.ways:
             return NO_TABLE
         kind = "type inet_service : ipv6_addr"
         maps = (Set(f"relay_{p}", kind, elements) for p, elements in self._elements.items())
-        statements = [f"dnat to {p} dport map @relay_{p}:{RELAY_PORT}" for p in _RELAYED]
-        statements += _limited(ports, taken)
-        leading = entry_chains(statements, "ip6 daddr ::1", taken.inside)
-        # Only who was led there arrives at the relay.
+        statements = [f"dnat to {p} dport map @relay_{p}:{RELAY_PORT}" for p in _RELAYED_PROTOCOLS]
+        statements += _limited_port_statements(ports, taken)
+        entry = entry_chains(statements, "ip6 daddr ::1", taken.inside)
+        # Only redirected traffic may reach the relay.
         outside = f'iifname != "lo" ip6 daddr {RELAY_NET} drop'
         guard = Chain("guard_relay", (outside,), hook("filter", "prerouting", -300))
-        return NO_TABLE.having([guard, *unserved(ports.refused, IPV6), *maps, *leading])
+        return NO_TABLE.having([guard, *unserved(ports.refused, IPV6), *maps, *entry])
 
 
-def _to_relay(ways: Iterable[Way], protocol: str) -> Iterator[str]:
+def _relay_map_elements(ways: Iterable[Way], protocol: str) -> Iterator[str]:
+    """Yield `port : relay address` for this protocol's ports that are open on all addresses."""
     ports = (way.port for way in ways if way.port.protocol == protocol and not way.port.addresses)
     return (f"{port.published_port} : {relay_address(port.published_port)}" for port in ports)
 
 
-def _limited(ports: Published, taken: Taken) -> Iterator[str]:
+def _limited_port_statements(ports: Published, taken: Taken) -> Iterator[str]:
     """A statement for each served port that is limited to some IPv6 addresses."""
     for (protocol, number), addresses in sorted(ports.addresses.items()):
         is_served = ports.is_served[protocol, number] and (protocol, number) not in taken.everywhere
-        if is_served and protocol in _RELAYED and (own := of_family(addresses, is_ipv6=True)):
-            asked = f"{protocol} dport {number} ip6 daddr {{ {', '.join(own)} }}"
-            yield f"{asked} dnat to [{relay_address(number)}]:{RELAY_PORT}"
+        if (
+            is_served
+            and protocol in _RELAYED_PROTOCOLS
+            and (ipv6 := of_family(addresses, is_ipv6=True))
+        ):
+            match = f"{protocol} dport {number} ip6 daddr {{ {', '.join(ipv6)} }}"
+            yield f"{match} dnat to [{relay_address(number)}]:{RELAY_PORT}"
 
 
 def firewall_changes(listed: str, *, is_wanted: bool) -> list[tuple[str, ...]]:
@@ -80,24 +88,25 @@ def firewall_changes(listed: str, *, is_wanted: bool) -> list[tuple[str, ...]]:
 
     Other programs' rules stay.
     """
-    return [(*IP6TABLES, *line.split()) for line in _changes(listed.splitlines(), is_wanted)]
+    return [(*IP6TABLES, *line.split()) for line in _diff_commands(listed.splitlines(), is_wanted)]
 
 
-def _changes(listed: Collection[str], is_wanted: bool) -> Iterator[str]:
-    accept, ask_user = f"{CHAIN} -j ACCEPT", f"{CHAIN} -j {_USER}"
-    is_there, is_asked = f"-N {CHAIN}" in listed, f"-A INPUT {_JUMP}" in listed
+def _diff_commands(listed: Collection[str], is_wanted: bool) -> Iterator[str]:
+    """Yield the ip6tables arguments that add or remove our chain and the jump to it."""
+    accept, jump_to_user = f"{CHAIN} -j ACCEPT", f"{CHAIN} -j {_DOCKER_USER}"
+    has_chain, has_jump = f"-N {CHAIN}" in listed, f"-A INPUT {_JUMP}" in listed
     if not is_wanted:
-        if is_asked:
+        if has_jump:
             yield f"-D INPUT {_JUMP}"
-        if is_there:
+        if has_chain:
             yield f"-F {CHAIN}"
             yield f"-X {CHAIN}"
         return
-    if not is_there:
+    if not has_chain:
         yield f"-N {CHAIN}"
     if f"-A {accept}" not in listed:
         yield f"-A {accept}"
-    if f"-N {_USER}" in listed and f"-A {ask_user}" not in listed:
-        yield f"-I {ask_user}"
-    if not is_asked:
+    if f"-N {_DOCKER_USER}" in listed and f"-A {jump_to_user}" not in listed:
+        yield f"-I {jump_to_user}"
+    if not has_jump:
         yield f"-I INPUT {_JUMP}"

@@ -15,7 +15,7 @@ from swarmd.model.networking.dataplane import DataPlane, LocalTask, ServiceNetwo
 from swarmd.ports import Clock, Kernel, Seconds
 
 #: Readings are reused for this long per container, which bounds their share of the CPU.
-_REUSE_S: Seconds = 0.01
+_CACHE_S_PER_CONTAINER: Seconds = 0.01
 
 
 #: The match of a rule, and the name of its counter.
@@ -23,7 +23,7 @@ Count = tuple[str, str]
 
 
 def sent_to(vip: str, service_id: ServiceID, part: ServiceNetwork) -> Iterator[Count]:
-    """What a container counts of its traffic to a virtual address."""
+    """Yield the match and counter name for each count of a container's traffic to a VIP."""
     if part.is_counted:
         sent = f"{family_of(vip).keyword} daddr {vip}"
         yield f"{sent} ct status & confirmed == 0", COUNTER_PREFIX + service_id
@@ -34,25 +34,30 @@ def sent_to(vip: str, service_id: ServiceID, part: ServiceNetwork) -> Iterator[C
 def counting_sent(counts: Collection[Count]) -> list[Part]:
     """The chain and the counters for results of `sent_to`."""
     # After connection tracking, and before the address is translated.
-    return _counting("count_sent", hook("filter", "output", -150), sorted(counts))
+    return _counter_parts("count_sent", hook("filter", "output", -150), sorted(counts))
 
 
 def counting_received(plane: DataPlane, task: LocalTask) -> list[Part]:
     """The chain and the counter for what a task receives through its published ports and routes."""
     ingress = plane.ingress
     own = ipv4(task.addresses.get(ingress.id, ())) if ingress else []
-    if not (own and any(one.wakes for one in plane.services if one.id == task.service_id)):
+    if not (
+        own and any(service.wakes for service in plane.services if service.id == task.service_id)
+    ):
         return []
     # A connection may have been redirected to the main address.
     destination = "ct original ip daddr" if task.main_address else "ip daddr"
     match = f'iifname != "lo" {destination} {own[0]} ct direction original'
     counts = [(match, PACKETS_PREFIX + task.service_id)]
-    return _counting("count_received", hook("filter", "input", 1), counts)
+    return _counter_parts("count_received", hook("filter", "input", 1), counts)
 
 
-def _counting(chain: str, where: str, counts: Collection[Count]) -> list[Part]:
+def _counter_parts(chain: str, chain_hook: str, counts: Collection[Count]) -> list[Part]:
+    """Return a chain with a rule for each count, and the counters; nothing without counts."""
     rules = tuple(f'{match} counter name "{name}"' for match, name in counts)
-    return [Chain(chain, rules, where), *(Counter(name) for _, name in counts)] if counts else []
+    return (
+        [Chain(chain, rules, chain_hook), *(Counter(name) for _, name in counts)] if counts else []
+    )
 
 
 class ContainerCounts:
@@ -66,25 +71,27 @@ class ContainerCounts:
 
     async def connections(self) -> dict[ServiceID, int]:
         """The connections to each service's virtual addresses.  Raises OSError."""
-        return await self._read(COUNTER_PREFIX)
+        return await self._read_totals(COUNTER_PREFIX)
 
     async def packets(self) -> dict[ServiceID, int]:
         """The packets that clients sent to each service that may stop.  Raises OSError."""
-        return await self._read(PACKETS_PREFIX)
+        return await self._read_totals(PACKETS_PREFIX)
 
-    async def _read(self, prefix: str) -> dict[ServiceID, int]:
+    async def _read_totals(self, prefix: str) -> dict[ServiceID, int]:
+        """Return the totals of the counters with this prefix by service, refreshed if stale."""
         now = self._clock.monotonic
         if now() >= self._fresh_until:
             pids = self._pids()
-            self._add(await self._kernel.container_counters(TABLE, pids) if pids else {})
-            self._fresh_until = now() + _REUSE_S * len(pids)
+            self._accumulate(await self._kernel.container_counters(TABLE, pids) if pids else {})
+            self._fresh_until = now() + _CACHE_S_PER_CONTAINER * len(pids)
         return {
             ServiceID(name.removeprefix(prefix)): total
             for name, total in self._totals.items()
             if name.startswith(prefix)
         }
 
-    def _add(self, readings: Mapping[int, Mapping[str, int]]) -> None:
+    def _accumulate(self, readings: Mapping[int, Mapping[str, int]]) -> None:
+        """Add the growth of each container's counters since the last reading to the totals."""
         added: collections.Counter[str] = collections.Counter()
         for pid, counters in readings.items():
             for name, count in counters.items():
@@ -92,6 +99,6 @@ class ContainerCounts:
                 before = self._last.get(pid, {}).get(name, count)
                 added[name] += count - before if count >= before else count
         self._totals = collections.Counter(
-            {name: self._totals[name] + more for name, more in added.items()}
+            {name: self._totals[name] + delta for name, delta in added.items()}
         )
         self._last = readings

@@ -1,4 +1,4 @@
-"""What a container's network namespace has of swarmd's rules, and what a change of that needs."""
+"""Describes the rules installed in a container's network namespace, and how to update them."""
 
 import msgspec
 
@@ -9,7 +9,7 @@ from swarmd.linux.ruleset import changes
 
 
 class Written(msgspec.Struct, frozen=True):
-    """What is in a namespace."""
+    """The rules that are, or are to be, installed in one container's network namespace."""
 
     container_id: str
     pid: int
@@ -20,7 +20,7 @@ class Written(msgspec.Struct, frozen=True):
     is_stale: bool = False
 
     def leading(self, before: "Written | None", family: Family) -> str:
-        """The lines that update the table of `ingress.udp_flows`, if the namespace has `before`."""
+        """Return the nft lines that update the table of `ingress.udp_flows` from `before`."""
         ways = self.table.families[family].ways
         if not (self.zone and ways):
             return ""
@@ -30,11 +30,11 @@ class Written(msgspec.Struct, frozen=True):
         return moved_rules(known.ways, ways, self.zone, family, are_ports=False)
 
     def is_where(self, other: "Written") -> bool:
-        """Whether both are of one namespace."""
+        """Return whether both describe the same network namespace."""
         return (self.container_id, self.pid) == (other.container_id, other.pid)
 
     def strands_flows_of(self, before: "Written") -> bool:
-        """Whether UDP flows that `before` has led may now go to the wrong place."""
+        """Return whether UDP flows that began under `before` may now go to the wrong place."""
         return self.is_where(before) and (
             has_lost(before.table.ways, self.table.ways)
             or before.table.port_map != self.table.port_map

@@ -11,7 +11,7 @@ from swarmd.ports import Kernel
 
 log = logging.getLogger(__name__)
 
-_MISSING = (
+_NO_IPV6_NAT_MESSAGE = (
     "containers on this node cannot use virtual IPv6 addresses: nftables has no IPv6 NAT; "
     "install the kernel's netfilter modules for IPv6"
 )
@@ -23,7 +23,7 @@ class IPv6Nat:
 
     def __init__(self, kernel: Kernel, on_change: Callable[[], None] = lambda: None) -> None:
         self._kernel, self._on_change = kernel, on_change
-        #: empty = it can
+        #: why it cannot; empty if it can
         self.problem = ""
 
     @property
@@ -36,31 +36,34 @@ class IPv6Nat:
         if not self.problem:
             return plane
         services = tuple(
-            replace(one, networks=tuple(replace(p, has_ipv6_vip=False) for p in one.networks))
-            if any(part.has_ipv6_vip for part in one.networks)
-            else one
-            for one in plane.services
+            replace(
+                service, networks=tuple(replace(p, has_ipv6_vip=False) for p in service.networks)
+            )
+            if any(part.has_ipv6_vip for part in service.networks)
+            else service
+            for service in plane.services
         )
         return replace(plane, services=services)
 
     async def check(self) -> bool:
         """Ask the kernel, without changing its rules.  Returns whether `problem` changed."""
         try:
-            reason = await self._refusal(IPV6)
+            reason = await self._probe_error(IPV6)
             # If IPv4 fails too, the cause is another one.
-            if bool(reason) == bool(self.problem) or (reason and await self._refusal(IPV4)):
+            if bool(reason) == bool(self.problem) or (reason and await self._probe_error(IPV4)):
                 return False
         except TimeoutError:
             return False
         if reason:
             log.warning("this node cannot use virtual IPv6 addresses", extra={"reason": reason})
-        self.problem = _MISSING if reason else ""
+        self.problem = _NO_IPV6_NAT_MESSAGE if reason else ""
         self._on_change()
         return True
 
-    async def _refusal(self, family: Family) -> str:
+    async def _probe_error(self, family: Family) -> str:
+        """Dry-run NAT rules of this family; return nft's error, or "" if it accepts them."""
         try:
-            await self._kernel.feed(_probe(family), "nft", "--check", "-f", "-")
+            await self._kernel.feed(_probe_ruleset(family), "nft", "--check", "-f", "-")
         except TimeoutError:
             raise
         except OSError as error:
@@ -68,7 +71,7 @@ class IPv6Nat:
         return ""
 
 
-def _probe(family: Family) -> str:
+def _probe_ruleset(family: Family) -> str:
     """A table that needs the same modules of this family as a container's."""
     table = f"{family.keyword} swarmd_probe"
     return (

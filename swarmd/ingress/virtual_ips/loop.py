@@ -45,19 +45,19 @@ from swarmd.ports import Kernel, Seconds
 
 log = logging.getLogger(__name__)
 
-#: Pause after a table that could not be written; a container that ends at that moment is gone then.
+#: Retry delay after a failed write; a container that was ending is gone by then.
 AGAIN_S = 1.0
 #: Longest pause after a round.
 REST_S = 0.25
 #: Interval of checks for changes by other programs; longer if they are slow.
 PERIOD_S = 5.0
-_WHO = "virtual addresses"
+_COMPONENT = "virtual addresses"
 #: Additional backends are batched for this long.
 GATHER_S = 1.0
 
 
 #: The wanted tables of one container, or of several with the same kind of change.
-_Alike = dict[TaskID, Written]
+_Batch = dict[TaskID, Written]
 
 
 class VipLoop:
@@ -74,23 +74,23 @@ class VipLoop:
         self._kernel, self._pace = kernel, Pace(period_s)
         self._repairs = repairs or Repairs()
         self._ipv6_nat = ipv6_nat or IPv6Nat(kernel)
-        #: on the loop's clock: when tables are looked at again
-        self._look_at: Seconds = 0.0
+        #: when to check the tables for foreign changes next, on the loop's clock
+        self._check_at: Seconds = 0.0
         self._plane: DataPlane | None = None
         self._tasks: dict[TaskID, LocalTask] = {}
         self._written: dict[TaskID, Written] = {}
-        #: of the last plane
+        #: the rules of the last plane
         self._rules: ContainerRules | None = None
-        #: the last that was given
+        #: the conntrack zone that was assigned last
         self._zone = 0
         #: standalone containers that left all networks: they may run on
-        self._left: list[LocalTask] = []
+        self._detached: list[LocalTask] = []
         self._bell = Bell()
         self._settled = Settled()
-        #: on the loop's clock: when tables that can wait have waited; None = none waits
-        self._gathered_at: Seconds | None = None
+        #: when the deferred tables are due, on the loop's clock; None if there are none
+        self._deferred_until: Seconds | None = None
         #: notified whenever tables were written
-        self._news = Broadcast()
+        self._tables_written = Broadcast()
 
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane, which must exclude backends known to be dead."""
@@ -102,7 +102,7 @@ class VipLoop:
     def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
         """Set all running tasks of this node that have addresses in cluster networks."""
         before, self._tasks = self._tasks, {task.task_id: task for task in tasks}
-        self._left += [
+        self._detached += [
             task for i, task in before.items() if not task.service_id and i not in self._tasks
         ]
         self._bell.ring()
@@ -110,7 +110,9 @@ class VipLoop:
     def counting_pids(self) -> list[int]:
         """A process of each container whose table counts a service's traffic."""
         written = self._written.values()
-        return [one.pid for one in written if one.table.own.counters or one.table.shared.counts]
+        return [
+            state.pid for state in written if state.table.own.counters or state.table.shared.counts
+        ]
 
     async def settled(self) -> None:
         """Wait, without a timeout, until no container's rules point to a removed backend."""
@@ -119,7 +121,7 @@ class VipLoop:
     async def written(self, task_id: TaskID) -> None:
         """Wait, without a timeout, until the task's container runs and has its table."""
         while not self._is_written(task_id):
-            await self._news.wait()
+            await self._tables_written.wait()
 
     async def move_idle_flows(
         self, backends: Collection[str], networks: Collection[NetworkID]
@@ -138,11 +140,13 @@ class VipLoop:
     async def _move_idle_flows(
         self, task_id: TaskID, written: Written, backends: Collection[str]
     ) -> None:
-        own = [address for family in written.table.families for address in family.among(backends)]
+        addresses = [
+            address for family in written.table.families for address in family.among(backends)
+        ]
         try:
-            await move_idle_flows(self._kernel, own, written.zone, pid=written.pid)
+            await move_idle_flows(self._kernel, addresses, written.zone, pid=written.pid)
         except OSError as error:
-            # It has ended, as a rule.
+            # Usually the container has ended.
             log.debug(
                 "could not move UDP flows off stopped tasks",
                 extra={"task": task_id, "reason": str(error)},
@@ -156,24 +160,27 @@ class VipLoop:
             await self._bell.wait(pause_s)
             if self._plane is not None:
                 began = loop.time()
-                is_whole = await self._round(self._plane, began)
+                is_complete = await self._reconcile(self._plane, began)
                 self._repairs.ended(
-                    _WHO,
-                    self._ipv6_nat.problem if is_whole else f"not all containers have their {_WHO}",
+                    _COMPONENT,
+                    self._ipv6_nat.problem
+                    if is_complete
+                    else f"not all containers have their {_COMPONENT}",
                 )
-                if loop.time() >= self._look_at:
-                    await self._look()
+                if loop.time() >= self._check_at:
+                    await self._repair_tables()
                     now = loop.time()
-                    self._look_at = now + self._pace.pause_after(now - began)
-                pause_s = self._pause_s(loop.time()) if is_whole else AGAIN_S
+                    self._check_at = now + self._pace.pause_after(now - began)
+                pause_s = self._pause_s(loop.time()) if is_complete else AGAIN_S
                 await asyncio.sleep(min(loop.time() - began, REST_S))
 
     def _pause_s(self, now: Seconds) -> Seconds:
-        due_at = self._look_at if self._gathered_at is None else self._gathered_at
-        return max(0.0, min(due_at, self._look_at) - now)
+        """Return the time until the next check or deferred write."""
+        due_at = self._check_at if self._deferred_until is None else self._deferred_until
+        return max(0.0, min(due_at, self._check_at) - now)
 
-    async def _look(self) -> None:
-        """Tables in namespaces where somebody else has written are written again."""
+    async def _repair_tables(self) -> None:
+        """Rewrite the tables in namespaces where another program has changed rules."""
         if self._ipv6_nat.problem and await self._ipv6_nat.check():
             self._bell.ring()
         known = {written.pid: task_id for task_id, written in self._written.items()}
@@ -207,26 +214,26 @@ class VipLoop:
             and (written.container_id, written.pid) == (task.container_id, task.pid)
         )
 
-    async def _round(self, plane: DataPlane, now: Seconds) -> bool:
-        """Whether all tables are as they are to be, but for those that can wait."""
-        number = self._settled.begin()
+    async def _reconcile(self, plane: DataPlane, now: Seconds) -> bool:
+        """Write the tables that are due, and return whether all writes succeeded."""
+        generation = self._settled.begin()
         tasks = self._tasks
-        left, self._left = self._left, []
-        await self.clear(left)
+        detached, self._detached = self._detached, []
+        await self.clear(detached)
         if not {w.pid for w in self._written.values()} <= {task.pid for task in tasks.values()}:
             self._kernel.release_namespaces()
         self._written = {i: written for i, written in self._written.items() if i in tasks}
         self._zone = next_zone(self._zone, now)
         self._rules = ContainerRules(plane, self._rules)
-        missing = self._due(self._rules, now)
+        due = self._due_batches(self._rules, now)
         async with asyncio.TaskGroup() as group:
-            writes = [group.create_task(self._write_alike(alike)) for alike in missing]
+            writes = [group.create_task(self._write_batch(batch)) for batch in due]
         if writes:
-            self._news.notify()
+            self._tables_written.notify()
         results = [result for write in writes for result in write.result()]
-        has_ipv6 = (wanted.table.ipv6 for alike in missing for wanted in alike.values())
+        has_ipv6 = (wanted.table.ipv6 for batch in due for wanted in batch.values())
         if False not in results:
-            self._settled.end(number)
+            self._settled.end(generation)
         elif any(has_ipv6) and await self._ipv6_nat.check():
             self._bell.ring()
         return all(results)
@@ -237,37 +244,40 @@ class VipLoop:
             written = self._written.get(container.task_id)
             families = written.table.families if written else (IPV4,)
             try:
-                await self._kernel.nft("".join(map(_removal, families)), pid=container.pid)
+                await self._kernel.nft("".join(map(_removal_lines, families)), pid=container.pid)
             except OSError as error:
-                # As a rule it has ended.
+                # Usually the container has ended.
                 extra = {"container": container.container_id, "reason": str(error)}
                 log.debug("could not remove a container's nftables table", extra=extra)
 
-    def _due(self, rules: ContainerRules, now: Seconds) -> list[_Alike]:
-        """Tables that are to be written now."""
-        kinds: dict[tuple[int, ...] | TaskID, _Alike] = {}
+    def _due_batches(self, rules: ContainerRules, now: Seconds) -> list[_Batch]:
+        """Return the tables to write now, grouped by change; defer those that only add backends."""
+        batches: dict[tuple[int, ...] | TaskID, _Batch] = {}
         for task in self._tasks.values():
             before = self._written.get(task.task_id)
-            wanted = self._wanted(task, rules.of(task), before)
+            wanted = self._wanted_state(task, rules.of(task), before)
             kind = before and before.kind_of_change(wanted)
-            kinds.setdefault(kind or task.task_id, {})[task.task_id] = wanted
-        urgent: list[_Alike] = []
-        patient: list[_Alike] = []
-        for alike in kinds.values():
-            first, wanted = next(iter(alike.items()))
+            batches.setdefault(kind or task.task_id, {})[task.task_id] = wanted
+        urgent: list[_Batch] = []
+        deferrable: list[_Batch] = []
+        for batch in batches.values():
+            first, wanted = next(iter(batch.items()))
             before = self._written.get(first)
             if before == wanted:
-                self._written.update(alike)  # so that the next change finds the same objects
+                self._written.update(batch)  # so that the next change finds the same objects
             else:
-                (patient if before and before.can_wait_for(wanted) else urgent).append(alike)
-        if self._gathered_at is not None and now >= self._gathered_at:
-            self._gathered_at = None
-            return urgent + patient
-        if patient and self._gathered_at is None:
-            self._gathered_at = now + GATHER_S
+                (deferrable if before and before.can_wait_for(wanted) else urgent).append(batch)
+        if self._deferred_until is not None and now >= self._deferred_until:
+            self._deferred_until = None
+            return urgent + deferrable
+        if deferrable and self._deferred_until is None:
+            self._deferred_until = now + GATHER_S
         return urgent
 
-    def _wanted(self, task: LocalTask, table: ContainerTable, before: Written | None) -> Written:
+    def _wanted_state(
+        self, task: LocalTask, table: ContainerTable, before: Written | None
+    ) -> Written:
+        """Return a container's wanted state, with a new zone if its UDP flows must move."""
         if self._ipv6_nat.problem:
             table = msgspec.structs.replace(table, ipv6=None)
         wanted = Written(task.container_id, task.pid, table)
@@ -276,38 +286,38 @@ class VipLoop:
         zone = self._zone if wanted.strands_flows_of(before) else before.zone
         return msgspec.structs.replace(wanted, zone=zone)
 
-    async def _write_alike(self, alike: _Alike) -> list[bool | None]:
+    async def _write_batch(self, batch: _Batch) -> list[bool | None]:
         """Write these containers' tables, together if possible.  Returns results as `_write` does."""
-        first, wanted = next(iter(alike.items()))
-        before = {i: self._written[i] for i in alike if i in self._written}
+        first, wanted = next(iter(batch.items()))
+        before = {i: self._written[i] for i in batch if i in self._written}
         known = before.get(first)
         is_stranding = bool(known and not wanted.zone and wanted.strands_flows_of(known))
         counters: Mapping[int, Mapping[str, int]] = {}
         if known and known.kind_of_change(wanted) and (text := known.shared_change(wanted)):
-            counters = await self._write_shared(alike, text, TABLE if is_stranding else "")
-        rest = [(i, one) for i, one in alike.items() if one.pid not in counters]
+            counters = await self._write_shared(batch, text, TABLE if is_stranding else "")
+        rest = [(i, state) for i, state in batch.items() if state.pid not in counters]
         async with asyncio.TaskGroup() as group:
-            writes = {i: group.create_task(self._write(i, one)) for i, one in rest}
-        results = {i: writes[i].result() if i in writes else True for i in alike}
+            writes = {i: group.create_task(self._write(i, state)) for i, state in rest}
+        results = {i: writes[i].result() if i in writes else True for i in batch}
         stranded = {i: before[i] for i, is_done in results.items() if is_done and is_stranding}
-        return [*results.values(), *await self._lead_first_flows(stranded, counters)]
+        return [*results.values(), *await self._add_flow_tables(stranded, counters)]
 
     async def _write_shared(
-        self, alike: _Alike, text: str, table: str
+        self, batch: _Batch, text: str, table: str
     ) -> Mapping[int, Mapping[str, int]]:
-        """Run one transaction in all.  Returns the counters of `table` by pid, where it succeeded."""
+        """Run one transaction in each container; return `table`'s counters by successful pid."""
         try:
-            done = await self._kernel.nft_each(text, [one.pid for one in alike.values()], table)
+            done = await self._kernel.nft_each(text, [state.pid for state in batch.values()], table)
         except OSError as error:
             log.warning("could not write the containers' rules", extra={"reason": str(error)})
-            for task_id in alike:
+            for task_id in batch:
                 self._mark_stale(task_id)
             return {}
-        self._written.update((i, one) for i, one in alike.items() if one.pid in done)
+        self._written.update((i, state) for i, state in batch.items() if state.pid in done)
         return done
 
-    async def _lead_first_flows(
-        self, before: _Alike, counters: Mapping[int, Mapping[str, int]]
+    async def _add_flow_tables(
+        self, before: _Batch, counters: Mapping[int, Mapping[str, int]]
     ) -> list[bool | None]:
         """Add the table of `ingress.udp_flows` where a change has stranded a container's first UDP flows.
 
@@ -323,22 +333,23 @@ class VipLoop:
         return [
             await self._write(i, msgspec.structs.replace(written, zone=self._zone), before[i])
             for i, written in changed.items()
-            if written.pid in counters and _may_have_sent(counters[written.pid])
+            if written.pid in counters and _may_have_sent_udp(counters[written.pid])
         ]
 
     async def _write(
-        self, task_id: TaskID, wanted: Written, led_by: Written | None = None
+        self, task_id: TaskID, wanted: Written, flows_from: Written | None = None
     ) -> bool | None:
-        """None if the container is gone: nobody asks from there, so nothing waits for its table.
+        """Write one container's tables; return whether that succeeded, or None if it is gone.
 
-        `led_by` is the table that the container's flows began with, unless that is the current one.
+        A container that is gone sends nothing, so nothing waits for its table.  `flows_from` is the
+        table that the container's flows began with, unless that is the current one.
         """
         try:
             wanted = await self._transact(wanted, self._written.get(task_id))
             if wanted.table.is_led:
-                await self._kernel.run(*_let_out(wanted.pid))
+                await self._kernel.run(*_route_localnet_command(wanted.pid))
         except ProcessLookupError:
-            return None  # The engine has not told of it yet, or cannot.
+            return None  # The engine has not reported its end yet, or cannot.
         except OSError as error:
             log.warning(
                 "could not write a container's rules for virtual addresses",
@@ -347,16 +358,21 @@ class VipLoop:
             self._mark_stale(task_id)
             return False
         before, self._written[task_id] = self._written.get(task_id), wanted
-        await self._move_remapped(task_id, wanted, led_by or before)
+        await self._move_remapped(task_id, wanted, flows_from or before)
         return True
 
-    async def _move_remapped(self, task_id: TaskID, now: Written, before: Written | None) -> None:
+    async def _move_remapped(
+        self, task_id: TaskID, current: Written, before: Written | None
+    ) -> None:
+        """Move the container's UDP flows whose target port has changed; log a failure."""
         known = before.table.families if before else {}
         try:
-            for family, table in now.table.families.items():
+            for family, table in current.table.families.items():
                 old = known[family].port_map if family in known else {}
-                if now.zone and table.ways and old != table.port_map:
-                    await move_remapped(self._kernel, old, table.port_map, now.zone, pid=now.pid)
+                if current.zone and table.ways and old != table.port_map:
+                    await move_remapped(
+                        self._kernel, old, table.port_map, current.zone, pid=current.pid
+                    )
         except OSError as error:
             log.warning(
                 "could not move a container's UDP flows to a service's new port",
@@ -364,14 +380,14 @@ class VipLoop:
             )
 
     async def _transact(self, wanted: Written, before: Written | None) -> Written:
-        """Returns what was written: a table in an unknown state may need a zone as well."""
+        """Write the tables and return their state, with a zone added if a repair needed one."""
         known = before if before and before.is_where(wanted) else None
         written = [table.rules for table in known.table.families.values()] if known else []
         writer = TableWriter(self._kernel, pid=wanted.pid, written=written)
         if known and known.is_stale:
             writer.forget()
         tables = wanted.table.families
-        removed = _removal(IPV6) if known and known.table.ipv6 and IPV6 not in tables else ""
+        removed = _removal_lines(IPV6) if known and known.table.ipv6 and IPV6 not in tables else ""
 
         async def repair_flows() -> str:
             nonlocal wanted
@@ -385,13 +401,15 @@ class VipLoop:
             return text
 
         flows = "".join(wanted.leading(known, family) for family in tables)
-        await writer.write([one.rules for one in tables.values()], removed + flows, repair_flows)
+        await writer.write(
+            [table.rules for table in tables.values()], removed + flows, repair_flows
+        )
         return wanted
 
     async def _may_have_flows(self, wanted: Written) -> bool:
         """Whether a container whose table is in an unknown state may have UDP flows to VIPs."""
         counters = await self._kernel.container_counters(TABLE, [wanted.pid])
-        if _may_have_sent(counters.get(wanted.pid, {})):
+        if _may_have_sent_udp(counters.get(wanted.pid, {})):
             return True
         # Its flows may be older than the counter.
         for family in wanted.table.families:
@@ -405,22 +423,26 @@ class VipLoop:
             return ""
         # A kernel without IPv6 tables would refuse the deletion.
         listed = await list_table(self._kernel, no_table(IPV6).name, pid=wanted.pid)
-        return _removal(IPV6) if listed else ""
+        return _removal_lines(IPV6) if listed else ""
 
 
-def _may_have_sent(counters: Mapping[str, int]) -> bool:
-    """The counter is missing if an older swarmd wrote the table, or another program deleted it."""
+def _may_have_sent_udp(counters: Mapping[str, int]) -> bool:
+    """Return whether a container's counter of UDP flows is above zero, or missing.
+
+    It is missing if an older swarmd wrote the table, or another program deleted it.
+    """
     return counters.get(UDP_COUNTER) != 0
 
 
-def _removal(family: Family) -> str:
+def _removal_lines(family: Family) -> str:
+    """Return the nft lines that delete a container's tables of this family."""
     return removal(no_table(family).name) + no_leading(family)
 
 
-def _let_out(pid: int) -> tuple[str, ...]:
-    """The command that lets what asked on the loopback be led to another address.
+def _route_localnet_command(pid: int) -> tuple[str, ...]:
+    """Return the command that lets a container's loopback traffic be redirected elsewhere.
 
-    Never on the host itself, whose process may have the number by now.
+    It does nothing in the host's namespace, where another process may have reused the pid.
     """
     is_host = 'test "$(readlink /proc/self/ns/net)" = "$(readlink /proc/1/ns/net)"'
     setting = "/proc/sys/net/ipv4/conf/all/route_localnet"

@@ -36,22 +36,25 @@ from swarmd.model.networking.dataplane import DataPlane, LocalTask
 from swarmd.model.networking.dataplane_diff import changed_services, has_same_networks, narrowed
 
 #: The engine's resolver, as containers know it.
-_ENGINE_S = "127.0.0.11"
-#: Where a question's name begins: behind the heads of UDP and DNS, 8 and 12 bytes.
-_QUESTION_BIT = 8 * (8 + 12)
-#: What nftables compares at once.
+_ENGINE_RESOLVER = "127.0.0.11"
+#: Where a DNS query's name begins: after the UDP and DNS headers, of 8 and 12 bytes.
+_QNAME_OFFSET_BITS = 8 * (8 + 12)
+#: The most bytes that nftables compares in one match.
 _COMPARED_BYTES = 16
-#: Each is a rule.
-_MOST_NAMES = 1000
-#: In bytes.  Older kernels refuse the whole table if a comparison starts beyond a header's byte 255.
-_LONGEST_NAME = 238
+#: The limit of redirected DNS names, each of which needs a rule.
+_MAX_NAMES = 1000
+#: Older kernels refuse the whole table if a comparison starts beyond a header's byte 255.
+_MAX_NAME_BYTES = 238
 #: `ct` keeps connection tracking on while no service has a backend; without it the kernel skips NAT.
 #: For IPv4, the engine's own rules do that.
 _TO_VIPS6 = "ct state new ip6 daddr vmap @vips"
 
 
-def _counting_udp(family: Family) -> str:
-    """The rule that shows whether a container needs `ingress.udp_flows`; it precedes the choice of a backend."""
+def _udp_counter_rule(family: Family) -> str:
+    """Return the rule that counts UDP flows to VIPs, before a backend is chosen.
+
+    The count shows whether the container needs `ingress.udp_flows`.
+    """
     return f'meta l4proto udp {family.keyword} daddr @virtual counter name "{UDP_COUNTER}"'
 
 
@@ -59,7 +62,7 @@ class ContainerTable(msgspec.Struct, frozen=True):
     """The wanted rules of one container."""
 
     shared: Shared
-    #: what is not about VIPs
+    #: the container's own rules, which are not about VIPs
     own: Table
     #: DNS queries are redirected to swarmd, so the kernel must route the container's loopback
     is_led: bool = False
@@ -75,12 +78,12 @@ class ContainerTable(msgspec.Struct, frozen=True):
 
     @property
     def ways(self) -> Reachability:
-        """As `Shared.ways`."""
+        """The backends' addresses of each VIP that has any."""
         return self.shared.ways
 
     @property
     def port_map(self) -> PortMap:
-        """As `Shared.port_map`."""
+        """The backends' port for each (VIP, UDP port) where the two differ."""
         return self.shared.port_map
 
     @property
@@ -102,7 +105,7 @@ class ContainerTable(msgspec.Struct, frozen=True):
 _NO_PROXIES: tuple[DataPlane, Members[str]] = DataPlane(), Members()
 
 
-class _Own(msgspec.Struct, frozen=True):
+class _TaskRules(msgspec.Struct, frozen=True):
     """A container's rules that are not about VIPs."""
 
     task: LocalTask
@@ -114,7 +117,7 @@ class _Own(msgspec.Struct, frozen=True):
     proxies: Members[str] | None = None
 
 
-class _Changed(msgspec.Struct, frozen=True):
+class _PlaneDiff(msgspec.Struct, frozen=True):
     """Where the services of two planes differ."""
 
     networks: set[NetworkID]
@@ -133,18 +136,18 @@ class ContainerRules:
         self.plane = plane
         self.vips: dict[tuple[NetworkID, Family], Vips] = {}
         self.sharing: dict[tuple[frozenset[NetworkID], Family], Sharing] = {}
-        self.own: dict[TaskID, _Own] = {}
+        self.own: dict[TaskID, _TaskRules] = {}
         self._earlier_vips = before.vips if before else {}
-        self._earlier = before.sharing if before else {}
+        self._earlier_sharing = before.sharing if before else {}
         self._earlier_own = before.own if before else {}
-        self._changed = _changed(before.plane, plane) if before else None
+        self._diff = _diff_planes(before.plane, plane) if before else None
         #: the nodes' addresses in the ingress network, and of which plane; only routes need them
         self.proxies: tuple[DataPlane, Members[str]] = before.proxies if before else _NO_PROXIES
         self._dual_stack = frozenset(network.id for network in plane.networks if network.has_ipv6)
 
     def of(self, task: LocalTask) -> ContainerTable:
         """The wanted table of this task's container."""
-        own = self.own[task.task_id] = self._own(task)
+        own = self.own[task.task_id] = self._task_rules(task)
         ipv6 = None
         if dual_stack := self._dual_stack.intersection(task.addresses):
             shared = self._shared_by(dual_stack, IPV6)
@@ -157,87 +160,108 @@ class ContainerRules:
             is_dual_stack=bool(dual_stack),
         )
 
-    def _own(self, task: LocalTask) -> _Own:
-        known, changed = self._earlier_own.get(task.task_id), self._changed
+    def _task_rules(self, task: LocalTask) -> _TaskRules:
+        """Return a task's own rules, reusing the earlier object if they have not changed."""
+        known, diff = self._earlier_own.get(task.task_id), self._diff
         # The rules of a container with `resolver` have the names of backends.
-        is_stale = changed is None or task.service_id in changed.republished or task.resolver
-        if changed and task.main_address and task.service_id in changed.services:
+        is_stale = diff is None or task.service_id in diff.republished or task.resolver
+        if diff and task.main_address and task.service_id in diff.services:
             is_stale = True  # it may have become a backend
-        has_other_nodes = known and known.proxies is not None and known.proxies != self._proxies()
+        has_other_nodes = (
+            known and known.proxies is not None and known.proxies != self._proxy_addresses()
+        )
         if known and known.task == task and not (is_stale or has_other_nodes):
             return known
-        anew = _own_rules(self.plane, task, self._proxies() if _routed(self.plane, task) else None)
-        return known if known and known == anew else anew
+        rebuilt = _build_task_rules(
+            self.plane, task, self._proxy_addresses() if _routed_ports(self.plane, task) else None
+        )
+        return known if known and known == rebuilt else rebuilt
 
-    def _proxies(self) -> Members[str]:
+    def _proxy_addresses(self) -> Members[str]:
+        """Return the nodes' addresses in the ingress network, updated once per plane."""
         before, known = self.proxies
         if before is not self.plane:
             planes = narrowed(before, self.plane)
             known = (
-                known.edited((), _proxies(planes[1])) if planes else Members(_proxies(self.plane))
+                known.edited((), _node_addresses(planes[1]))
+                if planes
+                else Members(_node_addresses(self.plane))
             )
             self.proxies = self.plane, known
         return known
 
     def _shared_by(self, ids: frozenset[NetworkID], family: Family) -> Shared:
+        """Return the cached VIP rules for containers in exactly these networks."""
         key = ids, family
         if (sharing := self.sharing.get(key)) is None:
-            earlier = self._earlier.get(key) or no_sharing(family)
+            earlier = self._earlier_sharing.get(key) or no_sharing(family)
             networks = {i: self._vips_in(i, family).values for i in sorted(ids)}
             sharing = self.sharing[key] = earlier.following(networks, family)
         return sharing.shared
 
     def _vips_in(self, network_id: NetworkID, family: Family) -> Vips:
+        """Return the cached VIPs of one network, updated from the earlier plane's."""
         key = network_id, family
         if key not in self.vips:
             known = self._earlier_vips.get(key)
-            if known and self._changed and network_id not in self._changed.networks:
+            if known and self._diff and network_id not in self._diff.networks:
                 self.vips[key] = msgspec.structs.replace(known, plane=self.plane)
             else:
                 self.vips[key] = following(known or NO_VIPS, self.plane, *key)
         return self.vips[key]
 
 
-def _changed(old: DataPlane, new: DataPlane) -> _Changed | None:
-    """None if the networks themselves differ."""
+def _diff_planes(old: DataPlane, new: DataPlane) -> _PlaneDiff | None:
+    """Return how the services of two planes differ; None if their networks differ too."""
     if not has_same_networks(old, new):
         return None
-    gone, come = (one.services for one in changed_services(old, new))
+    removed, added = (plane.services for plane in changed_services(old, new))
     before, now = (
-        {(one.id, one.ports, one.routed_ports, one.wakes) for one in some} for some in (gone, come)
+        {(service.id, service.ports, service.routed_ports, service.wakes) for service in services}
+        for services in (removed, added)
     )
-    networks = {part.network_id for one in (*gone, *come) for part in one.networks}
-    return _Changed(
+    networks = {part.network_id for service in (*removed, *added) for part in service.networks}
+    return _PlaneDiff(
         networks,
         {service_id for service_id, *_ in before ^ now},
         {service_id for service_id, *_ in before | now},
     )
 
 
-def _own_rules(plane: DataPlane, task: LocalTask, proxies: Members[str] | None) -> _Own:
+def _build_task_rules(
+    plane: DataPlane, task: LocalTask, proxies: Members[str] | None
+) -> _TaskRules:
     ipv4 = (
-        *_closed_ingress(plane, task, IPV4),
+        *_ingress_guard(plane, task, IPV4),
         *([] if proxies is None else [Set("proxies", "type ipv4_addr", proxies)]),
-        *_asking(plane, task),
+        *_outbound_chains(plane, task),
         *counting_received(plane, task),
     )
-    guard = tuple(_closed_ingress(plane, task, IPV6))
-    ipv6 = *guard, _translating(_counting_udp(IPV6), _TO_VIPS6)
+    guard = tuple(_ingress_guard(plane, task, IPV6))
+    ipv6 = *guard, _output_nat_chain(_udp_counter_rule(IPV6), _TO_VIPS6)
     tables = no_table(IPV4).having(ipv4), no_table(IPV6).having(ipv6)
-    return _Own(task, *tables, bool(guard), proxies)
+    return _TaskRules(task, *tables, bool(guard), proxies)
 
 
-def _routed(plane: DataPlane, task: LocalTask) -> tuple[int, ...]:
-    return next((one.routed_ports for one in plane.services if one.id == task.service_id), ())
+def _routed_ports(plane: DataPlane, task: LocalTask) -> tuple[int, ...]:
+    return next(
+        (service.routed_ports for service in plane.services if service.id == task.service_id), ()
+    )
 
 
-def _proxies(plane: DataPlane) -> Iterable[str]:
+def _node_addresses(plane: DataPlane) -> Iterable[str]:
     """The nodes' addresses in the ingress network.  Their endpoints come before the tasks'."""
-    nodes = takewhile(lambda one: not one.task_id, plane.ingress.endpoints if plane.ingress else ())
+    nodes = takewhile(
+        lambda endpoint: not endpoint.task_id, plane.ingress.endpoints if plane.ingress else ()
+    )
     return IPV4.among(address for node in nodes for address in node.addresses)
 
 
-def _closed_ingress(plane: DataPlane, task: LocalTask, family: Family) -> Iterator[Chain | Set]:
+def _ingress_guard(plane: DataPlane, task: LocalTask, family: Family) -> Iterator[Chain | Set]:
+    """Yield the rules that close a task's ingress address except for published and routed ports.
+
+    They also redirect those ports if the task listens on another port or address.
+    """
     ingress = plane.ingress
     if ingress is None:
         return
@@ -250,14 +274,14 @@ def _closed_ingress(plane: DataPlane, task: LocalTask, family: Family) -> Iterat
         if service.id == task.service_id
         for port in service.ports
     ]
-    # The engine leads its own to the network of the default route, and that is this one.
+    # The engine forwards host-mode ports to the network of the default route, which is this one.
     ports += [f"{protocol} . {number}" for protocol, number in task.host_ports]
     moved = _find_moved_ports(plane, task) if family is IPV4 else {}
     ports += [f"{protocol} . {number}" for (protocol, _), number in moved.items()]
     to_us = f'{family.keyword} daddr {{ {", ".join(own)} }} ct state new iifname != "lo"'
     yield Set("published", "type inet_proto . inet_service", frozenset(ports))
     allowed = [f"{to_us} meta l4proto . th dport @published"]
-    if family is IPV4 and (routed := _routed(plane, task)):
+    if family is IPV4 and (routed := _routed_ports(plane, task)):
         allowed += (f"{to_us} ip saddr @proxies tcp dport {port}" for port in routed)
     rules = (f"{match} accept" for match in allowed)
     yield Chain("guard_ingress", (*rules, f"{to_us} drop"), hook("filter", "input", 0))
@@ -293,8 +317,11 @@ def _find_moved_ports(plane: DataPlane, task: LocalTask) -> dict[tuple[str, int]
     }
 
 
-def _loop_back(plane: DataPlane, task: LocalTask) -> Iterator[str]:
-    """While a task is no backend, its service's VIPs lead to itself: its check may use that name."""
+def _self_vip_rules(plane: DataPlane, task: LocalTask) -> Iterator[str]:
+    """Yield rules that send a task's own VIPs to itself while it is not a backend.
+
+    Its health check may use the service's name.
+    """
     services = plane.services if task.main_address else ()
     parts = next((service.networks for service in services if service.id == task.service_id), ())
     for part in parts:
@@ -305,63 +332,65 @@ def _loop_back(plane: DataPlane, task: LocalTask) -> Iterator[str]:
                 yield f"ip daddr {vip} dnat to {task.main_address}"
 
 
-def _translating(*rules: str) -> Chain:
+def _output_nat_chain(*rules: str) -> Chain:
     # Before the engine's rules at -100.
     return Chain("asking", rules, hook("nat", "output", -110))
 
 
-def _asking(plane: DataPlane, task: LocalTask) -> Iterator[Chain]:
-    """What the container's own connections meet."""
-    yield _translating(
-        _counting_udp(IPV4),
-        *_loop_back(plane, task),
+def _outbound_chains(plane: DataPlane, task: LocalTask) -> Iterator[Chain]:
+    """Yield the chains that translate a container's outgoing connections and DNS queries."""
+    yield _output_nat_chain(
+        _udp_counter_rule(IPV4),
+        *_self_vip_rules(plane, task),
         "ip daddr vmap @vips",
-        *_led_questions(plane, task),
+        *_dns_redirect_rules(plane, task),
     )
     if task.resolver:
         outside = 'iifname != "lo" ip daddr 127.0.0.0/8 drop'
         yield Chain("guard_loopback", (outside,), hook("filter", "prerouting", -300))
-        # The resolver knows who asks by the address in its own network.
-        hidden = f"ip daddr {task.resolver} udp dport 53 masquerade"
-        yield Chain("asked", (hidden,), hook("nat", "postrouting", 90))
+        # The resolver identifies a client by its address in the resolver's network.
+        masquerade = f"ip daddr {task.resolver} udp dport 53 masquerade"
+        yield Chain("asked", (masquerade,), hook("nat", "postrouting", 90))
 
 
-def _led_questions(plane: DataPlane, task: LocalTask) -> Iterator[str]:
-    """Questions for names of the swarm, of a container whose engine does not ask our resolver.
+def _dns_redirect_rules(plane: DataPlane, task: LocalTask) -> Iterator[str]:
+    """Yield rules that redirect queries for swarm names, if the engine bypasses our resolver.
 
-    Only those: the engine knows names of its own networks, and others must be answered while swarmd
-    is away.
+    Other queries stay with the engine: it knows the names in its own networks, and external names
+    must resolve while swarmd is down.
     """
     if not task.resolver:
         return
-    names = (n for n in _names(plane, task.addresses) if len(n.lower().encode()) <= _LONGEST_NAME)
-    for name in islice(dict.fromkeys(names), _MOST_NAMES):
-        question = f"ip daddr {_ENGINE_S} udp dport 53 {' '.join(_asks_for(name))}"
+    names = (
+        n for n in _dns_names(plane, task.addresses) if len(n.lower().encode()) <= _MAX_NAME_BYTES
+    )
+    for name in islice(dict.fromkeys(names), _MAX_NAMES):
+        question = f"ip daddr {_ENGINE_RESOLVER} udp dport 53 {' '.join(_qname_matches(name))}"
         yield f"{question} dnat to {task.resolver}"
 
 
-def _asks_for(name: str) -> Iterator[str]:
-    """What the name looks like in a question (RFC 1035, §3.1), compared piece by piece."""
+def _qname_matches(name: str) -> Iterator[str]:
+    """Yield payload matches for the name in a DNS query (RFC 1035, §3.1), piece by piece."""
     labels = name.lower().encode().split(b".")
     question = b"".join(bytes([min(len(label), 255)]) + label for label in labels) + b"\0"
     for start in range(0, len(question), _COMPARED_BYTES):
         piece = question[start : start + _COMPARED_BYTES]
-        yield f"@th,{_QUESTION_BIT + 8 * start},{8 * len(piece)} 0x{piece.hex()}"
+        yield f"@th,{_QNAME_OFFSET_BITS + 8 * start},{8 * len(piece)} 0x{piece.hex()}"
 
 
-def _names(plane: DataPlane, networks: Collection[NetworkID]) -> Iterator[str]:
-    """Of services first, then of single containers."""
-    titles = {n.id: n.name for n in plane.networks if n.id in networks and not n.is_ingress}
+def _dns_names(plane: DataPlane, networks: Collection[NetworkID]) -> Iterator[str]:
+    """Yield the DNS names in these networks: of services first, then of single containers."""
+    network_names = {n.id: n.name for n in plane.networks if n.id in networks and not n.is_ingress}
     parts = [
-        (service, part, titles[part.network_id])
+        (service, part, network_names[part.network_id])
         for service in plane.services
         for part in service.networks
-        if part.network_id in titles
+        if part.network_id in network_names
     ]
-    for service, part, title in parts:
+    for service, part, network in parts:
         for name in (service.name, *part.aliases):
-            yield from (name, f"{name}.{title}", f"tasks.{name}", f"tasks.{name}.{title}")
-    for _, part, title in parts:
+            yield from (name, f"{name}.{network}", f"tasks.{name}", f"tasks.{name}.{network}")
+    for _, part, network in parts:
         for backend in part.backends:
             for name in backend.names:
-                yield from (name, f"{name}.{title}")
+                yield from (name, f"{name}.{network}")

@@ -23,12 +23,12 @@ _Source = tuple[ServiceNetwork, tuple[Count, ...]]
 
 
 def no_table(family: Family) -> Table:
-    """A container's table of this family, empty."""
+    """Return an empty container table of this family."""
     return Table(f"{family.keyword} {TABLE}")
 
 
 class Way(msgspec.Struct, frozen=True):
-    """Where a VIP leads."""
+    """A VIP's backends, and the rules that balance over them."""
 
     targets: Targets
     #: its chain, and the map of its slots
@@ -38,10 +38,10 @@ class Way(msgspec.Struct, frozen=True):
 
 
 class Shared(msgspec.Struct, frozen=True):
-    """What tables of containers in the same networks have in common."""
+    """The rules that all containers in the same networks share."""
 
     rules: Table
-    #: VIP that leads somewhere → the addresses that it leads to
+    #: VIP → the addresses of its backends, if it has any
     ways: Reachability = {}
     port_map: PortMap = {}
     vips: Members[str] = Members()
@@ -49,10 +49,13 @@ class Shared(msgspec.Struct, frozen=True):
     counts: Members[Count] = Members()
 
     def changed(self, gone: Mapping[str, Way], come: Mapping[str, Way], family: Family) -> "Shared":
-        """The same with other ways of some VIPs."""
-        vips, jumps = self.vips.edited(gone, come), self.jumps.edited(_jumps(gone), _jumps(come))
-        counts = self.counts.edited(_counts(gone), _counts(come))
-        old, new = list(_parts(gone)), list(_parts(come))
+        """Return the rules with the VIPs in `gone` removed, and those in `come` added."""
+        vips, jumps = (
+            self.vips.edited(gone, come),
+            self.jumps.edited(_verdict_elements(gone), _verdict_elements(come)),
+        )
+        counts = self.counts.edited(_all_counts(gone), _all_counts(come))
+        old, new = list(_all_parts(gone)), list(_all_parts(come))
         # Older kernels cannot match on the keys of a map, so they are in a set too.
         kind = f"type {family.name}_addr"
         new += Set("vips", f"{kind} : verdict", jumps), Set("virtual", kind, vips)
@@ -63,7 +66,7 @@ class Shared(msgspec.Struct, frozen=True):
         return Shared(
             self.rules.having(new, instead_of=old),
             edited(self.ways, gone, served),
-            edited(self.port_map, _port_map(gone), _port_map(come)),
+            edited(self.port_map, _merged_port_map(gone), _merged_port_map(come)),
             vips,
             jumps,
             counts,
@@ -76,8 +79,8 @@ NO_VIPS: Vips = Derived()
 
 
 def following(vips: Vips, plane: DataPlane, network_id: NetworkID, family: Family) -> Vips:
-    """The same for a later plane.  Raises ValueError if that has an invalid address."""
-    return vips.following(plane, partial(_sources, network_id, family), _way)
+    """Return a network's VIPs updated to `plane`.  Raises ValueError for an invalid address."""
+    return vips.following(plane, partial(_vip_sources, network_id, family), _build_way)
 
 
 class Sharing(msgspec.Struct, frozen=True):
@@ -89,15 +92,15 @@ class Sharing(msgspec.Struct, frozen=True):
     def following(
         self, networks: Mapping[NetworkID, Mapping[str, Way]], family: Family
     ) -> "Sharing":
-        """The rules for the same networks with other VIPs.  Their subnets must not overlap."""
-        gone: dict[str, Way] = {}
-        come: dict[str, Way] = {}
-        for network_id, now in networks.items():
+        """Return the rules updated to these VIPs of the same networks, which must not overlap."""
+        removed: dict[str, Way] = {}
+        added: dict[str, Way] = {}
+        for network_id, current in networks.items():
             before = self.networks.get(network_id, {})
-            vips = changed_keys(before, now)
-            gone.update((vip, before[vip]) for vip in vips if vip in before)
-            come.update((vip, now[vip]) for vip in vips if vip in now)
-        shared = self.shared.changed(gone, come, family) if gone or come else self.shared
+            vips = changed_keys(before, current)
+            removed.update((vip, before[vip]) for vip in vips if vip in before)
+            added.update((vip, current[vip]) for vip in vips if vip in current)
+        shared = self.shared.changed(removed, added, family) if removed or added else self.shared
         return Sharing(shared, networks)
 
 
@@ -109,10 +112,11 @@ def no_sharing(family: Family) -> Sharing:
     return Sharing(Shared(no_table(family).having(parts)).changed({}, {}, family))
 
 
-def _sources(
+def _vip_sources(
     network_id: NetworkID, family: Family, plane: DataPlane
 ) -> Iterator[tuple[str, _Source]]:
-    network = next((one for one in plane.networks if one.id == network_id), None)
+    """Yield each VIP in a network with the inputs that its rules are built from."""
+    network = next((network for network in plane.networks if network.id == network_id), None)
     if network is None:
         return
     for service in plane.services:
@@ -123,7 +127,8 @@ def _sources(
                 yield vip, (part, tuple(counts))
 
 
-def _way(vip: str, source: _Source, before: Way | None) -> Way:
+def _build_way(vip: str, source: _Source, before: Way | None) -> Way:
+    """Build a VIP's chain.  Without backends it refuses, or drops if the service can wake."""
     (part, counts), name = source, _chain_name(vip)
     targets = (before.targets if before else NO_TARGETS).following(part.backends, family_of(vip))
     if targets.addresses:
@@ -132,7 +137,9 @@ def _way(vip: str, source: _Source, before: Way | None) -> Way:
         )
     else:
         chain = Chain(name, ("drop" if part.wakes else f"meta mark set {REFUSED:#x}",))
-    port_map = {(vip, port): to for protocol, port, to in part.port_map if protocol == "udp"}
+    port_map = {
+        (vip, port): target for protocol, port, target in part.port_map if protocol == "udp"
+    }
     return Way(targets, (chain, *targets.slots.maps(name)), port_map, counts)
 
 
@@ -140,17 +147,17 @@ def _chain_name(vip: str) -> str:
     return "vip_" + vip.replace(".", "_").replace(":", "_")
 
 
-def _jumps(vips: Iterable[str]) -> Iterator[str]:
+def _verdict_elements(vips: Iterable[str]) -> Iterator[str]:
     return (f"{vip} : goto {_chain_name(vip)}" for vip in vips)
 
 
-def _parts(ways: Mapping[str, Way]) -> Iterator[Part]:
+def _all_parts(ways: Mapping[str, Way]) -> Iterator[Part]:
     return (part for way in ways.values() for part in way.parts)
 
 
-def _counts(ways: Mapping[str, Way]) -> Iterator[Count]:
+def _all_counts(ways: Mapping[str, Way]) -> Iterator[Count]:
     return (count for way in ways.values() for count in way.counts)
 
 
-def _port_map(ways: Mapping[str, Way]) -> PortMap:
+def _merged_port_map(ways: Mapping[str, Way]) -> PortMap:
     return {key: target for way in ways.values() for key, target in way.port_map.items()}

@@ -13,7 +13,7 @@ from swarmd.ingress import relay, six
 from swarmd.ingress.marks import RELAY_ENTRY, RELAY_PORT, relay_address
 
 def start():
-    code = "from swarmd.ingress import relay; relay._SWEEP_S = 0.1; relay.start()"
+    code = "from swarmd.ingress import relay; relay._SWEEP_INTERVAL_S = 0.1; relay.start()"
     return subprocess.run([sys.executable, "-c", code], stderr=subprocess.DEVNULL).returncode == 0
 
 def until(holds):
@@ -36,7 +36,7 @@ time.sleep(0.5)  # the first relay must keep its port through several sweeps
 server.sendto(b"late answer", asker)
 assert client.recv(99) == b"late answer"
 relay.end()
-until(lambda: not relay._is_any_listening())
+until(lambda: not relay._is_any_relay_listening())
 until(start)
 """
 

@@ -47,7 +47,7 @@ def a_port_that_leads_to_one_task(patch: pytest.MonkeyPatch) -> None:
     "ports are limited to",
 )
 def a_loopback_port_that_is_open(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(rules, "_limit", lambda _port: ())
+    patch.setattr(rules, "_address_filter", lambda _port: ())
 
 
 @breaks(

@@ -86,12 +86,12 @@ def after(wanted: DataPlane, listed: str) -> Table:
         (["-i swb4096 -s 192.0.2.1 -j DROP"], ["-i swb4096 -s 192.0.2.1 -j DROP", JUMP]),
     ],
 )
-def test_an_administrators_rules_are_asked_first(before: list[str], wanted: list[str]) -> None:
+def test_an_administrators_rules_come_first(before: list[str], wanted: list[str]) -> None:
     rules = "\n".join(f"-A DOCKER-USER {rule}" for rule in before)
     assert after(plane(), f"{ENGINE}\n{rules}").chains["DOCKER-USER"] == wanted
 
 
-def test_the_rules_of_the_first_versions_make_room() -> None:
+def test_legacy_rules_are_removed() -> None:
     table = after(plane(), f"{ENGINE}\n{OLD}\n-A DOCKER-USER -i eth0 -j DROP")
     assert table.chains["DOCKER-USER"] == ["-i eth0 -j DROP", JUMP]
 
@@ -113,7 +113,7 @@ def test_the_rules_of_the_first_versions_make_room() -> None:
         (["-i eth0 -j DROP"], ["-j DOCKER-USER", JUMP, "-i eth0 -j DROP"]),
     ],
 )
-def test_what_the_mesh_forwards_passes_the_engine(before: list[str], wanted: list[str]) -> None:
+def test_mesh_traffic_passes_the_engines_firewall(before: list[str], wanted: list[str]) -> None:
     rules = "\n".join(f"-A FORWARD {rule}" for rule in before)
     assert after(plane(), f"-N DOCKER-USER\n{rules}").chains["FORWARD"] == wanted
 
@@ -145,7 +145,7 @@ def test_another_ingress_network_has_its_own_rules() -> None:
 
 
 @pytest.mark.parametrize("rules", [OURS, OLD, ""])
-def test_leaving_takes_our_rules_alone_out_of_the_firewall(rules: str) -> None:
+def test_leaving_removes_only_our_firewall_rules(rules: str) -> None:
     others = "-A DOCKER-USER -m connmark --mark 0x1/0x1 -j ACCEPT\n-A INPUT -i lo -j ACCEPT"
     before = Table(f"{ENGINE}\n{others}")
     assert after(DataPlane(), f"{ENGINE}\n{rules}\n{others}").chains == before.chains
@@ -167,7 +167,7 @@ def test_leaving_takes_our_rules_alone_out_of_the_firewall(rules: str) -> None:
         ("", "", True),
     ],
 )
-def test_what_others_do_is_looked_at_where_our_rules_are(
+def test_only_changes_in_chains_with_our_rules_are_relevant(
     table: str, chain: str, verdict: bool
 ) -> None:
     assert firewall.is_ours(table, chain) is verdict
@@ -211,7 +211,7 @@ def test_the_engine_still_filters_internal_networks() -> None:
     assert "swb4097" not in after(wanted, f"{ENGINE}\n-N DOCKER").listed()
 
 
-async def test_following_the_engine_is_no_repair_but_a_flush_is() -> None:
+async def test_reordering_after_the_engine_is_not_reported_as_a_repair_but_a_flush_is() -> None:
     table = after(plane(), ENGINE)
 
     async def output(*argv: str) -> str:

@@ -166,7 +166,7 @@ async def until(recorder: Recorder, holds: Callable[[], bool]) -> None:
         await recorder.changed.wait()
 
 
-async def test_ways_are_there_before_the_rules_that_lead_to_them() -> None:
+async def test_routes_are_added_before_the_rules_that_need_them() -> None:
     recorder = Recorder()
     mesh = MeshLoop(kernel(recorder))
     async with asyncio.timeout(5), beside(mesh.run()):
@@ -178,7 +178,7 @@ async def test_ways_are_there_before_the_rules_that_lead_to_them() -> None:
     assert JUMP in recorder.done
 
 
-async def test_without_the_bridge_the_rules_stand_and_the_ways_wait_for_it() -> None:
+async def test_without_the_bridge_rules_are_written_and_routes_wait() -> None:
     """The overlay makes the bridge at the same time, and tells the mesh to look again."""
     recorder = Recorder()
     recorder.has_bridge = False
@@ -207,7 +207,7 @@ async def test_a_service_that_publishes_nothing_leaves_the_mesh_alone() -> None:
     assert recorder.done.count("nft") == 1
 
 
-async def test_a_change_costs_what_it_changes() -> None:
+async def test_a_change_writes_only_the_difference() -> None:
     """After a whole round, what is there is known: one transaction takes a backend away."""
     recorder = Recorder()
     mesh = MeshLoop(kernel(recorder))
@@ -227,7 +227,7 @@ async def test_a_change_costs_what_it_changes() -> None:
     assert JUMP in again
 
 
-async def test_a_task_elsewhere_that_comes_or_goes_moves_the_ways_too() -> None:
+async def test_adding_or_removing_a_remote_task_updates_the_routes() -> None:
     recorder = Recorder()
     mesh = MeshLoop(kernel(recorder))
     known = plane()
@@ -250,7 +250,7 @@ async def test_a_task_elsewhere_that_comes_or_goes_moves_the_ways_too() -> None:
 
 
 @in_virtual_time
-async def test_changes_without_end_do_not_put_off_the_whole_look() -> None:
+async def test_continuous_changes_do_not_postpone_the_full_check() -> None:
     recorder = Recorder()
     mesh = MeshLoop(kernel(recorder), period_s=0.05)
     async with asyncio.timeout(5), beside(mesh.run()):
@@ -264,7 +264,7 @@ async def test_changes_without_end_do_not_put_off_the_whole_look() -> None:
             await mesh.settled()
 
 
-async def test_published_ports_are_kept_from_other_programs_while_they_are_published() -> None:
+async def test_ports_are_reserved_while_they_are_published() -> None:
     recorder = Recorder()
     mesh = MeshLoop(kernel(recorder))
     async with asyncio.timeout(5), beside(mesh.run()):
@@ -283,7 +283,7 @@ async def test_published_ports_are_kept_from_other_programs_while_they_are_publi
     assert recorder.held == set()
 
 
-async def test_the_resolvers_port_is_kept_from_nobody() -> None:
+async def test_the_resolvers_port_is_never_reserved() -> None:
     """Held on all addresses, it would be taken from the resolver when the daemon is restarted."""
     recorder = Recorder()
     mesh = MeshLoop(kernel(recorder))
@@ -297,7 +297,7 @@ async def test_the_resolvers_port_is_kept_from_nobody() -> None:
 
 
 @pytest.mark.slow
-async def test_a_port_that_a_program_has_is_left_to_it_and_that_is_said_once(
+async def test_a_port_in_use_by_another_program_is_skipped_and_logged_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """Somebody publishes 22, 2377 or what nginx already serves on one of the nodes."""
@@ -325,7 +325,7 @@ async def test_a_port_that_a_program_has_is_left_to_it_and_that_is_said_once(
 
 
 @in_virtual_time
-async def test_a_firewall_that_cannot_be_read_is_said_once(
+async def test_an_unreadable_firewall_is_logged_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """The mesh does what it can without."""
@@ -386,7 +386,7 @@ async def test_a_table_is_written_once_and_again_only_if_it_changed() -> None:
     assert [pid for pid, _ in recorder.written] == [8, 9, 8, 9]
 
 
-async def test_datagrams_of_a_container_to_a_backend_that_left_are_led_on() -> None:
+async def test_a_containers_udp_flows_move_off_a_removed_backend() -> None:
     """Statsd behind a VIP: one socket for the life of a program, which may be silent at the moment."""
     recorder = Recorder()
     recorder.datagrams = (
@@ -438,7 +438,7 @@ async def test_a_plain_container_that_left_its_networks_runs_on_without_a_table(
     )
 
 
-async def test_a_container_that_ends_meanwhile_keeps_no_other_from_its_table(
+async def test_a_container_that_exits_does_not_block_the_tables_of_others(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """Nor is it worth a word."""
@@ -471,7 +471,7 @@ async def test_nobody_waits_for_the_table_of_a_container_that_is_gone(
     assert [pid for pid, _ in recorder.written] == [9]
 
 
-async def test_a_table_that_is_refused_is_said(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_rejected_table_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     """A kernel without NAT in namespaces, a container that took its rights away."""
     recorder = Recorder()
     recorder.refusing = {8}

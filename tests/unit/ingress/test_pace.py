@@ -107,7 +107,7 @@ BOTH = plane(3)
     ids=["one more", "the first", "one less", "another", "one more, then one less"],
 )
 @in_virtual_time
-async def test_only_a_backend_more_is_waited_with(
+async def test_only_additional_backends_are_deferred(
     planes: Sequence[DataPlane], is_late: bool
 ) -> None:
     """A VIP that leads somewhere does without it for a moment; nothing leads to what has left."""
@@ -137,7 +137,7 @@ def _with_backends(count: int) -> DataPlane:
 
 
 @in_virtual_time
-async def test_backends_that_come_one_by_one_are_gathered() -> None:
+async def test_backends_that_are_added_one_by_one_are_batched() -> None:
     kernel = Recorder()
     loop = VipLoop(cast("Kernel", kernel))
     planes = [_with_backends(1 + index) for index in range(CHANGES)]

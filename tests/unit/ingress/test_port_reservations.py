@@ -62,7 +62,9 @@ async def test_a_program_keeps_its_port_where_it_gets_clients(addresses, is_ipv6
         ("::1", "0.0.0.0", False),
     ],
 )
-async def test_a_port_with_an_address_meets_only_the_programs_there(limit, address, is_kept):
+async def test_a_port_limited_to_an_address_conflicts_only_with_programs_there(
+    limit, address, is_kept
+):
     whole = plane()
     services = tuple(
         replace(one, ports=tuple(replace(port, addresses=(limit,)) for port in one.ports))

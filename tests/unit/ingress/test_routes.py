@@ -15,7 +15,7 @@ RULES = [RoutingRule(0, 0, 0, 255), RoutingRule(520, 0x5D000000, 0xFF000000, 520
 NOBODY = "neigh replace 169.254.186.1 lladdr 02:42:00:00:00:fe dev swb4096 nud permanent"
 
 
-def test_a_task_elsewhere_is_reached_through_its_node() -> None:
+def test_a_remote_task_is_routed_through_its_node() -> None:
     work = route_work(plane(), own_routes([], []))
     assert work.before == (
         "route replace 10.0.0.102 via 10.0.0.2 dev swb4096 proto 93",
@@ -28,19 +28,19 @@ def test_a_task_elsewhere_is_reached_through_its_node() -> None:
     )
 
 
-def test_what_was_carried_out_is_what_is_wanted() -> None:
+def test_installed_routes_read_back_as_the_wanted_ones() -> None:
     assert wanted_routes(plane()) == own_routes(ROUTES, RULES)
     assert wanted_routes(DataPlane()) == own_routes([], [])
     work = route_work(plane(), wanted_routes(plane()))
     assert (work.before, work.after) == ((), ())
 
 
-def test_what_is_there_is_left_alone() -> None:
+def test_existing_routes_are_left_alone() -> None:
     work = route_work(plane(), own_routes(ROUTES, RULES))
     assert (work.before, work.after) == ((), ())
 
 
-def test_a_way_goes_after_the_rules_that_led_there() -> None:
+def test_a_route_is_deleted_after_the_rules_that_used_it() -> None:
     gone = [*ROUTES, Route("10.0.0.103", "swb4096", "10.0.0.3", protocol=93)]
     work = route_work(plane(), own_routes(gone, RULES))
     assert work.after == ("route del 10.0.0.103 proto 93",)
@@ -53,13 +53,13 @@ def test_a_task_that_moved_to_another_node_is_rerouted_without_a_gap() -> None:
     assert work.after == ()
 
 
-def test_routes_of_others_stay_whatever_their_protocol() -> None:
+def test_foreign_routes_stay_whatever_their_protocol() -> None:
     """Its number is nobody's by agreement alone; a router's table must not be emptied by it."""
     theirs = [*ROUTES, Route("10.50.0.0/16", "eth0", "192.0.2.9", protocol=93)]
     assert route_work(plane(), own_routes(theirs, RULES)).after == ()
 
 
-def test_leaving_takes_every_route_of_ours_and_the_rule() -> None:
+def test_leaving_removes_all_our_routes_and_the_routing_rule() -> None:
     work = route_work(DataPlane(), own_routes(ROUTES, RULES))
     assert work.before == ()
     assert nobody_lines(DataPlane()) == Nobody()
@@ -70,7 +70,7 @@ def test_leaving_takes_every_route_of_ours_and_the_rule() -> None:
     )
 
 
-def test_a_rule_of_somebody_else_with_our_preference_is_not_ours() -> None:
+def test_a_foreign_rule_with_our_preference_is_not_ours() -> None:
     foreign = [RoutingRule(520, 1, 0xFFFFFFFF, 100)]
     assert not own_routes([], foreign).has_rule
 
@@ -80,6 +80,6 @@ def test_ports_of_containers_become_hairpins_and_the_tunnel_does_not() -> None:
     assert ports == BridgePorts(has_tunnel=True, lines=("link set dev veth1 hairpin on",))
 
 
-def test_a_bridge_without_its_tunnel_is_not_finished() -> None:
+def test_a_bridge_without_its_vxlan_port_is_not_ready() -> None:
     """The engine has made it, and the overlay is about to go on."""
     assert not read_ports(plane().networks[0], {"veth1": False}).has_tunnel

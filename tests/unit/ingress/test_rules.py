@@ -68,7 +68,7 @@ def test_a_backend_that_leaves_changes_the_chain_of_its_port_and_nothing_else() 
     ]
 
 
-def test_a_published_port_leads_to_every_backend_and_to_one_of_them_at_least() -> None:
+def test_a_published_port_balances_over_all_backends_and_has_a_fallback() -> None:
     """The constant last rule catches what a map misses while another transaction commits."""
     text = host_rules(plane())
     assert lines(text, "tcp_8080", "dnat") == [
@@ -97,13 +97,13 @@ def test_ports_of_mode_host_are_open_beside_those_of_the_mesh() -> None:
     assert lines(text, "add element", "published { tcp . 80, tcp . 81 }")
 
 
-def test_a_port_that_a_program_has_is_left_to_it() -> None:
+def test_a_port_in_use_by_another_program_is_not_translated() -> None:
     text = host_rules(plane(), Taken(everywhere=frozenset({("tcp", 8080)})))
     assert "8080" not in text
     assert "udp . 8080" not in text
 
 
-def test_a_port_that_a_program_has_on_the_loopback_is_left_to_it_there_alone() -> None:
+def test_a_port_in_use_on_loopback_is_skipped_only_there() -> None:
     """As systemd-resolved has port 53 on Ubuntu, where people publish a DNS server."""
     text = host_rules(plane(), Taken(inside=frozenset({("tcp", 8080)})))
     assert "tcp . 8080 : goto tcp_8080" in text
@@ -114,7 +114,7 @@ def test_a_port_that_a_program_has_on_the_loopback_is_left_to_it_there_alone() -
     assert len(lines(text, "add rule ip swarmd arriving ")) == 1
 
 
-def test_the_nodes_resolver_is_asked_whatever_is_published() -> None:
+def test_dns_queries_reach_the_resolver_even_if_port_53_is_published() -> None:
     """A service that publishes port 53 would take every container's names away."""
     text = host_rules(plane())
     (question,) = lines(text, "add rule ip swarmd questions ")
@@ -127,7 +127,7 @@ def test_the_nodes_resolver_is_asked_whatever_is_published() -> None:
     ]  # questions come before published ports
 
 
-def test_clients_beside_the_nodes_are_kept_though_a_network_was_given_their_subnet() -> None:
+def test_a_network_that_overlaps_the_nodes_subnet_does_not_snat_its_clients() -> None:
     """It is refused on every node; its subnet stays that of the machines around."""
     known = plane()
     wrong = msgspec.structs.replace(
@@ -172,7 +172,7 @@ def test_backends_of_a_dead_node_get_no_connections_and_its_bridge_stays_known()
     assert "02:42:0a:00:00:02 : 0x5d000002" in text
 
 
-def test_the_way_back_of_a_connection_follows_from_the_entry_nodes_address() -> None:
+def test_the_return_path_follows_from_the_entry_nodes_address() -> None:
     """A node that joins or leaves must not change the mark of a connection that is open."""
     first = lines(host_rules(plane()), "element ip swarmd nodes")[0]
     fewer = msgspec.structs.replace(plane(), nodes=plane().nodes[:2])
@@ -182,7 +182,7 @@ def test_the_way_back_of_a_connection_follows_from_the_entry_nodes_address() -> 
     )
 
 
-def test_sources_that_are_hidden_overlap_nowhere() -> None:
+def test_snat_source_ranges_never_overlap() -> None:
     """The kernel refuses a set of intervals that overlap: two nodes behind one address."""
     nodes = tuple(
         msgspec.structs.replace(node, addresses=(f"10.0.1.{index}", "198.51.100.7"))
@@ -194,7 +194,7 @@ def test_sources_that_are_hidden_overlap_nowhere() -> None:
     assert f"hosts {{ {hosts} }}" in text
 
 
-def test_every_address_of_a_node_is_hidden() -> None:
+def test_every_address_of_a_node_gets_snat() -> None:
     """Else a host's request to another node's public address never reaches its own tasks."""
     first, *rest = plane().nodes
     first = msgspec.structs.replace(first, other_addresses=("10.0.1.9", "203.0.113.5"))
@@ -229,7 +229,7 @@ def test_no_two_base_chains_share_a_hook_and_priority() -> None:
     assert len(hooks) == len(set(hooks))
 
 
-def test_networks_open_neither_the_hosts_loopback_nor_themselves_to_who_was_not_led_there() -> None:
+def test_guards_protect_the_hosts_loopback_and_block_unpublished_traffic() -> None:
     """Nor do hosts tell containers of shorter ways: they would believe it, and miss translations."""
     text = host_rules(plane())
     assert lines(text, "add rule", "guard_loopback")[:1] == [
@@ -260,14 +260,14 @@ def test_networks_open_neither_the_hosts_loopback_nor_themselves_to_who_was_not_
         assert lines(text, "add chain", f"guard_{guard}", f"hook {hook} ")
 
 
-def test_a_node_that_asks_itself_is_hidden_behind_its_ingress_address() -> None:
+def test_a_nodes_own_connections_get_snat_to_its_ingress_address() -> None:
     """Tasks elsewhere would answer 127.0.0.1 to themselves."""
     text = host_rules(plane())
     own = 'ct status dnat oifname "swb4096" fib saddr type local snat to 10.0.0.1'
     assert f"add rule ip swarmd hide {own}" in text.splitlines()
 
 
-def test_the_mark_of_an_answer_ends_at_the_last_step() -> None:
+def test_the_bridge_output_chain_clears_the_mark_of_a_reply() -> None:
     """VXLAN's outer packet would be routed by it as well, to the neighbour that does not exist."""
     (step,) = lines(host_rules(plane()), "add rule bridge swarmd back", "mark")
     assert 'meta mark and 0xff000000 == 0x5d000000 oifname "swx4096"' in step
@@ -323,7 +323,7 @@ def test_a_table_that_opens_another_port_does_more_than_add_a_backend() -> None:
     assert not after.only_adds_to(before)
 
 
-def test_a_backend_that_another_vip_leads_to_is_not_one_more() -> None:
+def test_moving_a_backend_between_vips_is_not_a_mere_addition() -> None:
     """Its address was given again, to a task of another service."""
     (service,) = plane().services
     change = msgspec.structs.replace
@@ -343,7 +343,7 @@ def test_a_backend_that_another_vip_leads_to_is_not_one_more() -> None:
     assert not before.only_adds_to(after)
 
 
-def test_a_published_task_takes_its_target_ports_and_nothing_else_from_the_mesh() -> None:
+def test_a_published_task_accepts_only_its_target_ports_from_the_mesh() -> None:
     text = container_rules(plane(), WEB)
     assert lines(text, "add element", "published { tcp . 80 }")
     assert lines(text, "guard_ingress", "drop") == [
@@ -356,7 +356,7 @@ def test_the_same_plane_gives_the_same_text() -> None:
     assert container_rules(plane(), WEB) == container_rules(plane(), WEB)
 
 
-def test_questions_for_names_of_the_swarm_are_led_to_our_resolver_and_no_others() -> None:
+def test_only_queries_for_swarm_names_are_redirected_to_our_resolver() -> None:
     """Of a container that was connected later: its engine asks others, and knows names of its own."""
     led = msgspec.structs.replace(CLIENT, resolver="10.0.1.3")
     text = container_rules(plane(3), led)
@@ -382,7 +382,7 @@ def test_no_alias_makes_the_kernel_refuse_another_containers_table(length: int) 
     assert ("61" * 16 in text) == (length == 238)
 
 
-def test_no_rule_stands_behind_one_that_takes_every_packet() -> None:
+def test_no_rule_follows_an_unconditional_verdict() -> None:
     """`goto` does not come back: the questions of containers connected later were lost behind one."""
     led = msgspec.structs.replace(CLIENT, resolver="10.0.1.3")
     for text in (

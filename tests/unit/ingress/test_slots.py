@@ -57,7 +57,7 @@ def test_a_large_service_grows_and_is_updated_with_few_new_rules():
     assert len(rules) < 25
 
 
-def test_an_address_stays_while_one_of_two_backends_that_have_it_does():
+def test_a_shared_address_stays_until_its_last_backend_is_removed():
     many = backends_at([f"10.0.0.{n}" for n in range(20)])
     twin = replace(many[0], task_id="twin")
     targets = NO_TARGETS
@@ -136,7 +136,7 @@ async def test_only_the_container_that_sent_udp_gets_its_flows_moved():
     assert [pid for pid in PIDS if "swarmd_flows" in recorder.tables[pid]] == [8]
 
 
-def test_rules_that_could_not_be_built_are_not_taken_for_built_the_next_time():
+def test_a_failed_build_of_rules_is_not_cached():
     rules, broken = HostTables(), with_replicas(BASE, [*range(10, 20), 256])
     rules.of(ALL)
     for _ in range(2):

@@ -32,7 +32,7 @@ def test_only_ports_that_are_published_by_udp_count() -> None:
     assert published_ways(with_udp()) == {"8053": {"10.0.0.101", "10.0.0.102"}}
 
 
-def test_a_backend_more_leads_nobody_on() -> None:
+def test_adding_a_backend_moves_no_flow() -> None:
     all_, one = published_ways(with_udp()), published_ways(without_tasks(with_udp(), {WEB_2}))
     assert has_lost(all_, one)
     assert has_lost(all_, {})
@@ -100,7 +100,7 @@ class OneHasSpoken:
         self.taken += text.splitlines()
 
 
-async def test_a_socket_that_spoke_meanwhile_keeps_no_other_from_its_zone() -> None:
+async def test_a_flow_that_moved_meanwhile_does_not_block_the_others() -> None:
     spoken = OneHasSpoken()
     await move_idle_flows(cast("Kernel", spoken), ["10.0.0.102"], 8)
     element = "element ip swarmd_flows zones { 10.9.0.9 ."

@@ -16,7 +16,7 @@ MANY = b"x" * 3_000_000
 LONGEST_S = 60.0
 
 
-def test_the_address_at_which_a_client_arrives_says_which_port_it_asked_for() -> None:
+def test_the_relay_address_encodes_the_published_port() -> None:
     assert relay_address(8080) == "fd73:7761:7236::1f90"
     assert [relayed_port(relay_address(port)) for port in (1, 65535)] == [1, 65535]
     assert relayed_port("::1") == 0
@@ -42,7 +42,7 @@ class Far(asyncio.Transport):
         self.told.append("resume")
 
 
-def test_what_a_server_says_before_its_client_is_there_is_kept() -> None:
+def test_server_data_is_buffered_until_the_client_side_is_connected() -> None:
     """A busy machine reads the greeting of a mail server first."""
     with socket.socket() as own:
         first, second = connections._Side(own, set()), connections._Side(own, set())
@@ -83,7 +83,7 @@ async def connected() -> AsyncIterator[tuple[socket.socket, connections.Streams]
         streams.stop()
 
 
-async def test_both_may_say_all_and_listen_on(
+async def test_a_half_closed_connection_still_carries_the_reply(
     server: socket.socket, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Whoever ends its part first, as a client does that sends a file and waits for the word."""
@@ -110,7 +110,7 @@ async def test_both_may_say_all_and_listen_on(
         assert [r.getMessage() for r in caplog.records if r.levelname != "DEBUG"] == []
 
 
-async def test_a_connection_that_breaks_does_not_look_ended(server: socket.socket) -> None:
+async def test_a_reset_is_not_relayed_as_a_clean_close(server: socket.socket) -> None:
     """Half of an answer would be taken for the whole."""
     with server:
         async with connected() as (client, _):
@@ -119,7 +119,7 @@ async def test_a_connection_that_breaks_does_not_look_ended(server: socket.socke
                 connection, _ = server.accept()
                 connection.sendall(b"half")
                 assert connection.recv(99)
-                connections._break(connection)
+                connections._reset_on_close(connection)
                 connection.close()
 
             def ask() -> bytes:
@@ -139,7 +139,7 @@ async def test_a_client_is_refused_when_nobody_listens(server: socket.socket) ->
             await asyncio.to_thread(client.recv, 99)
 
 
-async def test_answers_to_datagrams_come_from_where_they_were_asked(
+async def test_udp_replies_come_from_the_address_that_the_client_sent_to(
     server: socket.socket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     arriving = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
@@ -164,7 +164,7 @@ async def test_answers_to_datagrams_come_from_where_they_were_asked(
             assert len(sources) == 1, "a client keeps its socket, and so its backend"
         datagrams.forget_silent()
         assert datagrams.are_there
-        monkeypatch.setattr(connections, "_SILENT_S", -1.0)
+        monkeypatch.setattr(connections, "_UDP_IDLE_TIMEOUT_S", -1.0)
         datagrams.forget_silent()
         assert not datagrams.are_there
         datagrams.stop()

@@ -24,7 +24,7 @@ def six_rules(wanted, taken):
     return changes(None, HostTables().ipv6(wanted, taken))
 
 
-def test_clients_are_led_to_the_relay_whatever_becomes_of_tasks() -> None:
+def test_the_redirect_to_the_relay_does_not_depend_on_tasks() -> None:
     """A change of backends changes nothing here."""
     text = six_rules(plane(), NONE)
     assert lines(text, "add element") == [
@@ -34,7 +34,7 @@ def test_clients_are_led_to_the_relay_whatever_becomes_of_tasks() -> None:
     assert six_rules(without_tasks(plane(), {WEB_1}), NONE) == text
 
 
-def test_nobody_reaches_the_relay_who_was_not_led_there() -> None:
+def test_only_redirected_traffic_reaches_the_relay() -> None:
     """Else it would lead from outside to whatever listens on the host."""
     (guard,) = lines(six_rules(plane(), NONE), "add rule", "guard_relay")
     assert guard.endswith('iifname != "lo" ip6 daddr fd73:7761:7236::/112 drop')
@@ -53,7 +53,7 @@ def test_a_port_without_backends_is_refused_by_the_host() -> None:
     assert len(lines(text, "add rule ip6", refused)) == 2
 
 
-def test_a_port_that_a_program_has_is_left_to_it() -> None:
+def test_a_port_in_use_by_another_program_is_not_redirected() -> None:
     """On all addresses, or on ::1 alone."""
     assert not lines(six_rules(plane(), Taken(everywhere=WEB)), "add element")
     text = six_rules(plane(), Taken(inside=WEB))
@@ -62,7 +62,7 @@ def test_a_port_that_a_program_has_is_left_to_it() -> None:
     assert second.endswith("map @relay_tcp:7954")
 
 
-def test_the_firewall_asks_the_administrators_rules_before_it_accepts() -> None:
+def test_the_firewall_applies_the_administrators_rules_before_it_accepts() -> None:
     def commands(listed: str, *, is_wanted: bool = True) -> list[str]:
         return [" ".join(c[3:]) for c in firewall_changes(listed, is_wanted=is_wanted)]
 
@@ -123,9 +123,7 @@ async def told(loop: RelayLoop, wanted: DataPlane, *, is_look: bool = False) -> 
         await asyncio.sleep(0)
 
 
-async def test_the_relay_is_there_before_clients_are_led_to_it_and_ends_with_the_last_port() -> (
-    None
-):
+async def test_the_relay_starts_before_the_redirect_and_stops_with_the_last_port() -> None:
     recorder = SixRecorder()
     loop = RelayLoop(kernel(recorder))
     async with asyncio.timeout(5), beside(loop.run()):
@@ -144,7 +142,7 @@ async def test_the_relay_is_there_before_clients_are_led_to_it_and_ends_with_the
         assert recorder.held == set()
 
 
-async def test_a_relay_that_died_is_started_again_and_one_that_runs_is_left() -> None:
+async def test_a_dead_relay_is_restarted_and_a_running_one_is_kept() -> None:
     """The first look of a swarmd starts one all the same: an older version may have run."""
     recorder = SixRecorder()
     recorder.is_relayed = True
@@ -171,7 +169,7 @@ async def test_a_host_without_ipv6_has_no_relay_until_it_is_switched_on() -> Non
         assert "relay" in recorder.done
 
 
-async def test_why_ipv6_is_not_answered_is_said_where_users_look(
+async def test_a_relay_failure_appears_in_the_warnings(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     recorder = SixRecorder()

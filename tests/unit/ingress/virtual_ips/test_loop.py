@@ -75,7 +75,7 @@ async def test_a_backend_that_leaves_is_taken_out_of_one_chain() -> None:
     ]
 
 
-async def test_after_any_changes_the_table_is_as_one_that_was_written_at_once() -> None:
+async def test_incremental_updates_give_the_same_table_as_a_full_write() -> None:
     recorder = Recorder()
     texts = await written(recorder, ONE, without_tasks(BOTH, {WEB_2, "web1"}), ONE)
     whole, state = Recorder(), ""
@@ -88,7 +88,7 @@ async def test_after_any_changes_the_table_is_as_one_that_was_written_at_once() 
     )
 
 
-async def test_where_a_chain_is_not_there_any_more_everything_is_written() -> None:
+async def test_a_missing_chain_causes_a_full_rewrite() -> None:
     recorder = Picky()
     recorder.is_picky = True
     first, second = await written(recorder, BOTH, ONE)
