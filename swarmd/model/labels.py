@@ -7,6 +7,8 @@ SERVICE_ID_LABEL = "com.docker.swarm.service.id"
 TASK_ID_LABEL = "com.docker.swarm.task.id"
 SERVICE_NAME_LABEL = "com.docker.swarm.service.name"
 TASK_NAME_LABEL = "com.docker.swarm.task.name"
+#: A spec reads this setting itself, and the table of settings depends on specs.
+ONE_SHOT_LABEL = "swarmd.one-shot"
 #: In JSON, the labels of routes, probes and canaries begin so.  Older managers would ignore them.
 TRAFFIC_LABELS = (b'"swarmd.route', b'"swarmd.ready"', b'"swarmd.live"', b'"swarmd.canary')
 

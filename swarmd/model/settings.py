@@ -9,6 +9,7 @@ from typing import Any
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model import features, project, rollout, routes
+from swarmd.model.labels import ONE_SHOT_LABEL
 from swarmd.model.setting_types import (
     COMMA_LIST,
     COMMAND,
@@ -67,7 +68,7 @@ RESTART_MAX_DELAY = _row(
     'Double the delay with each crash in a row, up to this ("5m")',
     level=features.ATTEMPTS_LEVEL,
 )
-ONE_SHOT = _row("swarmd.one-shot", YES_NO, "Tasks do their work and exit; an update waits for that")
+ONE_SHOT = _row(ONE_SHOT_LABEL, YES_NO, "Tasks do their work and exit; an update waits for that")
 ONE_OFF = _row(
     "swarmd.one-off",
     YES_NO,

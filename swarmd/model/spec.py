@@ -9,6 +9,7 @@ from enum import StrEnum
 from typing import assert_never
 
 from swarmd.model.base import NO_LABELS, Labels, Record
+from swarmd.model.labels import ONE_SHOT_LABEL
 from swarmd.model.mode import Global as Global  # noqa: PLC0414  re-exported
 from swarmd.model.mode import GlobalJob as GlobalJob  # noqa: PLC0414  re-exported
 from swarmd.model.mode import ModeKind as ModeKind  # noqa: PLC0414  re-exported
@@ -16,7 +17,6 @@ from swarmd.model.mode import Replicated as Replicated  # noqa: PLC0414  re-expo
 from swarmd.model.mode import ReplicatedJob as ReplicatedJob  # noqa: PLC0414  re-exported
 from swarmd.model.mode import ServiceMode as ServiceMode  # noqa: PLC0414  re-exported
 from swarmd.model.network import NetworkSpec
-from swarmd.model.settings import ONE_SHOT
 
 SECOND = 1_000_000_000
 
@@ -443,7 +443,7 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
         """Whether the tasks do their work and exit: those of a job, or of a one-shot service."""
         if self.mode.kind.is_job:
             return True
-        return self.labels.get(ONE_SHOT) == "yes" and not self.restarts_after_success
+        return self.labels.get(ONE_SHOT_LABEL) == "yes" and not self.restarts_after_success
 
     @property
     def uses_vip(self) -> bool:

@@ -2,6 +2,7 @@
 
 import ast
 import re
+from graphlib import TopologicalSorter
 
 from tests.house.tree import PRODUCT, ROOT, files, imports, name_of, parsed
 
@@ -44,6 +45,17 @@ def test_no_module_is_dead() -> None:
         and file.name != "__init__.py"
     ]
     assert dead == []
+
+
+def test_imports_form_no_cycle() -> None:
+    """Imports inside functions and for type checking count too; a module's own packages do not."""
+    graph = {
+        name_of(file): {
+            name for name in imports(file) if not f"{name_of(file)}.".startswith(f"{name}.")
+        }
+        for file in files()
+    }
+    TopologicalSorter(graph).prepare()  # its CycleError names the modules
 
 
 def test_nothing_unfinished_is_left() -> None:

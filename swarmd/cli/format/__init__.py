@@ -2,6 +2,7 @@
 
 tables                   tables, natural order, ages and sizes
 listing rows template    lists, with `--format` and `-q`
+cells                    the types of their rows and cells
 tasks                    the list that all `ps` commands share
 objects                  what all `inspect` commands share
 go_types go_values       what their templates see: the API's JSON as Go's types

@@ -7,11 +7,10 @@ does the rest, as docker's `--format` and `-q` ask for it.
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 
+from swarmd.cli.format.cells import LabelsCell as LabelsCell  # noqa: PLC0414  re-exported
+from swarmd.cli.format.cells import Row as Row  # noqa: PLC0414  re-exported
 from swarmd.cli.format.tables import json_text
 from swarmd.errors import InvalidArgumentError
-
-#: Column name → value: text, or a truth for `Self`.
-Row = Mapping[str, str | bool]
 
 _ESCAPES = {r"\t": "\t", r"\n": "\n"}
 
@@ -49,19 +48,6 @@ def listed(
     from swarmd.cli.format.rows import rendered  # noqa: PLC0415
 
     return rendered(rows, headings, source, is_table=format_.startswith("table"))
-
-
-class LabelsCell(str):
-    """Labels in a row, `a=1,b=2`; a template may ask for one: `{{.Label "a"}}`."""
-
-    __slots__ = ("by_name",)
-    by_name: Mapping[str, str]
-
-    def __new__(cls, labels: Mapping[str, str]) -> "LabelsCell":
-        """All of them, sorted."""
-        cell = super().__new__(cls, ",".join(f"{key}={labels[key]}" for key in sorted(labels)))
-        cell.by_name = labels
-        return cell
 
 
 def parsed_filters(given: Sequence[str]) -> dict[str, list[str]]:

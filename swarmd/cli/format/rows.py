@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 
-from swarmd.cli.format.listing import LabelsCell, Row
+from swarmd.cli.format.cells import LabelsCell, Row
 from swarmd.cli.format.tables import table
 from swarmd.cli.format.template import parse
 from swarmd.lib.gotemplate.values import Function, Struct
