@@ -18,6 +18,8 @@ _UNITS_NS = {
     "m": 60_000_000_000,
     "h": 3_600_000_000_000,
 }
+#: Matches every text that `nanoseconds` accepts.
+DURATION_PATTERN = f"[-+]?(0|([0-9.]+({'|'.join(_UNITS_NS)}))+)"
 _SECOND_NS = _UNITS_NS["s"]
 _MAX_INT64 = 2**63 - 1
 _DURATION_PART = re.compile(r"([0-9]*)(?:\.([0-9]*))?([^0-9.]*)")

@@ -23,6 +23,7 @@ The other packages share these types.
     traefik/           reads the labels of Traefik
     dependencies       what a service waits for
     container_options  devices, privileges, sharing and probes, stored in container labels
+    container_settings their rows in the table of settings
     grants             which of those a node allows
     schedule           cron schedules of jobs
     autoscale          the autoscaling policy of a service

@@ -11,11 +11,13 @@ import re
 import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from swarmd.defaults import STOP_GRACE
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds, split_command
+from swarmd.model.container_settings import NAME_PATTERN, SETTINGS, require_match
 
 if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
     from swarmd.model.spec import ServiceSpec
@@ -48,9 +50,8 @@ PARTNER_LABELS = (NETWORK_OF, PID_OF, IPC_OF, VOLUMES_FROM)
 OFF = "none"
 #: The engine's count for every GPU of the host.
 ALL_GPUS = -1
-_NAME = r"[\w.-]+"
 #: A device of the Container Device Interface: `nvidia.com/gpu=all`.
-_CDI = re.compile(rf"{_NAME}/{_NAME}=[\w.:-]+", re.ASCII)
+_CDI = re.compile(rf"{NAME_PATTERN}/{NAME_PATTERN}=[\w.:-]+", re.ASCII)
 _DEVICE = re.compile(r"(/dev/[^:]+)(?::(/[^:]*))?(?::([rwm]{1,3}))?")
 #: It has no host, because a probe goes to the task itself.
 _PROBE = re.compile(r"(https?|tcp)://:([1-9]\d{0,4})(/[!-~]{0,1000})?", re.ASCII)
@@ -59,6 +60,8 @@ _LAST_PORT, _MOST_HEADERS = 65535, 8
 _SECOND = nanoseconds("1s")
 #: For all hooks after one start.
 POST_START_LIMIT = 600 * _SECOND
+#: The field of `ContainerOptions` for each label.
+_FIELDS = {label: label.removeprefix("swarmd.").replace("-", "_") for label in SETTINGS}
 _HOOK_KEYS = {
     "command": str,
     "user": str,
@@ -163,6 +166,12 @@ class ContainerOptions:
     pre_stop: tuple[Hook, ...] = ()
 
     @property
+    def level(self) -> int:
+        """The feature level that a node needs for these options; 0 if none is set."""
+        levels = (SETTINGS[label].level for label, field in _FIELDS.items() if getattr(self, field))
+        return max(levels, default=0)
+
+    @property
     def hooks(self) -> tuple[Hook, ...]:
         """Those after the start, and those before the stop."""
         return (*self.post_start, *self.pre_stop)
@@ -207,8 +216,7 @@ def pre_stop_limit(spec: "ServiceSpec") -> int:
 
 def with_label(options: ContainerOptions, label: str, text: str) -> ContainerOptions:
     """The options with one more label.  Raises InvalidArgumentError with the expected form."""
-    field = label.removeprefix("swarmd.").replace("-", "_")
-    return replace(options, **{field: PARSERS[label](text)}) if text else options
+    return replace(options, **{_FIELDS[label]: PARSERS[label](text)}) if text else options
 
 
 def check_options(spec: "ServiceSpec") -> None:
@@ -250,18 +258,12 @@ def check_options(spec: "ServiceSpec") -> None:
         )
 
 
-def _matching(pattern: str, text: str, advice: str) -> str:
-    if not re.fullmatch(pattern, text, re.ASCII):
-        raise InvalidArgumentError(f'"{text}" is invalid: write {advice}')
-    return text
-
-
 def _items(text: str) -> list[str]:
     return [item.strip() for item in text.split(",")]
 
 
 def _name(text: str) -> str:
-    return _matching(_NAME, text, "a name")
+    return require_match(NAME_PATTERN, text, "a name")
 
 
 def is_cdi_name(text: str) -> bool:
@@ -283,14 +285,17 @@ def _device(text: str) -> Device:
 
 
 def _gpus(text: str) -> Gpus:
-    _matching(r"all|[1-9]\d{0,3}|device=[\w:/-]+(,[\w:/-]+)*", text, "all, a count or device=0,1")
+    require_match(
+        r"all|[1-9]\d{0,3}|device=[\w:/-]+(,[\w:/-]+)*", text, "all, a count or device=0,1"
+    )
     if text.startswith("device="):
         return Gpus(ids=tuple(_items(text.removeprefix("device="))))
     return Gpus(count=ALL_GPUS if text == "all" else int(text))
 
 
 def _volume_source(text: str) -> VolumeSource:
-    name, _, mode = _matching(rf"{_NAME}(:r[ow])?", text, "SERVICE or SERVICE:ro").partition(":")
+    require_match(rf"{NAME_PATTERN}(:r[ow])?", text, "SERVICE or SERVICE:ro")
+    name, _, mode = text.partition(":")
     return VolumeSource(name, mode == "ro")
 
 
@@ -315,7 +320,9 @@ def _probe(text: str, defaults: Probe) -> Probe | None:
 
 def _with_probe_option(probe: Probe, name: str, text: str) -> Probe:
     if name == "retries":
-        return replace(probe, retries=int(_matching(r"[1-9]\d{0,3}", text, "a count such as 3")))
+        return replace(
+            probe, retries=int(require_match(r"[1-9]\d{0,3}", text, "a count such as 3"))
+        )
     if name == "header":
         match = _HEADER.fullmatch(text)
         if match is None or probe.scheme == "tcp" or len(probe.headers) == _MOST_HEADERS:
@@ -374,24 +381,13 @@ def _hook(entry: Mapping[str, Any]) -> Hook:
     return Hook(**{**entry, "command": command, "environment": environment})
 
 
+#: By label.  The table parses the plain values.
 PARSERS: Mapping[str, Callable[[str], Any]] = {
-    PRIVILEGED: lambda text: _matching("yes|no", text, "yes or no") == "yes",
+    **{label: partial(setting.type.parse, label) for label, setting in SETTINGS.items()},
     DEVICES: lambda text: tuple(map(_device, _items(text))),
     GPUS: _gpus,
-    GPU_DRIVER: _name,
     GPU_CAPABILITIES: lambda text: tuple(map(_name, _items(text))),
-    NETWORK_OF: _name,
     VOLUMES_FROM: lambda text: tuple(map(_volume_source, _items(text))),
-    CPU_SHARES: lambda text: int(_matching(r"\d{1,6}", text, "a weight such as 512")),
-    CPUSET: lambda text: _matching(r"\d+(-\d+)?(,\d+(-\d+)?)*", text, "CPUs such as 0-2,4"),
-    MEMORY_SWAP: lambda text: int(_matching(r"-1|\d{1,18}", text, "a number of bytes, or -1")),
-    PID: lambda text: _matching("host", text, "host"),
-    IPC: lambda text: _matching("host|shareable|none", text, "host, shareable or none"),
-    PID_OF: _name,
-    IPC_OF: _name,
-    SHM_SIZE: lambda text: int(_matching(r"\d{1,18}", text, "a number of bytes")),
-    RUNTIME: _name,
-    API: lambda text: _matching(f"discover|{OFF}", text, f"discover or {OFF}") != OFF,
     READY: lambda text: _probe(text, _READINESS),
     LIVE: lambda text: _probe(text, _LIVENESS),
     POST_START: _hooks,

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any, Literal, NamedTuple
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.lib.golang import duration_text, nanoseconds, split_command
+from swarmd.lib.golang import DURATION_PATTERN, duration_text, nanoseconds, split_command
 
 #: Each write waits for more than half of them.
 MOST_MANAGERS = 15
@@ -33,6 +33,8 @@ class ValueType(NamedTuple):
     flag: Literal["text", "switch", "uint", "duration", "list"] = "text"
     #: stands between the values of a repeated flag
     separator: str = ""
+    #: Every valid text matches it.  Editors use it too, so JavaScript must understand it.
+    pattern: str = ""
 
 
 class Setting(NamedTuple):
@@ -46,13 +48,19 @@ class Setting(NamedTuple):
     default: str = ""
     #: the feature level that managers need before it may be turned on; 0 = none
     level: int = 0
-    of: Literal["service", "node", "swarm"] = "service"
+    of: Literal["service", "container", "node", "swarm"] = "service"
     has_flag: bool = True
 
     @property
     def flag(self) -> str:
         """`--min-running`, for `swarmd.min-running`."""
         return "--" + self.label.partition(".")[2]
+
+    @property
+    def is_duration(self) -> bool:
+        """Whether its type or its default says that the value is a duration."""
+        has_unit = self.default[:-1].isdecimal() and self.default[-1] in "smh"
+        return has_unit or self.type.pattern == DURATION_PATTERN
 
 
 def _refusal(label: str, text: str, advice: str) -> InvalidArgumentError:
@@ -67,7 +75,7 @@ def one_of(*words: str) -> ValueType:
             raise _refusal(label, text, f"{', '.join(words[:-1])} or {words[-1]}")
         return text
 
-    return ValueType(parse)
+    return ValueType(parse, pattern="|".join(words))
 
 
 def number(pattern: str, advice: str, flag: Literal["text", "uint"] = "text") -> ValueType:
@@ -78,7 +86,7 @@ def number(pattern: str, advice: str, flag: Literal["text", "uint"] = "text") ->
             raise _refusal(label, text, advice)
         return int(text.removesuffix("%"))
 
-    return ValueType(parse, flag)
+    return ValueType(parse, flag, pattern=pattern)
 
 
 def _duration(label: str, text: str) -> int:
@@ -199,15 +207,17 @@ def _host_names(label: str, text: str) -> tuple[str, ...]:
 
 
 _YES_OR_NO = one_of("yes", "no")
-YES_NO = ValueType(lambda label, text: _YES_OR_NO.parse(label, text) == "yes", "switch")
+YES_NO = ValueType(
+    lambda label, text: _YES_OR_NO.parse(label, text) == "yes", "switch", pattern=_YES_OR_NO.pattern
+)
 #: In nanoseconds.
-DURATION = ValueType(_duration)
+DURATION = ValueType(_duration, pattern=DURATION_PATTERN)
 #: (number, whether it is a percentage)
-SHARE = ValueType(_share)
+SHARE = ValueType(_share, pattern="[0-9]+%?")
 #: (protocol, port, target port) of each mapping
 PORT_PAIRS = ValueType(_port_map, "list", ",")
 MANAGER_COUNT = ValueType(_manager_count, "uint")
-GRACE = ValueType(_manager_grace, "duration")
+GRACE = ValueType(_manager_grace, "duration", pattern=DURATION_PATTERN)
 #: restic's name of a period → how many of them keep a backup
 KEEP = ValueType(_keep)
 #: Its words.

@@ -1,14 +1,15 @@
-"""Settings beyond Docker's: `swarmd.*` labels of services, nodes and the swarm.
+"""Settings beyond Docker's: `swarmd.*` labels of services, containers, nodes and the swarm.
 
-A label is the one place that every client keeps.  A change of it restarts no task.  Each setting is
-one row here, from which come its parsing, its check, its flag and its line in docs/settings.md.
+A label is the one place that every client keeps.  Only a change of a container's label replaces
+tasks.  Each setting is one row here, from which come its parsing, its check, its flag, its line in
+docs/settings.md and its entry in the schema for editors.
 """
 
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model import features, project, rollout, routes
+from swarmd.model import container_settings, features, project, rollout, routes
 from swarmd.model.labels import ONE_SHOT_LABEL
 from swarmd.model.setting_types import (
     COMMA_LIST,
@@ -275,6 +276,9 @@ IPV6_VIP = _row(
     "Add a virtual IPv6 address in dual-stack networks",
     level=features.IPV6_VIP_LEVEL,
 )
+
+# ---- of a container
+SETTINGS |= container_settings.SETTINGS
 
 # ---- of the swarm
 MANAGERS = _row(

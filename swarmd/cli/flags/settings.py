@@ -19,24 +19,36 @@ _PARSERS: Mapping[str, tuple[str, Callable[[str], Any]]] = {
 
 def setting_options(of: str) -> Iterator[tuple[str, dict[str, Any]]]:
     """The flag of each setting of a service or of the swarm, with its arguments for click."""
-    for one in _with_flags(of):
-        text = f"{one.help} (default {one.default})" if one.default else one.help
-        if one.type.flag == "switch":
+    for setting in list_flag_settings(of):
+        text = f"{setting.help} (default {setting.default})" if setting.default else setting.help
+        if setting.type.flag == "switch":
             # None, so that `--sticky=false` can be told from no word about it.
             kind: dict[str, Any] = {"is_flag": True, "default": None}
         else:
-            kind = {"type": Parsed(*_PARSERS[one.type.flag]), "multiple": one.type.flag == "list"}
-        yield one.flag, {"help": text, **kind}
+            kind = {
+                "type": Parsed(*_PARSERS[setting.type.flag]),
+                "multiple": setting.type.flag == "list",
+            }
+        metavar = "DURATION" if setting.is_duration else None
+        yield setting.flag, {"help": text, "metavar": metavar, **kind}
 
 
 def setting_labels(of: str, flags: Mapping[str, Any]) -> dict[str, str]:
     """The labels for those flags that were given."""
-    given = ((one, flags.get(one.flag[2:].replace("-", "_"))) for one in _with_flags(of))
-    return {one.label: _text(one, value) for one, value in given if value not in (None, (), [])}
+    given = (
+        (setting, flags.get(setting.flag[2:].replace("-", "_")))
+        for setting in list_flag_settings(of)
+    )
+    return {
+        setting.label: _text(setting, value)
+        for setting, value in given
+        if value not in (None, (), [])
+    }
 
 
-def _with_flags(of: str) -> Iterator[Setting]:
-    return (one for one in SETTINGS.values() if one.of == of and one.has_flag)
+def list_flag_settings(of: str) -> list[Setting]:
+    """Return those settings of a service, a container or the swarm that have a flag."""
+    return [setting for setting in SETTINGS.values() if setting.of == of and setting.has_flag]
 
 
 def _text(setting: Setting, value: Any) -> str:
@@ -47,7 +59,7 @@ def _text(setting: Setting, value: Any) -> str:
             return duration_text(value)
         case "list":
             # A Prometheus query goes last, because it takes the rest of its label.
-            ordered = sorted(filter(None, value), key=lambda one: "prometheus=" in one)
+            ordered = sorted(filter(None, value), key=lambda entry: "prometheus=" in entry)
             return setting.type.separator.join(ordered)
         case _:
             return str(value)

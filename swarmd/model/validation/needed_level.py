@@ -2,23 +2,19 @@
 
 import re
 
-from swarmd.model.container_options import NO_OPTIONS, options_of
+from swarmd.model.container_options import options_of
 from swarmd.model.features import (
     BUILT_IMAGES_LEVEL,
-    CONTAINER_OPTIONS_LEVEL,
     ENCRYPTION_LEVEL,
     FIRST_LEVEL,
-    HOOKS_LEVEL,
     ISOLATION_LEVEL,
     JOBS_LEVEL,
     NODE_LOCAL_LEVEL,
     ONE_OFF_LEVEL,
     PAYLOADS_LEVEL,
     PORT_ADDRESSES_LEVEL,
-    PROBES_LEVEL,
     SECRET_VARIABLES_LEVEL,
     STATEFUL_LEVEL,
-    TASK_API_LEVEL,
 )
 from swarmd.model.names import BUILT
 from swarmd.model.networking.port_addresses import host_bindings
@@ -36,16 +32,12 @@ def feature_level_needed(spec: ServiceSpec) -> int:
     has_files = container is not None and bool(container.secrets or container.configs)
     has_local = any(network.node_local for network in spec.task_template.networks)
     has_no_network = any(network.target == "none" for network in spec.task_template.networks)
-    options = options_of(spec)
     return max(
         PAYLOADS_LEVEL if has_files else FIRST_LEVEL,
         JOBS_LEVEL if spec.mode.kind.is_job else FIRST_LEVEL,
         NODE_LOCAL_LEVEL if has_local else FIRST_LEVEL,
-        CONTAINER_OPTIONS_LEVEL if options != NO_OPTIONS else FIRST_LEVEL,
-        ISOLATION_LEVEL if options.changes_isolation or has_no_network else FIRST_LEVEL,
-        HOOKS_LEVEL if options.hooks else FIRST_LEVEL,
-        TASK_API_LEVEL if options.api else FIRST_LEVEL,
-        PROBES_LEVEL if options.ready or options.live else FIRST_LEVEL,
+        ISOLATION_LEVEL if has_no_network else FIRST_LEVEL,
+        options_of(spec).level,
         STATEFUL_LEVEL if _uses_ordinal(spec) else FIRST_LEVEL,
         PORT_ADDRESSES_LEVEL if host_bindings(spec) else FIRST_LEVEL,
         SECRET_VARIABLES_LEVEL if has_secret_variables(spec) else FIRST_LEVEL,

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from swarmd.model import container_options, settings
+from swarmd.model import container_settings, settings
 from swarmd.model.autoscale import policy_of
 from swarmd.model.constraints import parse
 from swarmd.model.networking.port_addresses import host_bindings
@@ -18,9 +18,7 @@ from swarmd.model.storage.coverage import (
 from swarmd.model.storage.volumes import DUMP_COVERS, two_writers
 
 _PREFIX = "swarmd."
-_KNOWN = sorted(
-    label.removeprefix(_PREFIX) for label in (*settings.SETTINGS, *container_options.PARSERS)
-)
+_KNOWN = sorted(label.removeprefix(_PREFIX) for label in settings.SETTINGS)
 #: Targets beyond these are more likely percentages that lack their sign.
 _MANY_CORES = 20
 _FEW_BYTES = 1 << 16
@@ -48,6 +46,7 @@ def _labels(spec: ServiceSpec) -> Iterator[str]:
     container = spec.task_template.container_spec
     # People put them under `labels` in a Compose file.
     misplaced = set(container.labels if container else ()).difference(spec.labels)
+    misplaced -= container_settings.SETTINGS.keys()
     if names := misplaced and ", ".join(one for one in settings.SETTINGS if one in misplaced):
         yield f"these labels have no effect on a container: {names}. Use --label or deploy.labels"
     if settings.rebalance_moves(spec.labels) and not spec.mode.replicated:

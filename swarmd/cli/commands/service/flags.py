@@ -13,8 +13,8 @@ import click
 
 from swarmd.cli.command import Command, Parsed
 from swarmd.cli.flags import mounts, parse, ports
-from swarmd.cli.flags.settings import setting_options
-from swarmd.model.container_options import API, LIVE, OFF, PARSERS, READY
+from swarmd.cli.flags.settings import list_flag_settings, setting_options
+from swarmd.model.container_options import OFF, PARSERS
 
 Kind = tuple[str, Callable[[str], Any]]
 
@@ -162,17 +162,10 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     ("--stop-signal", _TEXT, "Signal to stop the container"),
     ("--isolation", _TEXT, "Service container isolation mode"),
     ("--oom-score-adj", _INT, "Tune host's OOM preferences (-1000 to 1000)"),
-    (
-        "--api",
-        _value_of(API),
-        'Give tasks a read-only API socket for service discovery ("discover", "none")',
+    *(
+        (setting.flag, _value_of(setting.label), setting.help)
+        for setting in list_flag_settings("container")
     ),
-    (
-        "--ready",
-        _value_of(READY),
-        'Send a task traffic only while this probe passes ("http://:8000/up", "tcp://:5432", "none")',
-    ),
-    ("--live", _value_of(LIVE), "Replace a task when this probe fails; written like --ready"),
 )
 
 _COMMON_LISTS: tuple[tuple[str, Kind, str], ...] = (

@@ -10,12 +10,12 @@ from itertools import chain
 from typing import Any
 
 from swarmd.cli.flags.parse import key_values, swarm_hosts
-from swarmd.cli.flags.settings import setting_labels
+from swarmd.cli.flags.settings import list_flag_settings, setting_labels
 from swarmd.cli.format.tables import Json
 from swarmd.defaults import RESTART_DELAY, UPDATE_MONITOR, UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.capabilities import effective_capabilities
-from swarmd.model.container_options import API, LIVE, OFF, READY
+from swarmd.model.container_options import OFF
 from swarmd.model.networking.port_addresses import to_label
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.storage.per_slot import expand_per_slot
@@ -234,9 +234,9 @@ def _container_spec(image: str, args: Sequence[str], flags: Flags, env: Sequence
 def with_option_labels(labels: dict[str, str], flags: Flags) -> dict[str, str]:
     """The container's labels after `--api`, `--ready` and `--live`."""
     labels = dict(labels)
-    for label in (API, READY, LIVE):
-        if (wanted := flags.get(label.removeprefix("swarmd."))) == OFF:
-            labels.pop(label, None)
+    for setting in list_flag_settings("container"):
+        if (wanted := flags.get(setting.flag[2:].replace("-", "_"))) == OFF:
+            labels.pop(setting.label, None)
         elif wanted:
-            labels[label] = wanted
+            labels[setting.label] = wanted
     return labels

@@ -145,7 +145,7 @@ async def test_a_stored_setting_that_a_manager_would_ignore_is_refused_unless_it
 
 def test_a_setting_names_a_level_only_where_that_is_checked() -> None:
     others = (setting for setting in SETTINGS.values() if setting.label not in _FOR_ALL_NODES)
-    assert {setting.of for setting in others if setting.level > 1} == {"service"}
+    assert {setting.of for setting in others if setting.level > 1} == {"service", "container"}
 
 
 @pytest.mark.parametrize("source", ["/var/run/docker.sock", "/run/swarmd.sock"])

@@ -1,0 +1,132 @@
+"""The rows of the table of settings that are container labels.
+
+Every command imports that table.  So the values that become structs are only text here, and
+`container_options`, which is slow to import, parses them.
+"""
+
+import re
+from collections.abc import Callable
+from typing import Any
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.features import (
+    CONTAINER_OPTIONS_LEVEL,
+    HOOKS_LEVEL,
+    ISOLATION_LEVEL,
+    PROBES_LEVEL,
+    TASK_API_LEVEL,
+)
+from swarmd.model.setting_types import TEXT, Setting, ValueType
+
+NAME_PATTERN = r"[\w.-]+"
+
+
+def require_match(pattern: str, text: str, advice: str) -> str:
+    """Return the text if it matches.  Otherwise raise InvalidArgumentError with the advice."""
+    if not re.fullmatch(pattern, text, re.ASCII):
+        raise InvalidArgumentError(f'"{text}" is invalid: write {advice}')
+    return text
+
+
+def _pattern_type(pattern: str, advice: str, convert: Callable[[str], Any] = str) -> ValueType:
+    return ValueType(
+        lambda _label, text: convert(require_match(pattern, text, advice)), pattern=pattern
+    )
+
+
+def _row(
+    name: str,
+    kind: ValueType,
+    text: str,
+    level: int = CONTAINER_OPTIONS_LEVEL,
+    *,
+    has_flag: bool = False,
+) -> Setting:
+    return Setting(f"swarmd.{name}", kind, text, level=level, of="container", has_flag=has_flag)
+
+
+_NAME = _pattern_type(NAME_PATTERN, "a name")
+_ROWS = (
+    _row(
+        "privileged",
+        _pattern_type("yes|no", "yes or no", lambda text: text == "yes"),
+        'Run the container privileged ("yes", "no")',
+    ),
+    _row("devices", TEXT, 'Host devices for the container ("/dev/kvm,/dev/sdb:/dev/data:r")'),
+    _row("gpus", TEXT, 'GPUs for the container ("all", "2", "device=0,3")'),
+    _row("gpu-driver", _NAME, 'Driver of the GPUs ("nvidia")'),
+    _row("gpu-capabilities", TEXT, 'Capabilities that the GPUs need ("compute,video")'),
+    _row("network-of", _NAME, 'Share the network namespace of this service ("shop_vpn")'),
+    _row("volumes-from", TEXT, 'Mount the volumes of these services ("shop_data:ro,shop_logs")'),
+    _row(
+        "cpu-shares",
+        _pattern_type(r"\d{1,6}", "a weight such as 512", int),
+        'Relative CPU weight ("512")',
+    ),
+    _row(
+        "cpuset",
+        _pattern_type(r"\d+(-\d+)?(,\d+(-\d+)?)*", "CPUs such as 0-2,4"),
+        'CPUs on which the container may run ("0-2,4")',
+    ),
+    _row(
+        "memory-swap",
+        _pattern_type(r"-1|\d{1,18}", "a number of bytes, or -1", int),
+        'Limit of memory plus swap in bytes, or "-1" for unlimited swap',
+    ),
+    _row("pid", _pattern_type("host", "host"), 'PID namespace ("host")', ISOLATION_LEVEL),
+    _row(
+        "ipc",
+        _pattern_type("host|shareable|none", "host, shareable or none"),
+        'IPC namespace ("host", "shareable", "none")',
+        ISOLATION_LEVEL,
+    ),
+    _row("pid-of", _NAME, 'Share the PID namespace of this service ("shop_app")', ISOLATION_LEVEL),
+    _row(
+        "ipc-of",
+        _NAME,
+        'Share the IPC namespace of this service ("shop_app"), which needs swarmd.ipc=shareable',
+        ISOLATION_LEVEL,
+    ),
+    _row(
+        "shm-size",
+        _pattern_type(r"\d{1,18}", "a number of bytes", int),
+        'Size of /dev/shm in bytes ("268435456")',
+        ISOLATION_LEVEL,
+    ),
+    _row("runtime", _NAME, 'Container runtime ("nvidia")', ISOLATION_LEVEL),
+    _row(
+        "api",
+        _pattern_type("discover|none", "discover or none", lambda text: text == "discover"),
+        'Give tasks a read-only API socket for service discovery ("discover", "none")',
+        TASK_API_LEVEL,
+        has_flag=True,
+    ),
+    _row(
+        "ready",
+        TEXT,
+        'Send a task traffic only while this probe passes ("http://:8000/up", "tcp://:5432", "none")',
+        PROBES_LEVEL,
+        has_flag=True,
+    ),
+    _row(
+        "live",
+        TEXT,
+        'Replace a task when this probe fails ("http://:8000/up", "tcp://:5432", "none")',
+        PROBES_LEVEL,
+        has_flag=True,
+    ),
+    _row(
+        "post-start",
+        TEXT,
+        'Commands to run after the start, as JSON: `[{"command": "touch /up", "user": "root"}]`',
+        HOOKS_LEVEL,
+    ),
+    _row(
+        "pre-stop",
+        TEXT,
+        'Commands to run before the stop, as JSON: `[{"command": "nginx -s quit"}]`',
+        HOOKS_LEVEL,
+    ),
+)
+#: Rows of `settings.SETTINGS`.
+SETTINGS = {setting.label: setting for setting in _ROWS}
