@@ -8,19 +8,21 @@ from pathlib import Path
 import click
 
 from swarmd.cli.command import LazyGroup
+from swarmd.cli.help.page import DURATION_NOTE, group_commands, group_options, list_examples
 from swarmd.cli.main import root
 from swarmd.model.settings import SETTINGS
 
 PAGE = Path(__file__).parents[1] / "docs" / "commands.md"
 SETTINGS_PAGE = PAGE.with_name("settings.md")
 
-_INTRODUCTION = """\
+_INTRODUCTION = f"""\
 <!-- Written by `python -m tools.reference`. To change it, change the command's help. -->
 # Commands
 
 Every command of `swarmd`, with its flags. `swarmd COMMAND --help` prints the same.
 
 Flags are read as the docker CLI reads them: `-dq`, `-p80:80` and `--detach=false` work. A flag with `…` may be repeated.
+{DURATION_NOTE}
 The exit status is 0 for success, 125 for a wrong flag, 130 after Ctrl-C and 1 for other errors, unless a command says otherwise."""
 
 
@@ -53,16 +55,21 @@ def _blocks(ctx: click.Context, summary: str = "", aliases: str = "") -> Iterato
     yield from map(_escaped, inspect.cleandoc(command.help or summary).split("\n\n"))
     if aliases:
         yield f"Also: {aliases}."
-    if flags := sorted(_flags(ctx)):
-        yield "\n".join(["| flag | meaning |", "|---|---|", *(row for _, row in flags)])
+    if examples := list_examples(ctx):
+        yield "Examples:"
+        yield "\n".join(f"    {example}" for example in examples)
+    for heading, options in group_options(ctx).items():
+        if rows := [_flag_row(ctx, option) for name, option in options.items() if name != "help"]:
+            yield "\n".join([f"| {heading} | Meaning |", "|---|---|", *rows])
     if isinstance(command, LazyGroup):
         yield from _subcommands(ctx, command)
 
 
 def _subcommands(ctx: click.Context, group: LazyGroup) -> Iterator[str]:
     summaries, anchor = group.summaries(), ctx.command_path.replace(" ", "-")
-    rows = (f"| [{name}](#{anchor}-{name}) | {text} |" for name, text in summaries.items())
-    yield "\n".join(["| command | purpose |", "|---|---|", *rows])
+    for heading, commands in group_commands(ctx, summaries).items():
+        rows = (f"| [{name}](#{anchor}-{name}) | {text} |" for name, text in commands.items())
+        yield "\n".join([f"| {heading} | Purpose |", "|---|---|", *rows])
     for name, summary in summaries.items():
         command = group.get_command(ctx, name)
         assert command is not None
@@ -70,19 +77,16 @@ def _subcommands(ctx: click.Context, group: LazyGroup) -> Iterator[str]:
         yield from _blocks(click.Context(command, ctx, name), summary, aliases)
 
 
-def _flags(ctx: click.Context) -> Iterator[tuple[str, str]]:
-    """The long name and the row of each flag that help shows."""
-    for option in ctx.command.params:
-        record = option.get_help_record(ctx)
-        if record is None or not isinstance(option, click.Option):
-            continue
-        names, text = record
-        default = option.default
-        if isinstance(default, str | int) and default and "default" not in text:
-            text += f" (default {str(default).lower() if default is True else default})"
-        row = f"`{names}`{' …' if option.multiple else ''}", _escaped(text)
-        cells = " | ".join(cell.replace("|", r"\|") for cell in row)
-        yield max(option.opts, key=len), f"| {cells} |"
+def _flag_row(ctx: click.Context, option: click.Option) -> str:
+    record = option.get_help_record(ctx)
+    assert record is not None
+    names, text = record
+    default = option.default
+    if isinstance(default, str | int) and default and "default" not in text:
+        text += f" (default {str(default).lower() if default is True else default})"
+    row = f"`{names}`{' …' if option.multiple else ''}", _escaped(text)
+    cells = " | ".join(cell.replace("|", r"\|") for cell in row)
+    return f"| {cells} |"
 
 
 def _escaped(text: str) -> str:

@@ -13,6 +13,7 @@
     commands/  a module or folder for each command
     flags/     parses the values of flags
     format/    tables, templates and progress
+    help/      headings and examples of `--help`
     plan/      dry runs
 
 Its HTTP client is in `swarmd.client`, and the steps of a deployment are in `swarmd.deploy`.

@@ -146,6 +146,10 @@ class Command(click.Command):
         pieces = ["[OPTIONS]"] if len(self.get_params(ctx)) > 1 else []
         return [*pieces, self.usage] if self.usage else pieces
 
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the examples, and the flags under their headings."""
+        _write_help(ctx, formatter, {})
+
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command: session, arguments, then the flags by name."""
         assert self.callback is not None
@@ -181,6 +185,14 @@ class Command(click.Command):
     def _hint(self, ctx: click.Context) -> str:
         pieces = " ".join([ctx.command_path, *self.collect_usage_pieces(ctx)])
         return f"Usage:  {pieces}\n\n{_see_help(ctx)}"
+
+
+def _write_help(
+    ctx: click.Context, formatter: click.HelpFormatter, summaries: Mapping[str, str]
+) -> None:
+    from swarmd.cli.help.page import write_sections  # noqa: PLC0415 - only help needs it
+
+    write_sections(ctx, formatter, summaries)
 
 
 def _see_help(ctx: click.Context) -> str:
@@ -363,10 +375,10 @@ class LazyGroup(click.Group):
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """The table of commands, from `table` alone."""
-        del ctx
-        with formatter.section("Commands"):
-            formatter.write_dl(list(self.summaries().items()))
+        """Write the commands from `table` alone, then the flags and the examples."""
+        _write_help(ctx, formatter, self.summaries())
+
+    format_options = format_commands  # click would put the flags first
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Split off the group's own options; without a command, show help."""

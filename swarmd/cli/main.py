@@ -55,7 +55,7 @@ _GROUPS = {
     ),
     "front": ("swarmd.cli.main:front", "Make every docker command of this host see the swarm"),
     "status": ("swarmd.cli.commands.status:status", "Show what is wrong, and what changed last"),
-    "notify": ("swarmd.cli.main:notify", "Manage who is told of problems"),
+    "notify": ("swarmd.cli.main:notify", "Manage notifications of problems"),
     "doctor": ("swarmd.cli.commands.doctor:doctor", "Diagnose problems of this host and the swarm"),
     "history": ("swarmd.cli.commands.history:history", "Show what changed in the swarm, and why"),
     "rebalance": (
@@ -74,6 +74,7 @@ _GROUPS = {
         "Recover the swarm on this manager after losing quorum",
     ),
     "completion": ("swarmd.cli.commands.completion:completion", "Print a shell completion script"),
+    "version": ("swarmd.cli.commands.version:version", "Show the versions of swarmd and Docker"),
     "daemon": ("swarmd.cli.commands.daemon:daemon", "Run the daemon beside this machine's engine"),
     "pipe": ("swarmd.cli.commands.pipe:pipe", ""),
     "planner": ("swarmd.cli.commands.background:planner", ""),
@@ -197,10 +198,7 @@ stack = LazyGroup(
             "swarmd.cli.commands.stack.check:check",
             "Show which keys of stack files are taken, moved or left out",
         ),
-        "config": (
-            "swarmd.cli.commands.stack.config:config",
-            "Outputs the final config file, after doing merges and interpolations",
-        ),
+        "config": ("swarmd.cli.commands.stack.config:config", "Print the merged stack files"),
         "deploy": (
             "swarmd.cli.commands.stack.deploy:deploy",
             "Deploy a new stack or update an existing stack",
@@ -391,7 +389,7 @@ notify = LazyGroup(
         "test": ("swarmd.cli.commands.notify:test", "Send a message to a receiver now"),
         "unmute": ("swarmd.cli.commands.notify:unmute", "End a mute early"),
     },
-    "Manage who is told of problems",
+    "Manage notifications of problems",
 )
 
 registry = LazyGroup(

@@ -32,7 +32,7 @@ _COMMANDS: Mapping[str, Sequence[str]] = {
 _OF_ENGINES = (
     "attach build commit container diff events export history image images import info kill "
     "load login logout pause plugin port pull push rename save search "
-    "system tag unpause version wait"
+    "system tag unpause wait"
 )
 #: As `_COMMANDS`, without dashes; most are of `docker run`.
 _FLAGS: Mapping[str, Sequence[str]] = {

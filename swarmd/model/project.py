@@ -22,7 +22,7 @@ ADOPTED_LABEL = "io.swarmd.project.adopted"
 #: The host on which Docker Compose ran the service before a take-over.
 TAKEN_FROM_LABEL = "io.swarmd.project.taken-from"
 _COMPOSE_HELP = "Tasks behave like containers of Docker Compose; `swarmd up` writes it"
-_DEADLINE_HELP = 'Do not stop a task that has not been healthy yet before this time ("10m")'
+_DEADLINE_HELP = 'Give a new task at least this long to become healthy ("10m")'
 #: Rows of `settings.SETTINGS`.
 SETTINGS = {
     COMPOSE: Setting(COMPOSE, YES_NO, _COMPOSE_HELP, level=COMPOSE_LEVEL, has_flag=False),

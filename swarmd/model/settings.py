@@ -50,7 +50,7 @@ def _row(label: str, kind: ValueType, text: str, **more: Any) -> str:
 PROGRESS_DEADLINE = _row(
     "swarmd.progress-deadline",
     DURATION._replace(flag="duration"),
-    "An update fails if no task starts running within this time (ms|s|m|h)",
+    "An update fails if no task starts running within this time",
 )
 MIN_RUNNING = _row(
     "swarmd.min-running",
@@ -66,10 +66,10 @@ CANARY = _row(
 RESTART_MAX_DELAY = _row(
     "swarmd.restart-max-delay",
     DURATION,
-    'Double the delay with each crash in a row, up to this ("5m")',
+    'Double the restart delay after each crash, up to this limit ("5m")',
     level=features.ATTEMPTS_LEVEL,
 )
-ONE_SHOT = _row(ONE_SHOT_LABEL, YES_NO, "Tasks do their work and exit; an update waits for that")
+ONE_SHOT = _row(ONE_SHOT_LABEL, YES_NO, "Expect tasks to exit, and let updates wait for that")
 ONE_OFF = _row(
     "swarmd.one-off",
     YES_NO,
@@ -93,14 +93,14 @@ PREFER = _row(
 STRATEGY = _row(
     "swarmd.strategy",
     one_of("spread", BINPACK, LEAST_LOAD),
-    'How tasks fill nodes ("spread", "binpack", "least-load")',
+    'Placement strategy ("spread", "binpack", "least-load")',
     default="spread",
     level=features.PLACEMENT_LEVEL,
 )
 PRIORITY = _row(
     "swarmd.priority",
     number("[0-9]{1,9}", "a whole number from 0 to 999999999"),
-    "Tasks that fit on no node preempt those of a lower priority",
+    "Scheduling priority: a task that fits on no node preempts tasks of lower priority",
     default="0",
     level=features.PLACEMENT_LEVEL,
 )
@@ -129,7 +129,7 @@ STICKY = _row(
 MOVE_AFTER = _row(
     "swarmd.move-after",
     DURATION,
-    "Move a sticky slot once its node is down this long: empty, unless it fails over",
+    "Move a sticky slot once its node is down this long; without a fail-over it starts empty",
 )
 ORDERED = _row(
     "swarmd.ordered",
@@ -148,16 +148,16 @@ BACKUP = _row(
 BACKUP_KEEP = _row(
     "swarmd.backup-keep",
     KEEP,
-    "Hours, days, weeks, months and years that keep a backup",
+    "Number of hourly (h), daily (d), weekly (w), monthly (m) and yearly (y) backups to keep",
     default="7d,4w,6m",
 )
 BACKUP_COMMAND = _row(
     "swarmd.backup-command",
     COMMAND,
-    "Back up what this command prints in the task, not the volumes",
+    "Command that runs in the task and prints a dump to back up",
 )
 RESTORE_COMMAND = _row(
-    "swarmd.restore-command", COMMAND, "Loads such a dump from its input, in a new task"
+    "swarmd.restore-command", COMMAND, "Command that restores a dump from stdin, in a new task"
 )
 BACKUP_MODE = _row(
     "swarmd.backup-mode",
@@ -206,16 +206,16 @@ AUTOSCALE = _row(
 TIMETABLE = _row(
     "swarmd.timetable",
     SEMICOLON_LIST,
-    'Fewest replicas from each cron time on ("0 8 * * *=10; 0 18 * * *=2")',
+    'Minimum replicas, by schedule ("0 8 * * *=10; 0 18 * * *=2")',
     level=features.SCALING_LEVEL,
 )
 MIN = _row(
     "swarmd.min",
     COUNT,
-    "Fewest replicas when autoscaling; with 0 an idle service stops",
+    "Minimum replicas when autoscaling; with 0 an idle service stops",
     default="1",
 )
-MAX = _row("swarmd.max", COUNT, "Most replicas when autoscaling")
+MAX = _row("swarmd.max", COUNT, "Maximum replicas when autoscaling")
 SCALE_UP_WINDOW = _row(
     "swarmd.scale-up-window", TEXT, "Time that load must stay high before scaling up", default="0s"
 )
@@ -226,7 +226,7 @@ SCALE_DOWN_WINDOW = _row(
     default="5m",
 )
 SCALE_TOLERANCE = _row(
-    "swarmd.scale-tolerance", TEXT, "Deviation from a target that changes nothing", default="10%"
+    "swarmd.scale-tolerance", TEXT, "Deviation from a target that causes no scaling", default="10%"
 )
 PROMETHEUS = _row("swarmd.prometheus", TEXT, "URL of the server for --autoscale prometheus=QUERY")
 
@@ -267,7 +267,7 @@ PUBLISH_ON = _row(
 EARLY_NAMES = _row(
     "swarmd.early-names",
     YES_NO,
-    "Tasks have names before they are ready, so members of a cluster find one another",
+    "Give tasks DNS names before they are ready, so that cluster members find each other",
     level=features.PROBES_LEVEL,
 )
 IPV6_VIP = _row(
@@ -290,7 +290,7 @@ MANAGERS = _row(
 MANAGER_GRACE = _row(
     "swarmd.manager-grace",
     GRACE,
-    "Time after which an unreachable manager counts as lost (s|m|h)",
+    "Time after which an unreachable manager counts as lost",
     default="5m",
     of="swarm",
 )
@@ -310,7 +310,7 @@ BACKUP_TO = _row(
 BACKUP_SECRET = _row(
     "swarmd.backup-secret",
     TEXT,
-    "The secret with their password and the credentials of S3",
+    "Secret with the backups' password and any S3 credentials",
     of="swarm",
 )
 #: In JSON, the next three and the container label `swarmd.api` begin so.  Older managers ignore them.
@@ -327,7 +327,7 @@ API_NAMES = _row(
 API_CERTIFICATE = _row(
     "swarmd.api-certificate",
     TEXT,
-    "The secret with your own certificate and key for it",
+    "Secret with your own certificate and key for the API",
     of="swarm",
 )
 

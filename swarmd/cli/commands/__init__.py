@@ -21,6 +21,7 @@ backup recover                   backup and restore, and recovery from a lost ma
 docker_cli                       commands that the docker CLI carries out on swarmd's socket
 front front_units                make the docker CLI see the swarm without -H
 console console_run              the web console
+version                          the versions of the command, the daemon and the engine
 completion                       scripts for shells, and what they ask for at the tab key
 daemon background                the daemon; its helper processes, and the console's
 """

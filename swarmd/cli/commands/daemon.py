@@ -50,12 +50,12 @@ def _days(text: str) -> int:
 )
 @click.option(
     "--log-level",
-    type=Parsed("string", lambda text: _one_of(text, _LEVELS)),
+    type=Parsed("text", lambda text: _one_of(text, _LEVELS)),
     help='Set the logging level ("debug", "info", "warning", "error") (default "info")',
 )
 @click.option(
     "--log-format",
-    type=Parsed("string", lambda text: _one_of(text, _FORMATS)),
+    type=Parsed("text", lambda text: _one_of(text, _FORMATS)),
     help='Set the logging format ("text", "json") (default "text")',
 )
 @click.option(

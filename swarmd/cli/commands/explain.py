@@ -20,7 +20,7 @@ _ROWS, _ROW_NAMES = 20, 3
 
 
 @command("explain", "SERVICE", count=(1, 1))
-@switch("--json", text="Print it as JSON")
+@switch("--json", text="Print as JSON")
 def explain(session: Session, args: list[str], /, **flags: bool) -> None:
     """Explain why a service does not run, and how to fix it."""
     found = session.client.get(f"/swarmd/services/{quoted(args[0])}/explain")

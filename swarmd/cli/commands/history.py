@@ -57,7 +57,7 @@ _TABLES = {
 @click.option("--node", default="", help="Show only this node and the tasks on it")
 @repeated("--kind", text="Show only this kind: service, task, node, network, secret, config, swarm")
 @click.option("-n", "--tail", default="100", help='Number of events, or "all" (default 100)')
-@switch("--json", text="Print it as JSON")
+@switch("--json", text="Print as JSON")
 def history(session: Session, args: list[str], /, **flags: Any) -> None:
     """Show who changed what, what the leader decided, and why.
 

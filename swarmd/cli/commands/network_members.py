@@ -11,7 +11,7 @@ from swarmd.client.http import path
 
 @command("connect", "NETWORK CONTAINER", count=(2, 2))
 @repeated("--alias", text="Add network-scoped alias for the container")
-@repeated("--driver-opt", text="driver options for the network")
+@repeated("--driver-opt", text="Driver options for the network")
 @click.option(
     "--gw-priority",
     type=Parsed("int", integer),

@@ -21,12 +21,14 @@ _DURATION = Parsed("duration", parse.positive_duration)
     "--severity",
     type=click.Choice(("warning", "critical")),
     default="warning",
-    help='The least that it is told of ("warning", "critical")',
+    help='Minimum severity to send ("warning", "critical")',
 )
-@repeated("--stack", text="Tell it only of this stack")
+@repeated("--stack", text="Send only this stack's problems")
 @click.option("--log-lines", type=int, default=0, help="Add a failed task's last log lines")
 @click.option("--prefix", default="swarmd", help='Begin each title with this (default "swarmd")')
-@click.option("--heartbeat", type=_DURATION, help="Send no problems, but a sign of life this often")
+@click.option(
+    "--heartbeat", type=_DURATION, help="Send a heartbeat at this interval, instead of problems"
+)
 def add(session: Session, args: list[str], /, **flags: Any) -> None:
     """Add a receiver of notifications, or change the one with this name.
 
@@ -74,7 +76,9 @@ def rm(session: Session, args: list[str]) -> None:
 
 
 @command("mute", "[NAME...]", count=(0, None))
-@click.option("--for", "duration", type=_DURATION, default="1h", help='How long (default "1h")')
+@click.option(
+    "--for", "duration", type=_DURATION, default="1h", help='Length of the mute (default "1h")'
+)
 def mute(session: Session, args: list[str], *, duration: int) -> None:
     """Hold back the messages of some receivers, by default of all.
 
@@ -98,7 +102,7 @@ def _muted(session: Session, names: list[str], duration: int) -> str:
 
 
 @command("ls")
-@switch("--json", text="Print it as JSON")
+@switch("--json", text="Print as JSON")
 def ls(session: Session, _args: list[str], *, json: bool) -> None:
     """List the receivers, without their addresses."""
     found = session.client.list(_RECEIVERS)

@@ -91,9 +91,9 @@ def _warn(text: str) -> None:
 @click.option(
     "--wait-timeout",
     type=click.IntRange(0),
-    metavar="INTEGER",
+    metavar="SECONDS",
     default=0,
-    help="--timeout, in seconds",
+    help="Like --timeout, but in seconds",
 )
 @switch("--force-recreate", text="Replace the tasks even if nothing has changed")
 @switch("--quiet-build", text="Print no progress of builds")

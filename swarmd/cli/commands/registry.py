@@ -61,7 +61,7 @@ def logout(session: Session, args: list[str]) -> None:
 
 
 @command("ls")
-@switch("--json", text="Print it as JSON")
+@switch("--json", text="Print as JSON")
 def ls(session: Session, _args: list[str], *, json: bool) -> None:
     """List the logins of the swarm, without their passwords."""
     logins, now = session.client.list(_LOGINS), utc_now()

@@ -19,7 +19,7 @@ IS_OFF = "the remote API is off: turn it on with `swarmd swarm update --api-list
 
 @command("create", "NAME", count=(1, 1))
 @rights.new_rights_flags
-@click.option("--user", default="", help="Give it this user's rights, instead of a role")
+@click.option("--user", default="", help="Give the token this user's rights, instead of a role")
 @rights.ttl_flag
 def create(session: Session, args: list[str], /, **flags: Any) -> None:
     """Create a token for the remote API, and print it.  It cannot be shown again."""
@@ -60,7 +60,7 @@ def update(session: Session, args: list[str], /, **flags: Any) -> None:
 
 
 @command("ls")
-@switch("--json", text="Print it as JSON")
+@switch("--json", text="Print as JSON")
 def ls(session: Session, _args: list[str], *, json: bool) -> None:
     """List the tokens and client certificates."""
     tokens, now = session.client.list(TOKENS), utc_now()

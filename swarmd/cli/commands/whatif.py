@@ -28,7 +28,7 @@ _LISTED = 12
 @repeated("--stack", text="Assume that this Compose file is deployed (STACK=FILE)")
 @click.option("--backup", default="", help="Use this backup file instead of a running swarm")
 @click.option("--passphrase-file", default="", help="Read the backup's passphrase from this file")
-@switch("--json", text="Print it as JSON")
+@switch("--json", text="Print as JSON")
 def whatif(session: Session, args: list[str], /, **flags: Any) -> None:
     """Show where tasks would run after changes, without making them.
 

@@ -26,7 +26,7 @@ ttl_flag = click.option(
     "--ttl",
     type=Parsed("duration", _lifetime),
     default="90d",
-    help='How long it is valid (s|m|h|d) (default "90d")',
+    help='Validity period, also in days (default "90d")',
 )
 
 
@@ -40,9 +40,9 @@ def new_rights_flags(function: Function) -> Function:
     """The flags of a `create` command."""
     return _with(
         function,
-        click.option("--role", type=_ROLES, help='What it may do (default "read")'),
-        repeated("--stack", text="Limit it to this stack; may be repeated"),
-        repeated("--grant", text=f"Let its specs ask for more ({_GRANTS}); may be repeated"),
+        click.option("--role", type=_ROLES, help='Role to give (default "read")'),
+        repeated("--stack", text="Limit access to this stack; may be repeated"),
+        repeated("--grant", text=f"Grant an extra permission ({_GRANTS}); may be repeated"),
     )
 
 
@@ -50,10 +50,10 @@ def changed_rights_flags(function: Function) -> Function:
     """The flags of an `update` command."""
     return _with(
         function,
-        click.option("--role", type=_ROLES, help="What it may do"),
-        repeated("--stack-add", text="Add a stack to those that it is limited to"),
-        repeated("--stack-rm", text="Remove one of them"),
-        click.option("--all-stacks", is_flag=True, help="Let it reach all stacks"),
+        click.option("--role", type=_ROLES, help="New role"),
+        repeated("--stack-add", text="Add a stack to the allowed stacks"),
+        repeated("--stack-rm", text="Remove a stack from the allowed stacks"),
+        click.option("--all-stacks", is_flag=True, help="Allow access to all stacks"),
         repeated("--grant-add", text=f"Add a grant ({_GRANTS})"),
         repeated("--grant-rm", text="Remove a grant"),
     )

@@ -10,7 +10,7 @@ from swarmd.model.setting_types import Setting
 from swarmd.model.settings import SETTINGS
 
 _PARSERS: Mapping[str, tuple[str, Callable[[str], Any]]] = {
-    "text": ("string", str),
+    "text": ("text", str),
     "list": ("list", str),
     "uint": ("uint", parse.unsigned),
     "duration": ("duration", parse.positive_duration),

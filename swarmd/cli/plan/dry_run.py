@@ -30,6 +30,6 @@ def plannable(command: Command) -> Command:
         click.Option(
             ["--dry-run"], is_flag=True, help="Show what would change, without changing it"
         ),
-        click.Option(["--json"], is_flag=True, help="With --dry-run: print it as JSON"),
+        click.Option(["--json"], is_flag=True, help="With --dry-run: print the plan as JSON"),
     ]
     return command

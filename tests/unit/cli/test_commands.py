@@ -82,7 +82,7 @@ def test_flags_may_be_joined_have_values_and_follow_the_arguments(cli: Cli) -> N
 def test_help_names_the_commands_without_their_aliases(cli: Cli) -> None:
     ran = cli("service")
     assert ran.code == 0
-    assert "  scale     Scale one or multiple" in ran.out
+    assert "  scale    Scale one or multiple" in ran.out
     assert "remove " not in ran.out
     assert cli("node", "list", "--help").out.startswith("Usage: swarmd node list [OPTIONS]\n")
     assert cli("--version").out.startswith("swarmd version ")

@@ -29,7 +29,7 @@ _EXIT_TIMEOUT_S, _POLL_INTERVAL_S = 5.0, 0.05
 @repeated("-e", "--env", text="Set environment variables")
 @repeated("--env-file", text="Read environment variables from a file")
 @click.option("--index", type=int, default=0, help="The replica of the service")
-@switch("-i", "--interactive", default=None, text="Pass the input on (default true for a service)")
+@switch("-i", "--interactive", default=None, text="Keep stdin open (default true for a service)")
 @switch("-T", "--no-tty", "--no-TTY", "no_tty", text="Allocate no terminal")
 @switch("--privileged", text="Give extended privileges to the command")
 @switch("-t", "--tty", default=None, text="Allocate a terminal (for a service, if you have one)")

@@ -47,13 +47,18 @@ _PULL = ("policy", "missing", "always", "never")
 @click.option("--entrypoint", help="Override the entry point")
 @repeated("-e", "--env", text="Set environment variables")
 @repeated("--env-from-file", text="Read environment variables from a file")
-@switch("-i", "--interactive", default=True, text="Pass the input on (default true)")
+@switch("-i", "--interactive", default=True, text="Keep stdin open (default true)")
 @repeated("-l", "--label", text="Add or override a label of the container")
 @click.option("--name", default="", help="The one-off service's name within the project")
 @switch("--no-deps", text="Do not deploy the services that it depends on")
 @switch("-T", "--no-tty", "--no-TTY", "no_tty", text="Allocate no terminal")
 @repeated("-p", "--publish", text="Publish a port")
-@click.option("--pull", type=click.Choice(_PULL), metavar="TEXT", help="As for `up`")
+@click.option(
+    "--pull",
+    type=click.Choice(_PULL),
+    metavar="TEXT",
+    help='When to pull images ("missing", "always", "never")',
+)
 @switch("-q", "--quiet", text="Print no progress")
 @switch("--quiet-build", text="Print no progress of the build")
 @switch("--quiet-pull", text="Has no effect: nodes pull without printing")

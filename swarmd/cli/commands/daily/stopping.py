@@ -24,11 +24,11 @@ _POLL_INTERVAL_S = 0.2
 #: How long a stop may take beyond its hooks and its grace period.
 _STOP_MARGIN_S = 60
 _DRY_RUN = switch("--dry-run", text="Only name the services")
-_RENEW = switch("-V", "--renew-anon-volumes", text="Give up the data of volumes without a name")
+_RENEW = switch("-V", "--renew-anon-volumes", text="Discard the data of anonymous volumes")
 _WAIT_TIMEOUT = click.option(
     "--wait-timeout",
     type=click.IntRange(0),
-    metavar="INTEGER",
+    metavar="SECONDS",
     default=900,
     help="Seconds to wait for the start; 0 for no limit (default 900)",
 )
@@ -39,7 +39,11 @@ def _add_stop_flags(function: Function) -> Function:
         _DRY_RUN,
         _RENEW,
         click.option(
-            "-t", "--timeout", type=int, help="Seconds that a task gets to stop, at least"
+            "-t",
+            "--timeout",
+            type=int,
+            metavar="SECONDS",
+            help="Minimum time that a task gets to stop",
         ),
     ):
         function = add(function)

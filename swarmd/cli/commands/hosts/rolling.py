@@ -29,6 +29,7 @@ def _rolling(function: Callable[..., Any]) -> Callable[..., Any]:
         click.option(
             "--timeout",
             type=click.IntRange(1),
+            metavar="SECONDS",
             default=600,
             show_default=True,
             help="Seconds to wait for a host, or for the services",

@@ -18,7 +18,7 @@ from swarmd.model.container_options import OFF, PARSERS
 
 Kind = tuple[str, Callable[[str], Any]]
 
-_TEXT: Kind = ("string", str)
+_TEXT: Kind = ("text", str)
 _LIST: Kind = ("list", str)
 _UINT: Kind = ("uint", parse.unsigned)
 _INT: Kind = ("int", parse.integer)
@@ -41,7 +41,7 @@ def _value_of(label: str) -> Kind:
         PARSERS[label](text or OFF)
         return text or OFF
 
-    return "string", checked
+    return "text", checked
 
 
 _COMMON_SWITCHES = (
@@ -72,14 +72,14 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     ("--hostname", _TEXT, "Container hostname"),
     ("--entrypoint", _WORDS, "Overwrite the default ENTRYPOINT of the image"),
     ("--limit-cpu", _CPUS, "Limit CPUs"),
-    ("--limit-memory", _BYTES, "Limit Memory"),
+    ("--limit-memory", _BYTES, "Limit memory"),
     ("--limit-pids", _INT, "Limit maximum number of processes (default 0 = unlimited)"),
     ("--reserve-cpu", _CPUS, "Reserve CPUs"),
-    ("--reserve-memory", _BYTES, "Reserve Memory"),
+    ("--reserve-memory", _BYTES, "Reserve memory"),
     (
         "--stop-grace-period",
         _DURATION,
-        "Time to wait before force killing a container (ns|us|ms|s|m|h)",
+        "Time to wait before force killing a container",
     ),
     ("--replicas", _UINT, "Number of tasks"),
     (
@@ -97,23 +97,23 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
         _TEXT,
         'Restart when condition is met ("none", "on-failure", "any")',
     ),
-    ("--restart-delay", _DURATION, "Delay between restart attempts (ns|us|ms|s|m|h)"),
+    ("--restart-delay", _DURATION, "Delay between restart attempts"),
     ("--restart-max-attempts", _UINT, "Maximum number of restarts before giving up"),
     (
         "--restart-window",
         _DURATION,
-        "Window used to evaluate the restart policy (ns|us|ms|s|m|h)",
+        "Window used to evaluate the restart policy",
     ),
     (
         "--update-parallelism",
         _UINT,
         "Maximum number of tasks updated simultaneously (0 to update all at once)",
     ),
-    ("--update-delay", _DURATION, "Delay between updates (ns|us|ms|s|m|h)"),
+    ("--update-delay", _DURATION, "Delay between updates"),
     (
         "--update-monitor",
         _DURATION,
-        "Duration after each task update to monitor for failure (ns|us|ms|s|m|h)",
+        "Duration after each task update to monitor for failure",
     ),
     (
         "--update-failure-action",
@@ -127,11 +127,11 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
         _UINT,
         "Maximum number of tasks rolled back simultaneously (0 to roll back all at once)",
     ),
-    ("--rollback-delay", _DURATION, "Delay between task rollbacks (ns|us|ms|s|m|h)"),
+    ("--rollback-delay", _DURATION, "Delay between task rollbacks"),
     (
         "--rollback-monitor",
         _DURATION,
-        "Duration after each task rollback to monitor for failure (ns|us|ms|s|m|h)",
+        "Duration after each task rollback to monitor for failure",
     ),
     (
         "--rollback-failure-action",
@@ -143,21 +143,18 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     ("--endpoint-mode", _TEXT, "Endpoint mode (vip or dnsrr)"),
     ("--log-driver", _TEXT, "Logging driver for service"),
     ("--health-cmd", _TEXT, "Command to run to check health"),
-    ("--health-interval", _POSITIVE, "Time between running the check (ms|s|m|h)"),
-    ("--health-timeout", _POSITIVE, "Maximum time to allow one check to run (ms|s|m|h)"),
+    ("--health-interval", _POSITIVE, "Time between running the check"),
+    ("--health-timeout", _POSITIVE, "Maximum time to allow one check to run"),
     ("--health-retries", _INT, "Consecutive failures needed to report unhealthy"),
     (
         "--health-start-period",
         _POSITIVE,
-        (
-            "Start period for the container to initialize before counting retries towards unstable "
-            "(ms|s|m|h)"
-        ),
+        ("Start period for the container to initialize before counting retries towards unstable"),
     ),
     (
         "--health-start-interval",
         _POSITIVE,
-        "Time between running the check during the start period (ms|s|m|h)",
+        "Time between running the check during the start period",
     ),
     ("--stop-signal", _TEXT, "Signal to stop the container"),
     ("--isolation", _TEXT, "Service container isolation mode"),
@@ -176,24 +173,24 @@ _COMMON_LISTS: tuple[tuple[str, Kind, str], ...] = (
 
 #: In `update`: --NAME-add and --NAME-rm; the kind is that of what is added.
 _PAIRS: tuple[tuple[str, Kind, str], ...] = (
-    ("config", _CONFIG, "config file on a service"),
-    ("constraint", _LIST, "placement constraint"),
-    ("container-label", _LABEL, "container label"),
-    ("dns", ("list", parse.ip), "custom DNS server"),
-    ("dns-option", _LIST, "DNS option"),
-    ("dns-search", _LIST, "custom DNS search domain"),
-    ("env", _ENV, "environment variable"),
-    ("generic-resource", ("list", parse.generic_resource), "Generic resource"),
-    ("group", _LIST, "supplementary user group of the container"),
-    ("host", ("list", parse.extra_host), 'custom host-to-IP mapping ("host:ip")'),
-    ("label", _LABEL, "service label"),
-    ("mount", _MOUNT, "mount on a service (removed by its target path)"),
-    ("network", ("network", mounts.network), "network"),
-    ("placement-pref", ("pref", parse.placement_preference), "placement preference"),
-    ("publish", _PORT, "published port (removed by its target port)"),
-    ("secret", _SECRET, "secret on a service"),
-    ("sysctl", _LIST, "Sysctl option"),
-    ("ulimit", ("ulimit", parse.ulimit), "ulimit option"),
+    ("config", _CONFIG, "a config file on a service"),
+    ("constraint", _LIST, "a placement constraint"),
+    ("container-label", _LABEL, "a container label"),
+    ("dns", ("list", parse.ip), "a custom DNS server"),
+    ("dns-option", _LIST, "a DNS option"),
+    ("dns-search", _LIST, "a custom DNS search domain"),
+    ("env", _ENV, "an environment variable"),
+    ("generic-resource", ("list", parse.generic_resource), "a generic resource"),
+    ("group", _LIST, "a supplementary user group of the container"),
+    ("host", ("list", parse.extra_host), 'a custom host-to-IP mapping ("host:ip")'),
+    ("label", _LABEL, "a service label"),
+    ("mount", _MOUNT, "a mount on a service (removed by its target path)"),
+    ("network", ("network", mounts.network), "a network"),
+    ("placement-pref", ("pref", parse.placement_preference), "a placement preference"),
+    ("publish", _PORT, "a published port (removed by its target port)"),
+    ("secret", _SECRET, "a secret on a service"),
+    ("sysctl", _LIST, "a sysctl option"),
+    ("ulimit", ("ulimit", parse.ulimit), "a ulimit option"),
 )
 _REMOVED_AS_ADDED = ("placement-pref", "publish")
 
@@ -267,8 +264,8 @@ def _common() -> Iterable[click.Option]:
 def _pairs() -> Iterable[click.Option]:
     for name, kind, text in _PAIRS:
         removed = kind if name in _REMOVED_AS_ADDED else _LIST
-        yield _value(f"--{name}-add", kind, f"Add or update a {text}", is_list=True)
-        yield _value(f"--{name}-rm", removed, f"Remove a {text}", is_list=True)
+        yield _value(f"--{name}-add", kind, f"Add or update {text}", is_list=True)
+        yield _value(f"--{name}-rm", removed, f"Remove {text}", is_list=True)
 
 
 def _switch(names: str, text: str) -> click.Option:

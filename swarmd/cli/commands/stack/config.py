@@ -21,7 +21,7 @@ def config(
     profile: Sequence[str],
     skip_interpolation: bool,
 ) -> None:
-    """Outputs the final config file, after doing merges and interpolations."""
+    """Print the stack files as one, merged and with their variables replaced."""
     del session, args
     loaded = load(compose_file, profile, interpolate=not skip_interpolation)
     click.echo(render(loaded), nl=False)

@@ -61,11 +61,11 @@ def _add_flags(function: Function) -> Function:
     text="Exit immediately instead of waiting for the stack services to converge (default true)",
 )
 @switch("-q", "--quiet", text="Suppress progress output")
-@switch("--atomic", text="Wait, and take the whole stack back if the deployment fails")
+@switch("--atomic", text="Wait, and roll the whole stack back if the deployment fails")
 @click.option(
     "--timeout",
     type=Parsed("duration", positive_duration),
-    help='Wait at most this long ("10m"); with --atomic, the stack is then taken back',
+    help='Wait at most this long ("10m"); with --atomic, the stack is then rolled back',
 )
 @click.option("-m", "--message", default="", help="A note for `stack history`")
 @click.option("--plan", help="Apply a plan that `stack plan` has saved, instead of files")
@@ -99,7 +99,7 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
 
 @command("plan", "STACK", count=(1, 1))
 @_add_flags
-@switch("--json", text="Print it as JSON")
+@switch("--json", text="Print as JSON")
 @click.option("--id-file", help="Write the ID of the saved plan to a file; empty if none was saved")
 def plan(session: Session, args: list[str], **flags: Any) -> int:
     """Show what `stack deploy` would change, without changing it.

@@ -27,7 +27,7 @@ _NAMED = 3
 
 
 @command("history", "STACK [REVISION]", count=(1, 2))
-@switch("--json", text="Print it as JSON")
+@switch("--json", text="Print as JSON")
 def history(session: Session, args: list[str], /, **flags: bool) -> None:
     """List the revisions of a stack, or print the files that one of them was deployed from."""
     stack = valid_name(args[0])
@@ -78,7 +78,7 @@ def _print_files(stack: str, revision: Json) -> None:
 
 
 @command("diff", "STACK [FROM [TO]]", count=(1, 3))
-@switch("--json", text="Print it as JSON")
+@switch("--json", text="Print as JSON")
 def diff(session: Session, args: list[str], /, **flags: bool) -> None:
     """Show the differences between two revisions of a stack.
 
@@ -100,7 +100,7 @@ def diff(session: Session, args: list[str], /, **flags: bool) -> None:
 @switch("--keep-secrets", text="Leave all secrets as they are now")
 @switch("--no-resolve-image", text="Do not check that the revision's images still exist")
 @switch("--dry-run", text="Show what would change, without changing it")
-@switch("--json", text="With --dry-run: print it as JSON")
+@switch("--json", text="With --dry-run: print the plan as JSON")
 def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     """Return a stack's services, networks, configs and secrets to a revision.
 

@@ -52,7 +52,7 @@ _CPUS, _MEMORY = _amount("decimal", parse.nano_cpus), _amount("bytes", parse.mem
 @click.option("--default-cpus", type=_CPUS, help="CPU limit for a service that sets none")
 @click.option("--default-memory", type=_MEMORY, help="Memory limit for a service that sets none")
 @switch("--rm", text="Remove the whole quota")
-@switch("--json", "is_json", text="Print it as JSON")
+@switch("--json", "is_json", text="Print as JSON")
 def limit(
     session: Session, args: list[str], *, rm: bool, is_json: bool, **amounts: int | None
 ) -> None:

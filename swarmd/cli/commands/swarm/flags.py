@@ -27,7 +27,7 @@ def swarm_flags(function: Callable[..., Any]) -> Callable[..., Any]:
         click.option(
             "--dispatcher-heartbeat",
             type=Parsed("duration", duration),
-            help="Dispatcher heartbeat period (ns|us|ms|s|m|h) (default 5s)",
+            help="Dispatcher heartbeat period (default 5s)",
         ),
         click.option(
             "--max-snapshots",
@@ -51,7 +51,7 @@ def ca_flags(function: Callable[..., Any]) -> Callable[..., Any]:
         click.option(
             "--cert-expiry",
             type=Parsed("duration", duration),
-            help="Validity period for node certificates (ns|us|ms|s|m|h) (default 2160h0m0s)",
+            help="Validity period for node certificates (default 2160h0m0s)",
         ),
         click.option(
             "--external-ca",

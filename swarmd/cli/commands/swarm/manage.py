@@ -59,13 +59,13 @@ _DATA_PATH_HELP = 'Address or interface to use for data path traffic (format: "<
     text="Enable manager autolocking (requiring an unlock key to start a stopped manager)",
 )
 @click.option("--availability", help='Availability of the node ("active", "pause", "drain")')
-@repeated("--default-addr-pool", text="default address pool in CIDR format")
+@repeated("--default-addr-pool", text="Default address pool in CIDR format")
 @click.option(
     "--default-addr-pool-mask-length",
     type=Parsed("uint32", unsigned),
     default=24,
     show_default=True,
-    help="default address pool subnet mask length",
+    help="Default address pool subnet mask length",
 )
 @swarm_flags
 def init(session: Session, args: list[str], /, **flags: Any) -> None:
@@ -168,7 +168,7 @@ def join_token(session: Session, args: list[str], *, rotate: bool, quiet: bool) 
 @command("leave")
 @switch("-f", "--force", text="Force this node to leave the swarm, ignoring warnings")
 @switch("--dry-run", text="Show what would change, without changing it")
-@switch("--json", text="With --dry-run: print it as JSON")
+@switch("--json", text="With --dry-run: print the plan as JSON")
 def leave(session: Session, args: list[str], *, force: bool, dry_run: bool, json: bool) -> int:
     """Leave the swarm."""
     del args

@@ -29,7 +29,7 @@ _STDOUT = "-"
 
 @command("import", "SERVICE[:PATH]|VOLUME FOLDER|ARCHIVE|-", count=(2, 2))
 @project_flags(with_profile=False)
-@click.option("--node", default="", help="The home, if the service has none yet")
+@click.option("--node", default="", help="Node for the volume, if the service has no home yet")
 @switch("--replace", text="Accept a volume that has files, and keep those in NAME-before-TIME")
 def import_(session: Session, args: list[str], /, **flags: Any) -> None:
     """Fill a volume from a folder or a tar archive of this machine, with owners and modes.

@@ -30,7 +30,11 @@ _START_S = 300.0
 
 
 def _queuing(function: Callable[..., Any]) -> Callable[..., Any]:
-    return _DRY_RUN(switch("-d", "--detach", text="Exit at once, and let it go on")(function))
+    return _DRY_RUN(
+        switch("-d", "--detach", text="Exit immediately instead of waiting for the operation")(
+            function
+        )
+    )
 
 
 @command("move", "SLOT [NODE]", count=(1, 2))

@@ -30,7 +30,7 @@ _FILE_COST = (
     "three times as long, so prefer a device of its own."
 )
 _size_option = click.option(
-    "--size", type=Parsed("bytes", size_bytes), help='Of the pool\'s file ("20G")'
+    "--size", type=Parsed("bytes", size_bytes), help='Size of the pool\'s file ("20G")'
 )
 
 

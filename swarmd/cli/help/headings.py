@@ -1,0 +1,101 @@
+"""The headings under which help lists commands and flags, the common ones first.
+
+Each table is keyed by the words after `swarmd`.  A heading names its entries in their order, and
+`route*` stands for all that begin so.  The first match wins; the rest is listed under "Other".
+"""
+
+from collections.abc import Mapping
+
+COMMAND_HEADINGS: Mapping[str, Mapping[str, str]] = {
+    "": {
+        "Common commands": "up ps logs exec status down",
+        "Projects and tasks": "run start stop restart pull forward cp top stats",
+        "Swarm objects": "node service stack route volume secret config network task",
+        "Monitoring": "doctor history console notify whatif",
+        "Administration": "swarm user token registry rebalance backup restore recover",
+        "Setup": "daemon context front import completion version",
+    },
+    "node": {
+        "Common commands": "add ls ps inspect logs update rm",
+        "Maintenance": "drain upgrade reboot vacate",
+        "Roles": "promote demote",
+    },
+    "service": {
+        "Common commands": "create ls ps logs explain inspect update scale rm",
+        "Updates and canaries": "rollback pause resume promote abort",
+        "Jobs": "run runs",
+    },
+    "stack": {
+        "Common commands": "deploy ls ps services logs rm",
+        "Changes": "plan history diff rollback",
+        "Files": "check config",
+    },
+    "swarm": {
+        "Common commands": "init join join-token update leave",
+        "Certificates and keys": "ca unlock unlock-key",
+    },
+    "volume": {
+        "Common commands": "ls ps backup backups restore move cancel",
+        "Copying files": "import export",
+    },
+}
+
+_PROJECT = "file project-name project-directory env-file profile"
+_SERVICE = {
+    "Common options": (
+        "name image args replicas mode publish* route env* mount* network* secret* config* "
+        "constraint* label* force rollback detach quiet dry-run json"
+    ),
+    "Health checks": "ready live health-* no-healthcheck port-wait start-deadline",
+    "Resources": "limit-* reserve-* generic-resource* ulimit* oom-score-adj",
+    "HTTP routes": "route-*",
+    "Updates": "update-* min-running progress-deadline answer-check canary*",
+    "Rollbacks": "rollback-*",
+    "Starting and stopping": "depends-on restart-* stop-*",
+    "Placement": (
+        "placement-pref* replicas-max-per-node prefer strategy priority tolerate rebalance"
+    ),
+    "Persistent data": "sticky ordered shared-home mirror failover-* move-after",
+    "Backups": "backup* restore-command dump-covers",
+    "Jobs": "schedule time-zone concurrency catch-up time-limit max-concurrent one-shot",
+    "Autoscaling": "autoscale min max timetable scale-* prometheus",
+    "Images": "with-registry-auth no-resolve-image pull-policy pre-pull share-image prune-images",
+    "Container": "entrypoint workdir hostname init tty container-label* log-*",
+    "Privileges": "user group* read-only cap-* sysctl* api",
+    "Networking": "endpoint-mode port-map ipv6 early-names host* dns*",
+}
+_SWARM = {
+    "Common options": "advertise-addr acme-email backup-to backup-secret floating-*",
+    "Networking": "listen-addr data-path-* default-addr-* encrypt-data",
+    "HTTP routes": "trusted-proxies proxy-protocol max-header-size traefik-labels",
+    "Certificates of routes": "acme-*",
+    "Remote API": "api-listen api-*",
+    "Managers": "managers manager-grace autolock max-snapshots snapshot-interval",
+    "Nodes": "availability dispatcher-heartbeat cert-expiry external-ca",
+}
+
+OPTION_HEADINGS: Mapping[str, Mapping[str, str]] = {
+    "": {"Global options": "host version help", "Project options": _PROJECT},
+    "up": {
+        "Common options": "dry-run detach message remove-orphans force-recreate no-deps scale",
+        "Project options": _PROJECT,
+        "Images": "build no-build pull with-registry-auth quiet-*",
+        "Nodes and data": "node take-over keep-files overwrite-files ignore-node",
+        "Waiting": "timeout wait*",
+    },
+    "run": {
+        "Common options": "rm env* volume no-deps detach name dry-run",
+        "Container": "entrypoint user workdir label cap-*",
+        "Networking": "publish service-ports use-aliases",
+        "Images": "build pull",
+        "Input and output": "interactive tty no-tty quiet*",
+    },
+    "network create": {
+        "Common options": "driver attachable internal opt label",
+        "Addresses": "subnet gateway aux-address ip*",
+    },
+    "service create": _SERVICE,
+    "service update": _SERVICE,
+    "swarm init": _SWARM,
+    "swarm update": _SWARM,
+}
