@@ -221,6 +221,7 @@ stack = LazyGroup(
             "swarmd.cli.commands.stack.history:rollback",
             "Return a stack to an earlier revision",
         ),
+        "schema": ("swarmd.cli.commands.stack.schema:schema", "Print a JSON Schema for editors"),
         "services": ("swarmd.cli.commands.stack.manage:services", "List the services in the stack"),
         "up": ("swarmd.cli.commands.stack.deploy:deploy", ""),
     },

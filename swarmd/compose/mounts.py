@@ -10,6 +10,13 @@ from collections.abc import Mapping
 
 from swarmd.compose import shapes
 from swarmd.compose.document import Json, Place
+from swarmd.compose.json_schema import (
+    STRING,
+    accepts,
+    describe,
+    either,
+    list_of,
+)
 from swarmd.compose.notes import Severity
 from swarmd.compose.paths import absolute
 from swarmd.compose.shapes import fields, text, without_effect
@@ -20,6 +27,7 @@ _IGNORED = Severity.IGNORED
 _NO_RELABELLING = "services of a swarm cannot relabel mounts for SELinux"
 
 
+@accepts(lambda: list_of(either(STRING, describe(_FIELDS))))
 def volumes(value: Json, at: Place) -> list[Json]:
     """All mounts in long syntax."""
     found: list[Json] = []

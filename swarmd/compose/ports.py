@@ -9,6 +9,14 @@ import re
 
 from swarmd.compose import shapes
 from swarmd.compose.document import Json, Place
+from swarmd.compose.json_schema import (
+    INTEGER,
+    STRING,
+    accepts,
+    describe,
+    either,
+    list_of,
+)
 from swarmd.compose.notes import Severity
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import PROTOCOLS
@@ -20,6 +28,7 @@ _SHORT = re.compile(
 _RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", re.ASCII)
 
 
+@accepts(lambda: list_of(either(either(STRING, INTEGER), describe(_FIELDS))))
 def ports(value: Json, at: Place) -> list[Json]:
     """All ports in long syntax, in the order in which they were written."""
     found: list[Json] = []

@@ -11,6 +11,13 @@ from collections.abc import Mapping
 from swarmd.compose import shapes
 from swarmd.compose.document import Json, Place
 from swarmd.compose.interpolate import plain
+from swarmd.compose.json_schema import (
+    STRING,
+    accepts,
+    describe,
+    either,
+    list_of,
+)
 from swarmd.compose.mounts import volumes
 from swarmd.compose.notes import Severity
 from swarmd.compose.ports import ports
@@ -61,6 +68,7 @@ def _of_compose(shape: shapes.Shape, otherwise: shapes.Shape) -> shapes.Shape:
 def _refused(why: str) -> shapes.Shape:
     """Without it the service would not be what was asked for.  Docker's stacks refuse no less."""
 
+    @accepts(lambda: {"description": f"Not supported: {why}."})
     def refuse(value: Json, at: Place) -> Json:
         if value:
             raise at.refusal(why)
@@ -83,12 +91,14 @@ def _swap(value: Json, at: Place) -> str:
     return "-1" if str(value) == "-1" else shapes.size(value, at)
 
 
+@accepts(lambda: describe(shapes.command))
 def _test(value: Json, at: Place) -> list[str]:
     if isinstance(value, str):
         return ["CMD-SHELL", str(value)]
     return texts(value, at, expected="must be a string or list")
 
 
+@accepts(lambda: either(describe(integer), describe(_ULIMIT)))
 def _ulimit(value: Json, at: Place) -> Json:
     if not isinstance(value, dict):
         return integer(value, at)
@@ -99,6 +109,7 @@ def _ulimit(value: Json, at: Place) -> Json:
     return limit
 
 
+@accepts(lambda: either(list_of(STRING), describe(_SERVICE_NETWORKS)))
 def _networks(value: Json, at: Place) -> dict[str, Json]:
     if isinstance(value, list):
         return dict.fromkeys(sorted(unique(value, at)))
@@ -106,6 +117,7 @@ def _networks(value: Json, at: Place) -> dict[str, Json]:
     return {name: item or None for name, item in shapes.mapped(found, at).items()}
 
 
+@accepts(lambda: either(STRING, list_of(either(STRING, describe(_ENV_FILE)))))
 def _env_files(value: Json, at: Place) -> list[Json]:
     """Paths, or `{path, required}`; all in the long form."""
     items = [value] if isinstance(value, str) else shapes.listed(value, at, _TEXT_OR_LIST)
@@ -117,6 +129,7 @@ def _env_files(value: Json, at: Place) -> list[Json]:
     return found
 
 
+@accepts(lambda: either(STRING, describe(_EXTENDS)))
 def _extends(value: Json, at: Place) -> Json:
     """The name of a service, or `{file, service}`."""
     entry = {"service": str(value)} if isinstance(value, str) else _EXTENDS(value, at)
@@ -125,6 +138,7 @@ def _extends(value: Json, at: Place) -> Json:
     return entry
 
 
+@accepts(lambda: list_of(either(STRING, describe(_INCLUDE))))
 def _includes(value: Json, at: Place) -> list[Json]:
     """Paths, or `{path, project_directory, env_file}`; all in the long form."""
     found: list[Json] = []
@@ -142,6 +156,7 @@ def _expose(value: Json, at: Place) -> Json:
     return [shapes.text_or_number(item, at / index) for index, item in enumerate(items)]
 
 
+@accepts(lambda: list_of(either(STRING, describe(_REFERENCE))))
 def _references(value: Json, at: Place) -> list[Json]:
     """Uses of secrets or configs."""
     found: list[Json] = []
@@ -170,6 +185,7 @@ def _pids(value: Json, at: Place) -> int:
     return max(integer(value, at), 0)
 
 
+@accepts(lambda: either(describe(boolean), describe(_EXTERNAL)))
 def _external(value: Json, at: Place) -> Json:
     """True, or the old `{name: ...}`."""
     if not isinstance(value, dict):

@@ -5,6 +5,8 @@ returns it in the normal form that `stack config` prints: long syntax, durations
 canonical text, lists of pairs as mappings.  It raises ComposeError for what the format does not
 allow, in the words of Docker's JSON schema.  A text may stand for a number or a truth value: it
 came out of an interpolation, or out of a program that quotes everything.
+
+`accepts` says the same to editors; see `json_schema`.
 """
 
 import re
@@ -13,6 +15,21 @@ from typing import TypeAlias, TypeVar
 
 from swarmd.compose.document import Json, Place
 from swarmd.compose.interpolate import Substituted, plain
+from swarmd.compose.json_schema import (
+    BOOLEAN,
+    INTEGER,
+    NULL,
+    NUMBER,
+    SCALAR,
+    STRING,
+    accepts,
+    describe,
+    either,
+    list_of,
+    mapping_of,
+    object_with,
+    string_matching,
+)
 from swarmd.compose.notes import Severity
 from swarmd.lib import golang
 
@@ -30,6 +47,7 @@ _SHELL_PIECE = re.compile(
 )
 
 
+@accepts(lambda: STRING)
 def text(value: Json, at: Place) -> str:
     """A string; numbers and booleans are refused."""
     if not isinstance(value, str):
@@ -37,6 +55,7 @@ def text(value: Json, at: Place) -> str:
     return str(value)
 
 
+@accepts(lambda: either(INTEGER, string_matching("-?[0-9]+")))
 def integer(value: Json, at: Place) -> int:
     """A whole number."""
     if isinstance(value, str):
@@ -59,6 +78,7 @@ def _whole_number(text: str) -> int:
     return int(text)
 
 
+@accepts(lambda: describe(integer) | {"minimum": 0})
 def count(value: Json, at: Place) -> int:
     """A whole number that is not negative."""
     number = integer(value, at)
@@ -76,6 +96,7 @@ def permissions(value: Json, at: Place) -> int:
     return mode
 
 
+@accepts(lambda: either(STRING, NUMBER))
 def number(value: Json, at: Place) -> float:
     """A number of any kind."""
     if isinstance(value, str):
@@ -85,6 +106,7 @@ def number(value: Json, at: Place) -> float:
     return value
 
 
+@accepts(lambda: either(BOOLEAN, STRING))
 def boolean(value: Json, at: Place) -> bool:
     """True or false; a text may say yes, on, no, off too."""
     if isinstance(value, str) and value.lower() in _TRUE + _FALSE:
@@ -96,6 +118,7 @@ def boolean(value: Json, at: Place) -> bool:
     return value
 
 
+@accepts(lambda: either(STRING, NUMBER))
 def text_or_number(value: Json, at: Place) -> str:
     """A string, or a number formatted as Go prints it."""
     if isinstance(value, int | float) and not isinstance(value, bool):
@@ -114,27 +137,32 @@ def parsed(read: Callable[[str], T], value: Json, at: Place) -> T:
         raise at.refusal(str(error)) from error
 
 
+@accepts(lambda: string_matching(golang.DURATION_PATTERN))
 def duration(value: Json, at: Place) -> str:
     """A duration in Go's normal form: `90s` → `1m30s`."""
     return golang.duration_text(parsed(golang.nanoseconds, text(value, at), at))
 
 
+@accepts(lambda: either(STRING, NUMBER))
 def size(value: Json, at: Place) -> str:
     """A size in bytes, as a string: `64m` → `"67108864"`."""
     return str(bytes_count(value, at))
 
 
+@accepts(lambda: either(STRING, NUMBER))
 def bytes_count(value: Json, at: Place) -> int:
     """A size in bytes, as a number: `64m` → 67108864."""
     return parsed(golang.size_bytes, _as_whole(value), at)
 
 
+@accepts(lambda: either(STRING, NUMBER))
 def cpus(value: Json, at: Place) -> str:
     """A valid number of CPUs, such as `0.5`, kept as written."""
     parsed(golang.nano_cpus, value, at)
     return text_or_number(value, at)
 
 
+@accepts(lambda: either(STRING, list_of(STRING)))
 def command(value: Json, at: Place) -> list[str]:
     """A list of words, or a line that is cut into words."""
     if not isinstance(value, str):
@@ -154,27 +182,32 @@ def _as_compose_cuts(line: str, at: Place) -> str:
     return "".join(pieces)
 
 
+@accepts(lambda: either(STRING, list_of(STRING)))
 def strings(value: Json, at: Place) -> list[str]:
     """One string, or a list of them."""
     return [str(value)] if isinstance(value, str) else unique(value, at, "must be a string or list")
 
 
+@accepts(lambda: list_of(STRING))
 def unique(value: Json, at: Place, expected: str = "must be a list") -> list[str]:
     """A list of strings, without repetitions: Compose drops them too."""
     return list(dict.fromkeys(texts(value, at, expected=expected)))
 
 
+@accepts(lambda: list_of(STRING))
 def texts(value: Json, at: Place, *, expected: str = "must be a list") -> list[str]:
     """A list of strings."""
     return [text(item, at / index) for index, item in enumerate(listed(value, at, expected))]
 
 
+@accepts(lambda: either(mapping_of(SCALAR), list_of(STRING)))
 def pairs(value: Json, at: Place) -> dict[str, Json]:
     """A sorted mapping, from a mapping or a list of `KEY=value`; a missing value becomes ""."""
     found = _pairs(value, at)
     return {key: "" if item is None else item for key, item in found.items()}
 
 
+@accepts(lambda: describe(pairs))
 def environment(value: Json, at: Place) -> dict[str, Json]:
     """Like `pairs`, but a missing value becomes None, which means the client's own variable."""
     found: dict[str, Json] = dict(_pairs(value, at))
@@ -185,12 +218,14 @@ def environment(value: Json, at: Place) -> dict[str, Json]:
     return found
 
 
+@accepts(lambda: mapping_of(SCALAR))
 def options(value: Json, at: Place) -> dict[str, Json]:
     """A sorted mapping of strings or numbers; null becomes ""."""
     entries = mapped(value, at)
     return {key: _text_or_nothing(entries[key], at / key) or "" for key in sorted(entries)}
 
 
+@accepts(lambda: either(mapping_of(describe(strings)), list_of(STRING)))
 def hosts(value: Json, at: Place) -> list[str]:
     """`name:address`, also from `name=address` and from a mapping; brackets of IPv6 removed."""
     if isinstance(value, dict):
@@ -223,6 +258,7 @@ def fields(
     compose config` writes nulls, and commenting out a whole list leaves one.
     """
 
+    @accepts(lambda: object_with({key: describe(shape) for key, shape in table.items()}, "^x-"))
     def read(value: Json, at: Place) -> dict[str, Json]:
         entries = mapped(value, at)
         for key in entries:
@@ -245,6 +281,7 @@ def fields(
 def named(shape: Shape) -> Shape:
     """A mapping from names of the user's choice, sorted, to `shape`."""
 
+    @accepts(lambda: mapping_of(describe(shape)))
     def read(value: Json, at: Place) -> dict[str, Json]:
         entries = mapped(value, at)
         for name in entries:
@@ -258,6 +295,7 @@ def named(shape: Shape) -> Shape:
 def each(shape: Shape) -> Shape:
     """A list of `shape`."""
 
+    @accepts(lambda: list_of(describe(shape)))
     def read(value: Json, at: Place) -> list[Json]:
         return [shape(item, at / index) for index, item in enumerate(listed(value, at))]
 
@@ -267,6 +305,7 @@ def each(shape: Shape) -> Shape:
 def or_null(shape: Shape) -> Shape:
     """Like `shape`, but reads null as an empty mapping."""
 
+    @accepts(lambda: either(describe(shape), NULL))
     def read(value: Json, at: Place) -> Json:
         return shape({} if value is None else value, at)
 
@@ -277,6 +316,7 @@ def one_of(*words: str) -> Shape:
     """One of a few words."""
     expected = ", ".join(f'"{word}"' for word in words)
 
+    @accepts(lambda: string_matching("|".join(words)))
     def read(value: Json, at: Place) -> str:
         found = text(value, at)
         if found not in words:
@@ -289,6 +329,7 @@ def one_of(*words: str) -> Shape:
 def without_effect(severity: Severity, why: str) -> Shape:
     """A shape that accepts any value unchanged, and adds the note `why`."""
 
+    @accepts(lambda: {"description": f"Note: {why}."})
     def read(value: Json, at: Place) -> Json:
         at.note(severity, why)
         return plain(value)
@@ -297,8 +338,13 @@ def without_effect(severity: Severity, why: str) -> Shape:
 
 
 def by_dialect(*, stack: Shape, compose: Shape) -> Shape:
-    """One shape for Docker's stacks, and another for Compose."""
-    return lambda value, at: (compose if at.is_compose else stack)(value, at)
+    """One shape for Docker's stacks, and another for Compose, which editors get."""
+
+    @accepts(lambda: describe(compose))
+    def read(value: Json, at: Place) -> Json:
+        return (compose if at.is_compose else stack)(value, at)
+
+    return read
 
 
 def mapped(value: Json, at: Place, expected: str = "must be a mapping") -> dict[str, Json]:

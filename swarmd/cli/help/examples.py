@@ -79,6 +79,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "stack limit": ("swarmd stack limit --cpus 4 --memory 8G shop",),
     "stack check": ("swarmd stack check stack.yml",),
     "stack config": ("swarmd stack config -c stack.yml -c prod.yml",),
+    "stack schema": ("swarmd stack schema > swarmd.schema.json",),
     "secret create": ("swarmd secret create db_password password.txt",),
     "secret update": ("swarmd secret update db_password new-password.txt",),
     "secret ls": ("swarmd secret ls --filter name=shop",),

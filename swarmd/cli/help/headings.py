@@ -28,7 +28,7 @@ COMMAND_HEADINGS: Mapping[str, Mapping[str, str]] = {
     "stack": {
         "Common commands": "deploy ls ps services logs rm",
         "Changes": "plan history diff rollback",
-        "Files": "check config",
+        "Files": "check config schema",
     },
     "swarm": {
         "Common commands": "init join join-token update leave",

@@ -6,6 +6,7 @@ wait          waits for a deployment, and reports its end
 history       history, diff and rollback
 limit         shows and changes quotas
 check config  report on files, and print them merged
+schema        prints their JSON Schema, for editors
 files         loads the files that `-c` names
 messages      prints what `swarmd.deploy` reports
 """
