@@ -4,6 +4,7 @@ from swarmd import __version__
 from swarmd.compose.json_schema import (
     NULL,
     NUMBER,
+    PATTERN_MESSAGE,
     SCALAR,
     STRING,
     Schema,
@@ -56,10 +57,9 @@ def _describe_line(settings: list[Setting]) -> Schema:
     patterns = {setting.label.replace(".", r"\."): _value_pattern(setting) for setting in settings}
     return STRING | {
         "pattern": rf"{_NOT_RESERVED}|^[^=]*\$|^({'|'.join(patterns)})(=|$)",
-        # The YAML language server shows it instead of that pattern.
-        "patternErrorMessage": f"swarmd has no such label for a {settings[0].of}.",
+        PATTERN_MESSAGE: f"swarmd has no such label for a {settings[0].of}.",
         "allOf": [
-            {"if": {"pattern": f"^{label}=."}, "then": string_matching(f"{label}=({pattern})")}
+            {"if": {"pattern": f"^{label}=."}, "then": string_matching(pattern, f"{label}=")}
             for label, pattern in patterns.items()
             if pattern
         ],

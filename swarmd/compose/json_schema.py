@@ -8,9 +8,13 @@ import re
 from collections.abc import Callable
 from typing import Any, TypeAlias, TypeVar
 
+from swarmd.lib.golang import DURATION_PATTERN
+
 Schema: TypeAlias = dict[str, Any]
 _Shape = TypeVar("_Shape", bound=Callable[..., Any])
 
+#: The YAML language server shows this keyword's text instead of a pattern that does not match.
+PATTERN_MESSAGE = "patternErrorMessage"
 STRING: Schema = {"type": ["string"]}
 NUMBER: Schema = {"type": ["number"]}
 INTEGER: Schema = {"type": ["integer"]}
@@ -62,9 +66,17 @@ def object_with(properties: dict[str, Schema], free_keys: str) -> Schema:
     }
 
 
-def string_matching(pattern: str) -> Schema:
-    """Return the schema of a text that matches.  If the pattern lists words, editors offer them."""
-    schema = STRING | {"pattern": rf"^({pattern})$|\$"}
-    if re.fullmatch(r"[a-z0-9|-]+", pattern):
-        schema["examples"] = [word for word in pattern.split("|") if word]
+def string_matching(pattern: str, prefix: str = "") -> Schema:
+    """Return the schema of a text that matches `prefix`, then `pattern`.
+
+    If the pattern lists words, editors offer them.
+    """
+    schema = STRING | {"pattern": rf"^{prefix}({pattern})$|\$"}
+    if pattern.startswith(DURATION_PATTERN):
+        schema[PATTERN_MESSAGE] = "Write a duration such as 90s or 1h30m."
+    elif re.fullmatch(r"[a-z0-9|-]+", pattern):
+        words = [word for word in pattern.split("|") if word]
+        schema[PATTERN_MESSAGE] = f"Write {' or '.join(words)}."
+        if not prefix:
+            schema["examples"] = words
     return schema

@@ -143,7 +143,7 @@ _VOLUME = fields(
         "labels": without_effect(_IGNORED, "labels belong to the top-level volume"),
     }
 )
-_FIELDS = fields(
+_FIELDS: shapes.Shape = fields(
     {
         "type": text,
         "source": text,

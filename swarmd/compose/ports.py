@@ -127,7 +127,7 @@ def _host_ip(value: Json, at: Place) -> str | None:
 
 _ONE_MODE = shapes.one_of("ingress", "host")
 _ONE_PROTOCOL = shapes.one_of(*PROTOCOLS)
-_FIELDS = shapes.fields(
+_FIELDS: shapes.Shape = shapes.fields(
     {
         "mode": _mode,
         "target": _target,

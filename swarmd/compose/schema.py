@@ -194,18 +194,20 @@ def _external(value: Json, at: Place) -> Json:
 
 
 _TEXT_OR_LIST = "must be a string or list"
-_ULIMIT = fields({"soft": integer, "hard": integer}, keeps=("soft", "hard"))
-_ENV_FILE = fields(
+_ULIMIT: shapes.Shape = fields({"soft": integer, "hard": integer}, keeps=("soft", "hard"))
+_ENV_FILE: shapes.Shape = fields(
     {"path": text, "required": boolean, "format": shapes.one_of("raw")}, keeps=("required",)
 )
-_EXTENDS = fields({"service": text, "file": text})
-_INCLUDE = fields({"path": shapes.strings, "project_directory": text, "env_file": shapes.strings})
-_EXTERNAL = fields({"name": text})
-_REFERENCE = fields(
+_EXTENDS: shapes.Shape = fields({"service": text, "file": text})
+_INCLUDE: shapes.Shape = fields(
+    {"path": shapes.strings, "project_directory": text, "env_file": shapes.strings}
+)
+_EXTERNAL: shapes.Shape = fields({"name": text})
+_REFERENCE: shapes.Shape = fields(
     {"source": text, "target": text, "uid": text, "gid": text, "mode": _mode}, keeps=("mode",)
 )
 _ON_ALL_NODES = "addresses are chosen by the swarm"
-_SERVICE_NETWORKS = named(
+_SERVICE_NETWORKS: shapes.Shape = named(
     or_null(
         fields(
             {

@@ -149,7 +149,7 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     (
         "--health-start-period",
         _POSITIVE,
-        ("Start period for the container to initialize before counting retries towards unstable"),
+        "Time after the start during which failed checks do not count",
     ),
     (
         "--health-start-interval",

@@ -30,11 +30,7 @@ _START_S = 300.0
 
 
 def _queuing(function: Callable[..., Any]) -> Callable[..., Any]:
-    return _DRY_RUN(
-        switch("-d", "--detach", text="Exit immediately instead of waiting for the operation")(
-            function
-        )
-    )
+    return _DRY_RUN(switch("-d", "--detach", text="Do not wait for the operation to end")(function))
 
 
 @command("move", "SLOT [NODE]", count=(1, 2))
