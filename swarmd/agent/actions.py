@@ -22,7 +22,7 @@ Phase = Literal["post_start", "pre_stop"]
 
 
 class _Tagged(msgspec.Struct, frozen=True, kw_only=True):
-    """An alternative; compared by value, so that transcripts can name it."""
+    """Base of actions and outcomes.  They compare by value, so tests can state them."""
 
 
 class Pull(_Tagged, frozen=True, kw_only=True):
@@ -49,7 +49,7 @@ class Pull(_Tagged, frozen=True, kw_only=True):
     policy: PullPolicy = PullPolicy.ALWAYS
 
     def __repr__(self) -> str:
-        """Without the credentials: actions are logged."""
+        """Omit the credentials, because actions are logged."""
         return f"Pull(image={self.image!r}, is_needed={self.is_needed})"
 
 
@@ -67,7 +67,7 @@ class BringFiles(_Tagged, frozen=True, kw_only=True):
 
 
 class Create(_Tagged, frozen=True, kw_only=True):
-    """Make the container and its endpoints."""
+    """Create the container and its endpoints."""
 
     task: Task
     spec: ServiceSpec
@@ -97,7 +97,7 @@ class Start(_Tagged, frozen=True, kw_only=True):
 
 
 class PrepareHook(_Tagged, frozen=True, kw_only=True):
-    """Make the exec for a hook, without starting it."""
+    """Create the exec for a hook, without starting it."""
 
     phase: Phase
     container_id: str
@@ -105,7 +105,7 @@ class PrepareHook(_Tagged, frozen=True, kw_only=True):
 
 
 class RunHook(_Tagged, frozen=True, kw_only=True):
-    """Look at a hook's exec, and start it if nobody has."""
+    """Inspect a hook's exec, and start it if it has not been started."""
 
     phase: Phase
     exec_id: str
@@ -152,7 +152,7 @@ Action = (
     | Kill
     | Remove
 )
-#: These wait until the disk has the task's state.
+#: Actions that must not be repeated.  They wait until the task's state is saved.
 Once = Create | Start | RunHook
 
 
@@ -182,7 +182,7 @@ class FilesReady(_Tagged, frozen=True, kw_only=True):
 
 
 class Created(_Tagged, frozen=True, kw_only=True):
-    """The container is there, with all its endpoints."""
+    """The container was created, with all its endpoints."""
 
     container_id: str
     #: the id of the version's local image, if that is gone and the tag stands in for it
@@ -196,14 +196,14 @@ class Inspected(_Tagged, frozen=True, kw_only=True):
 
 
 class HookPrepared(_Tagged, frozen=True, kw_only=True):
-    """The hook's exec is there."""
+    """The hook's exec was created."""
 
     phase: Phase
     exec_id: str
 
 
 class HookSeen(_Tagged, frozen=True, kw_only=True):
-    """What became of a hook.  With neither an exit code nor a problem, it goes on."""
+    """A hook's status.  With neither an exit code nor a problem, it is still running."""
 
     phase: Phase
     exit_code: int | None = None

@@ -26,8 +26,8 @@ SpecKey = tuple[ServiceID, Version]
 
 #: The agent accepts a leader of a lower term after this time without any other leader.
 SET_BACK: Timestamp = 120 * SECOND
-#: Two that are further apart may have another between them: this node was cut off, or off.
-_TOGETHER: Timestamp = 30 * SECOND
+#: A longer gap between stale messages may hide another leader: this node was cut off, or down.
+_MAX_MESSAGE_GAP: Timestamp = 30 * SECOND
 
 
 class Taken(Enum):
@@ -55,19 +55,19 @@ class AssignedSet:
     def __init__(self) -> None:
         #: highest term seen; 0 = none
         self.term = 0
-        #: number of the last message taken in `term`; 0 = none in this process
+        #: sequence number of the last message applied in `term`; 0 = none in this process
         self._sequence = 0
-        #: a complete set was taken, in this process or before it was restarted
+        #: a complete set was applied, in this process or before a restart
         self.is_complete = False
         self.tasks: dict[TaskID, Task] = {}
-        #: exactly those that `tasks` refer to
+        #: exactly the specs that `tasks` refer to
         self.specs: dict[SpecKey, StoredSpec] = {}
-        #: leaders of lower terms alone were heard from the first moment to the second
-        self._lower: tuple[Timestamp, Timestamp] | None = None
+        #: start and end of the period in which all messages had a lower term
+        self._stale_period: tuple[Timestamp, Timestamp] | None = None
 
     def apply(self, message: Assignments, now: Timestamp) -> Difference:
         """Apply a message, or return why it was rejected.  A rejected message changes nothing."""
-        if message.term < self.term and not self._are_set_back(now):
+        if message.term < self.term and not self._detect_term_rollback(now):
             return Difference(taken=Taken.STALE)
         is_next = message.term == self.term and message.sequence == self._sequence + 1
         if not message.is_complete and not (self._sequence and is_next):
@@ -76,10 +76,11 @@ class AssignedSet:
         if any((t.service_id, t.spec_version) not in specs for t in message.tasks):
             return Difference(taken=Taken.GAP)
         tasks = {} if message.is_complete else dict(self.tasks)
-        for gone in message.removed:
-            tasks.pop(gone, None)
+        for removed_id in message.removed:
+            tasks.pop(removed_id, None)
         tasks.update(
-            (task.id, _not_lowered(self.tasks.get(task.id), task)) for task in message.tasks
+            (task.id, _keep_higher_desired_state(self.tasks.get(task.id), task))
+            for task in message.tasks
         )
         removed = tuple(task_id for task_id in self.tasks if task_id not in tasks)
         if message.term < self.term:
@@ -88,38 +89,40 @@ class AssignedSet:
                 "accepting it",
                 extra={"term": message.term, "former_term": self.term},
             )
-        self.term, self._sequence, self._lower = message.term, message.sequence, None
+        self.term, self._sequence, self._stale_period = message.term, message.sequence, None
         self.is_complete = self.is_complete or message.is_complete
-        self._keep(tasks, specs)
+        self._store(tasks, specs)
         return Difference(
             taken=Taken.APPLIED, tasks=tuple(task.id for task in message.tasks), removed=removed
         )
 
-    def _are_set_back(self, now: Timestamp) -> bool:
-        since, last = self._lower or (now, now)
-        self._lower = (now if now - last > _TOGETHER else since, now)
-        return now - self._lower[0] >= SET_BACK
+    def _detect_term_rollback(self, now: Timestamp) -> bool:
+        """Record a stale message, and return whether only stale ones came for `SET_BACK`."""
+        since, last = self._stale_period or (now, now)
+        self._stale_period = (now if now - last > _MAX_MESSAGE_GAP else since, now)
+        return now - self._stale_period[0] >= SET_BACK
 
     def restore(self, term: int, tasks: tuple[Task, ...], specs: tuple[StoredSpec, ...]) -> None:
         """Load the set that the previous process saved.  The next message must be a full set."""
         self.term = term
         self.is_complete = True
-        stored = {(one.service_id, one.version): one for one in specs}
-        self._keep({task.id: task for task in tasks}, stored)
+        stored = {(spec.service_id, spec.version): spec for spec in specs}
+        self._store({task.id: task for task in tasks}, stored)
 
     def spec_of(self, task: Task) -> StoredSpec:
         """The spec of an assigned task."""
         return self.specs[task.service_id, task.spec_version]
 
-    def _keep(self, tasks: dict[TaskID, Task], specs: dict[SpecKey, StoredSpec]) -> None:
+    def _store(self, tasks: dict[TaskID, Task], specs: dict[SpecKey, StoredSpec]) -> None:
+        """Store the tasks, and only the specs that they use."""
         used = dict.fromkeys((t.service_id, t.spec_version) for t in tasks.values())
         self.tasks, self.specs = tasks, {key: specs[key] for key in used}
 
 
-def _not_lowered(before: Task | None, task: Task) -> Task:
-    """A desired state only rises; what says otherwise is older than what we know."""
-    if before is not None and task.desired_state.rank < before.desired_state.rank:
-        return msgspec.structs.replace(task, desired_state=before.desired_state)
+def _keep_higher_desired_state(previous: Task | None, task: Task) -> Task:
+    """Return `task` with the higher desired state.  That only rises, so a lower one is stale."""
+    if previous is not None and task.desired_state.rank < previous.desired_state.rank:
+        return msgspec.structs.replace(task, desired_state=previous.desired_state)
     return task
 
 

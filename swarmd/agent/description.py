@@ -19,32 +19,32 @@ from swarmd.model.node import (
 from swarmd.model.spec import GenericResource, Platform, generic_resource, kind_of
 from swarmd.ports import EngineInfo
 
-#: swarmd brings it to every engine.
+#: swarmd provides this driver on every engine.
 _OVERLAY = Plugin(type="Network", name="overlay")
 
 
 class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     """What the daemon knows of its node."""
 
-    #: used until the engine has told its own
+    #: used until the engine has reported its hostname
     hostname: str
     #: from `--node-generic-resource`; the engine's values apply for the other kinds
     generic_resources: tuple[GenericResource, ...] = ()
     tls_info: TLSInfo | None = None
     #: address for VXLAN; empty = the node's address
     data_path_address: str = ""
-    #: of the host's own links
+    #: the subnets of the host's own interfaces
     subnets: tuple[str, ...] = ()
     #: what this swarmd can do for a task
     feature_level: int = FIRST_LEVEL
-    #: public; empty = no encrypted networks here
+    #: the public WireGuard key; empty = no encrypted networks here
     tunnel_key: str = ""
     tunnel_port: int = TUNNEL_PORT
     #: TCP port that the node advertises
     port: int = 0
     #: `--allow`
     grants: tuple[str, ...] = ()
-    #: the host's, but the advertised one
+    #: the host's addresses, except the advertised one
     other_addresses: tuple[str, ...] = ()
     swarmd_version: str = ""
     pool: PoolState = PoolState.NONE
@@ -68,19 +68,19 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
             swarmd_version=facts.swarmd_version,
             pool=facts.pool,
         )
-    found = {Plugin(type=kind, name=name) for kind, name in info.plugins} | {_OVERLAY}
+    plugins = {Plugin(type=kind, name=name) for kind, name in info.plugins} | {_OVERLAY}
     return NodeDescription(
         hostname=info.hostname or facts.hostname,
         platform=Platform(architecture=info.architecture, os=info.os),
         resources=Resources(
             nano_cpus=info.nano_cpus,
             memory_bytes=info.memory_bytes,
-            generic_resources=_generic(info, facts.generic_resources),
+            generic_resources=_merge_generic_resources(info, facts.generic_resources),
         ),
         engine=EngineDescription(
             engine_version=info.engine_version,
             labels=info.labels,
-            plugins=tuple(sorted(found, key=lambda plugin: (plugin.type, plugin.name))),
+            plugins=tuple(sorted(plugins, key=lambda plugin: (plugin.type, plugin.name))),
         ),
         tls_info=facts.tls_info,
         data_path_address=facts.data_path_address,
@@ -96,7 +96,13 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
     )
 
 
-def _generic(info: EngineInfo, said: tuple[GenericResource, ...]) -> tuple[GenericResource, ...]:
-    known = {kind_of(resource) for resource in said}
-    own = (generic_resource(k, value) for k, value in info.generic_resources if k not in known)
-    return (*said, *own)
+def _merge_generic_resources(
+    info: EngineInfo, configured: tuple[GenericResource, ...]
+) -> tuple[GenericResource, ...]:
+    configured_kinds = {kind_of(resource) for resource in configured}
+    from_engine = (
+        generic_resource(k, value)
+        for k, value in info.generic_resources
+        if k not in configured_kinds
+    )
+    return (*configured, *from_engine)

@@ -22,7 +22,7 @@ from swarmd.model.assignment import (
 )
 from swarmd.model.node import NodeDescription
 
-#: What ends a session; anything else is a bug.
+#: The errors that end a session; any other is a bug.
 SESSION_ENDS = (SwarmError, ConnectionError, TimeoutError)
 
 
@@ -50,7 +50,7 @@ class DispatcherClient(Protocol):
         ...
 
     async def payload(self, request: PayloadRequest) -> PayloadData:
-        """One secret or config of a task of this node.  NotFoundError: it was removed."""
+        """Fetch a secret or config of a local task.  Raises NotFoundError if it was removed."""
         ...
 
     async def describe(self, description: NodeDescription) -> None:

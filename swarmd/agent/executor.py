@@ -1,8 +1,10 @@
 """Carries out actions as engine calls, and turns the responses into outcomes.
 
-Lanes limit concurrent calls.  Creates and starts share a lane, because more of them at once is no
-faster.  Inspections, signals, kills and removals have their own, so a stop never queues behind a
-deployment.  Every call has a deadline; a call that misses it has the outcome `Lost`.
+Semaphores, called lanes, limit concurrent calls.  Creates and starts share a lane, because more of
+them at once is no faster.  Inspections, signals, kills and removals have their own, so a stop never
+queues behind a deployment.
+
+Every call has a deadline; a call that misses it has the outcome `Lost`.
 """
 
 import asyncio
@@ -61,11 +63,11 @@ log = logging.getLogger(__name__)
 
 #: Swarm's message when a node cannot set up a task's networks.
 NO_NETWORKS = "node is missing network attachments, ip addresses may be exhausted"
-_NO_PLACE = Lost(message="the engine's id is not known yet")
-#: Before the first look at a hook that was started, and between the later ones.
-_HOOK_FIRST_S, _HOOK_AGAIN_S = 0.05, 0.25
+_HOST_UNKNOWN = Lost(message="the engine's id is not known yet")
+#: The delay before a started hook is first polled, and the interval between later polls.
+_HOOK_FIRST_POLL_DELAY_S, _HOOK_POLL_INTERVAL_S = 0.05, 0.25
 
-#: Entered, with its id, for the start of a container.
+#: Takes a container's id, and returns the context manager that surrounds its start.
 GuardStart = Callable[[str], AbstractAsyncContextManager[object]]
 
 
@@ -100,32 +102,32 @@ class Executor:
         self._guard_start = guard_start
         self._engine, self._config, self._folders = engine, config, folders
         self._networks, self._files, self._pulls = networks, files, pulls
-        #: None until the engine's id is known
-        self._place = place
+        #: returns None until the engine's id is known
+        self._get_host = place
         self._engine_lane = asyncio.Semaphore(config.engine_calls)
         self._quick_lane = asyncio.Semaphore(config.quick_calls)
         self._files_lane = asyncio.Semaphore(config.fetches)
-        #: deadlines of orders under way, which `cut` brings forward
+        #: deadlines of running orders, which `cut` expires early
         self._deadlines: dict[str, asyncio.Timeout] = {}
-        #: orders that were cut short
-        self._cut: set[str] = set()
+        #: keys of the cancelled orders
+        self._cancelled: set[str] = set()
 
     def cut(self, key: str) -> None:
-        """End an order now; its outcome will be Lost."""
-        self._cut.add(key)
+        """Cancel an order; its outcome will be `Lost`."""
+        self._cancelled.add(key)
         deadline = self._deadlines.pop(key, None)
         expire(deadline)
 
     async def carry_out(self, order: Order) -> Outcome:
         """Execute an order.  Errors become outcomes; only cancellation propagates."""
         try:
-            return await self._carried_out(order)
+            return await self._execute(order)
         except Exception as error:
-            # The last frame above one task's action: its bug must not end the other tasks' agent.
+            # A bug in one task's action must not crash the agent for all other tasks.
             if isinstance(order.action, BringFiles):
-                # Its words may have a part of a secret; the place where it happened has not.
-                where = error.__traceback__
-                error = RuntimeError(type(error).__name__).with_traceback(where)
+                # The message may contain part of a secret; the traceback does not.
+                traceback = error.__traceback__
+                error = RuntimeError(type(error).__name__).with_traceback(traceback)
             log.exception(
                 "internal error while handling a task",
                 exc_info=error,
@@ -133,32 +135,33 @@ class Executor:
             )
             return Refused(status=500, message=f"internal error: {error!r}")
 
-    async def _carried_out(self, order: Order) -> Outcome:
-        lane, limit_s = self._lane(order.action)
+    async def _execute(self, order: Order) -> Outcome:
+        """Run an order in its lane, with a deadline, and turn expected errors into outcomes."""
+        lane, timeout_s = self._select_lane(order.action)
         try:
             async with asyncio.timeout(None) as deadline:
                 self._deadlines[order.key] = deadline
-                if order.key in self._cut:
+                if order.key in self._cancelled:
                     return Lost(message="no longer wanted")
                 async with lane:
                     if order.key in self._deadlines:
-                        deadline.reschedule(asyncio.get_running_loop().time() + limit_s)
-                    return await self._call(order.action)
+                        deadline.reschedule(asyncio.get_running_loop().time() + timeout_s)
+                    return await self._dispatch(order.action)
         except TimeoutError:
-            return self._too_late(order, limit_s)
+            return self._handle_timeout(order, timeout_s)
         except EngineError as error:
             if error.is_unreachable:
                 return Lost(message=error.message)
             return Refused(status=error.status, message=error.message)
         except SwarmError as error:
-            # A request that cannot be made, or the node's networks cannot: the task's fault.
+            # The request or the node's networks cannot be built, which is the task's fault.
             return Refused(status=400, message=without_values(str(error)))
         finally:
             self._deadlines.pop(order.key, None)
-            self._cut.discard(order.key)
+            self._cancelled.discard(order.key)
 
-    def _too_late(self, order: Order, limit_s: Seconds) -> Outcome:
-        if order.key in self._cut:
+    def _handle_timeout(self, order: Order, timeout_s: Seconds) -> Outcome:
+        if order.key in self._cancelled:
             return Lost(message="no longer wanted")
         if isinstance(order.action, DrainConnections):
             # A node that does not answer must not keep a task from being stopped.
@@ -171,22 +174,23 @@ class Executor:
             return Refused(status=503, message=NO_NETWORKS)
         log.warning(
             "the engine did not answer in time",
-            extra={"action": type(order.action).__name__, "task": order.key, "limit_s": limit_s},
+            extra={"action": type(order.action).__name__, "task": order.key, "limit_s": timeout_s},
         )
-        return Lost(message=f"no answer within {limit_s:g} s")
+        return Lost(message=f"no answer within {timeout_s:g} s")
 
-    def _lane(self, action: Action) -> tuple[asyncio.Semaphore, Seconds]:
+    def _select_lane(self, action: Action) -> tuple[asyncio.Semaphore, Seconds]:
+        """Return the semaphore that limits the action's concurrency, and its timeout."""
         config = self._config
         match action:
             case Create() | Start():
                 return self._engine_lane, config.call_s
             case Pull() | PrepareHook() | RunHook():  # a hook's pauses must hold no lane
-                limit_s = config.pull_s if isinstance(action, Pull) else config.quick_call_s
-                return asyncio.Semaphore(1), limit_s
+                timeout_s = config.pull_s if isinstance(action, Pull) else config.quick_call_s
+                return asyncio.Semaphore(1), timeout_s
             case BringFiles():
                 return self._files_lane, config.files_s
             case AwaitNetworks() | DrainConnections():
-                # Others do it: no lane of ours to wait in.
+                # The data plane does the work, so these need no shared lane.
                 is_stop = isinstance(action, DrainConnections)
                 return asyncio.Semaphore(
                     1
@@ -198,22 +202,22 @@ class Executor:
             case _:
                 assert_never(action)
 
-    async def _call(self, action: Action) -> Outcome:
+    async def _dispatch(self, action: Action) -> Outcome:
         match action:
             case Pull():
                 return await self._pulls.bring(action)
             case AwaitNetworks() | DrainConnections():
-                return await self._await_node(action)
+                return await self._await_data_plane(action)
             case BringFiles():
-                return await self._bring(action)
+                return await self._fetch_files(action)
             case Create():
                 return await self._create(action)
             case PrepareHook() | RunHook():
-                return await self._hook(action)
+                return await self._advance_hook(action)
             case _:
-                return await self._call_once(action)
+                return await self._call_engine(action)
 
-    async def _call_once(self, action: Inspect | Start | Signal | Kill | Remove) -> Outcome:
+    async def _call_engine(self, action: Inspect | Start | Signal | Kill | Remove) -> Outcome:
         engine = self._engine
         match action:
             case Inspect(reference=reference):
@@ -237,21 +241,22 @@ class Executor:
         return Done()
 
     async def _check_writers(self, action: Start) -> Blocked | Lost | None:
-        """Why the container must not start now; None if it may."""
+        """Return the outcome if a foreign writer may block the start; otherwise None."""
         if action.guarded_labels is None:
             return None
-        if (place := self._place()) is None:
-            return _NO_PLACE
+        if (host := self._get_host()) is None:
+            return _HOST_UNKNOWN
         try:
-            writers = await self._engine.list_writers(place.cluster_id)
+            writers = await self._engine.list_writers(host.cluster_id)
         except EngineError as error:  # that is not the task's fault
             return Lost(message=error.message)
         message = describe_wait(
-            action.container_id, action.guarded_labels, writers, place.description.hostname
+            action.container_id, action.guarded_labels, writers, host.description.hostname
         )
         return Blocked(message=message) if message else None
 
-    async def _await_node(self, action: AwaitNetworks | DrainConnections) -> Outcome:
+    async def _await_data_plane(self, action: AwaitNetworks | DrainConnections) -> Outcome:
+        """Wait until the task's networks are ready, or its connections are drained."""
         if isinstance(action, AwaitNetworks):
             return NetworksReady(networks=await self._networks.ready(action.task))
         await self._networks.drained(action.task)
@@ -261,17 +266,18 @@ class Executor:
             await self._networks.requests_ended(action.task)
         return Done()
 
-    async def _hook(self, action: PrepareHook | RunHook) -> Outcome:
+    async def _advance_hook(self, action: PrepareHook | RunHook) -> Outcome:
+        """Create, start or poll a hook's exec, whichever is next."""
         engine, phase = self._engine, action.phase
         if isinstance(action, RunHook):
-            found = await engine.inspect_exec(action.exec_id)
-            if found is None:
+            exec_state = await engine.inspect_exec(action.exec_id)
+            if exec_state is None:
                 return HookSeen(phase=phase, problem="has no result: the engine has forgotten it")
-            if found.is_running:
-                await asyncio.sleep(_HOOK_AGAIN_S)
+            if exec_state.is_running:
+                await asyncio.sleep(_HOOK_POLL_INTERVAL_S)
                 return HookSeen(phase=phase)
-            if found.exit_code is not None:
-                return HookSeen(phase=phase, exit_code=found.exit_code)
+            if exec_state.exit_code is not None:
+                return HookSeen(phase=phase, exit_code=exec_state.exit_code)
         try:
             if isinstance(action, PrepareHook):
                 exec_id = await engine.create_exec(action.container_id, exec_request(action.hook))
@@ -281,15 +287,15 @@ class Executor:
             if error.is_unreachable:
                 raise
             return HookSeen(phase=phase, problem=f"could not start: {error.message}")
-        await asyncio.sleep(_HOOK_FIRST_S)
+        await asyncio.sleep(_HOOK_FIRST_POLL_DELAY_S)
         return HookSeen(phase=phase)
 
-    async def _bring(self, action: BringFiles) -> Outcome:
-        place = self._place()
-        if place is None:
-            return _NO_PLACE
+    async def _fetch_files(self, action: BringFiles) -> Outcome:
+        host = self._get_host()
+        if host is None:
+            return _HOST_UNKNOWN
         try:
-            return FilesReady(files_at=await self._files.bring(action.task, action.spec, place))
+            return FilesReady(files_at=await self._files.bring(action.task, action.spec, host))
         except UnavailableError as error:
             log.info(
                 "could not get the task's secrets and configs from the leader, trying again",
@@ -304,22 +310,22 @@ class Executor:
             return Refused(status=500, message=message)
 
     async def _create(self, action: Create) -> Outcome:
-        place = self._place()
-        if place is None:
-            return _NO_PLACE
-        image = await self._image(action)
+        host = self._get_host()
+        if host is None:
+            return _HOST_UNKNOWN
+        image = await self._resolve_image(action)
         request = container_request(
             action.task,
             action.spec,
-            place,
+            host,
             action.networks,
             image=image or action.image,
             files_at=action.files_at,
             secrets=await self._files.for_variables(action.task, action.spec),
         )
         for mount in request.volumes:
-            there = await self._engine.inspect_volume(mount.source)
-            if there is not None and (conflict := volume_conflict(mount, there)):
+            existing = await self._engine.inspect_volume(mount.source)
+            if existing is not None and (conflict := volume_conflict(mount, existing)):
                 raise PreconditionError(conflict)
         # The leader refuses these too, but a template can hide the name from it.
         for name in (name for name in request.volume_names if INCOMING_INFIX in name):
@@ -328,20 +334,20 @@ class Executor:
             if run and run != action.spec.labels.get(OPERATION_LABEL):
                 raise PreconditionError(describe_incoming_mount(name))
         async with self._networks.local.standing(request.node_local):
-            container_id = await self._made(action.task, request)
+            container_id = await self._create_and_connect(action.task, request)
         return Created(container_id=container_id, lost_image="" if image else action.local_image)
 
-    async def _image(self, action: Create) -> str:
+    async def _resolve_image(self, action: Create) -> str:
         """The name or id of the version's image; empty if its local image is gone."""
         if action.local_image:
-            named = await self._engine.inspect_image(action.image)
-            if named is None or named.id != action.local_image:
-                is_here = await self._engine.inspect_image(action.local_image)
-                return action.local_image if is_here else ""
+            tagged = await self._engine.inspect_image(action.image)
+            if tagged is None or tagged.id != action.local_image:
+                is_present = await self._engine.inspect_image(action.local_image)
+                return action.local_image if is_present else ""
         return action.image
 
-    async def _made(self, task: Task, request: ContainerRequest) -> str:
-        """The container's id."""
+    async def _create_and_connect(self, task: Task, request: ContainerRequest) -> str:
+        """Create the container, connect its networks, and return its id."""
         try:
             container_id = await self._engine.create_container(request.name, request.body)
         except EngineError as error:
@@ -351,7 +357,7 @@ class Executor:
                 await self._engine.connect_network(network, body)
         except EngineError as error:
             if not error.is_unreachable:
-                # Half made is not made: the next try has to find the name free.
+                # Remove the incomplete container, so that a retry finds its name free.
                 await self._engine.remove_container(container_id)
             raise
         return container_id

@@ -13,7 +13,7 @@ from swarmd.model.faults import MAX_DETAIL_CHARS, MAX_FAULTS_PER_KIND, Fault, Fa
 from swarmd.model.ids import ServiceID, TaskID
 from swarmd.ports import Seconds
 
-#: Most faults pass sooner, such as those of a restart.  It is a little under two heartbeats.
+#: Most faults clear sooner, such as those of a restart.  This is a little under two heartbeats.
 _MIN_AGE_S: Seconds = 9.0
 #: OOM kills are a fault for twice the longest pause between them, within these bounds.
 _MIN_OOM_S, _MAX_OOM_S = 90.0, 3600.0
@@ -21,7 +21,7 @@ _MAX_KILL_TIMES = 100
 
 
 class StandingFaults:
-    """Remembers since when each fault lasts, so that a new leader need not wait for it again."""
+    """Tracks how long each fault has lasted, so that a new leader need not wait for it again."""
 
     def __init__(self) -> None:
         self._since: dict[tuple[str, str], Seconds] = {}
@@ -44,7 +44,7 @@ class OomKills:
     """Counts the engine's `oom` events.  A container survives the kill of a child process."""
 
     def __init__(self) -> None:
-        #: since the daemon started, with the kills of main processes
+        #: kills since the daemon started, including those of main processes
         self.totals = Counter[ServiceID]()
         self._counts = Counter[TaskID]()
         self._times: dict[TaskID, deque[Seconds]] = {}
@@ -56,12 +56,12 @@ class OomKills:
         self._times.setdefault(task_id, deque(maxlen=_MAX_KILL_TIMES)).append(now)
 
     def forget(self, task_id: TaskID) -> None:
-        """Drop a task whose container has ended.  Its status tells of that."""
+        """Drop a task whose container has ended, which its status already reports."""
         self._times.pop(task_id, None)
         self._counts.pop(task_id, None)
 
     def list_faults(self, now: Seconds) -> Iterator[Fault]:
-        """A fault for each task whose kills may not be over."""
+        """Yield a fault for each task whose kills may not be over."""
         for task_id, times in list(self._times.items()):
             quiet_s = now - times[-1]
             pause_s = max((last - first for first, last in itertools.pairwise(times)), default=0)

@@ -26,7 +26,7 @@ _REMOVE_FENCE = f"add table {_TABLE}\ndelete table {_TABLE}\n"
 
 
 def build_fence(open_for: int) -> str:
-    """The transaction that lets a container's packets pass for so many more nanoseconds."""
+    """Build the nftables transaction that lets packets pass for `open_for` nanoseconds."""
     lines = [
         f"add table {_TABLE}",
         f"add set {_TABLE} lease {{ type nf_proto; flags timeout; }}",
@@ -48,7 +48,7 @@ class Fences:
     """A core that tracks which containers have a fence, and which leases that confirms."""
 
     def __init__(self) -> None:
-        #: those of sticky tasks that run; None until the engine has shown them
+        #: the running containers of sticky tasks; None until they have been inspected
         self.containers: Mapping[TaskID, LocalContainer] | None = None
         #: the tasks that may have a fence
         self._fenced: set[TaskID] = set()
@@ -56,14 +56,14 @@ class Fences:
         self._written: dict[TaskID, tuple[str, Timestamp]] = {}
 
     def follow(self, containers: Iterable[LocalContainer]) -> None:
-        """Take the node's containers after a change."""
+        """Update the tracked containers from the node's current list."""
         running = {
             container.task.id: container
             for container in containers
             if container.pid and not container.state.is_terminal
             if is_sticky(container.spec.labels)
         }
-        # An earlier process may have fenced any of the first ones.
+        # An earlier process may have fenced any container in the first list.
         self._fenced = set(running) if self.containers is None else self._fenced & running.keys()
         self._written = {key: fence for key, fence in self._written.items() if key in running}
         self.containers = running
@@ -87,7 +87,10 @@ class Fences:
         return written_id == fence_id and (now < closes_at or not container.is_serving)
 
     def needs_removal(self, task_id: TaskID, list_tasks: Callable[[], Iterable[Local]]) -> bool:
-        """For a task without a lease.  One that stops keeps its fence: it may have a successor."""
+        """Whether to remove the fence of a task that has no lease.
+
+        A stopping task keeps its fence, because it may have a successor.
+        """
         return task_id in self._fenced and any(
             local.task.id == task_id and local.is_wanted and not local.memory.stopping
             for local in list_tasks()
@@ -106,7 +109,7 @@ class FenceKeeper:
         leases.on_change = self._bell.ring
 
     def follow(self, containers: Iterable[LocalContainer]) -> None:
-        """Take the node's containers after a change."""
+        """Update the tracked containers, and schedule a check of their fences."""
         self._fences.follow(containers)
         self._bell.ring()
 
@@ -130,7 +133,7 @@ class FenceKeeper:
                 on_change()
 
     async def _renew(self, container: LocalContainer, lease: Lease, now: Timestamp) -> bool:
-        """Whether the container has a fence of this lease."""
+        """Rewrite the container's fence, and return whether it has one for this lease."""
         closes_at = self._leases.renewed_at + lease.kill_after
         is_done = await self._write(container, build_fence(closes_at - now))
         self._fences.note_write(container.task.id, lease.fence_id, closes_at, is_done=is_done)
@@ -141,7 +144,10 @@ class FenceKeeper:
             self._fences.note_removal(container.task.id)
 
     async def _write(self, container: LocalContainer, transaction: str) -> bool:
-        """Whether that is done, or needless.  The next renewal tries again."""
+        """Apply an nftables transaction in the container's namespace.
+
+        Returns True if it succeeded or the process is gone.  The next renewal retries a failure.
+        """
         assert self._kernel is not None
         try:
             await self._kernel.nft(transaction, pid=container.pid)

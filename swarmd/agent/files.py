@@ -47,7 +47,7 @@ class TaskFiles:
     def __init__(
         self, memory: MemoryFiles, fetch: Fetch, engine: Callable[[], EngineInfo | None]
     ) -> None:
-        self._memory, self._fetch, self._engine = memory, fetch, engine
+        self._memory, self._fetch, self._get_engine_info = memory, fetch, engine
 
     async def bring(self, task: Task, spec: ServiceSpec, place: ContainerHost) -> str:
         """Fill the task's folder with its secrets and configs, and return its path.
@@ -55,15 +55,17 @@ class TaskFiles:
         Raises UnavailableError if no manager can supply them now.  Any other SwarmError or OSError
         means that the task cannot get them.
         """
-        info = self._engine()
+        info = self._get_engine_info()
         assert info is not None, "its place is made of what the engine says"
         uid, gid = container_root(info)
         if not await self._memory.has(task.id):
             container = spec.task_template.container_spec or ContainerSpec()
-            named = payload_files(container)
-            payloads = [await self._payload(task, file) for file in named]
+            references = payload_files(container)
+            payloads = [await self._fetch_payload(task, file) for file in references]
             fields = template_fields(task, spec, place)
-            found = await self._memory.run(lambda: contents(named, payloads, fields, container.env))
+            rendered = await self._memory.run(
+                lambda: contents(references, payloads, fields, container.env)
+            )
             files = [
                 MemoryFile(
                     name=file.stored_as,
@@ -72,27 +74,27 @@ class TaskFiles:
                     gid=gid + file.gid,
                     mode=file.mode,
                 )
-                for file, data in zip(named, found, strict=True)
+                for file, data in zip(references, rendered, strict=True)
             ]
             await self._memory.write(task.id, files, uid=uid, gid=gid)
         return self._memory.path(task.id)
 
     async def for_variables(self, task: Task, spec: ServiceSpec) -> dict[str, bytes]:
-        """The task's secrets by their targets, if its variables name any.  Raises SwarmError."""
+        """Read the task's secrets, by target, if its variables use any.  Raises SwarmError."""
         if not has_secret_variables(spec):
             return {}
-        named = payload_files(spec.task_template.container_spec or ContainerSpec())
+        references = payload_files(spec.task_template.container_spec or ContainerSpec())
         try:
             return {
                 file.target_name: await self._memory.read(task.id, file.stored_as)
-                for file in named
+                for file in references
                 if file.kind == "secret"
             }
         except OSError as error:
-            await self._memory.remove(task.id)  # and will be brought again
+            await self._memory.remove(task.id)  # the files will be fetched again
             raise EngineError(0, f"cannot read the task's secrets: {error}") from error
 
-    async def _payload(self, task: Task, file: PayloadFile) -> PayloadData:
+    async def _fetch_payload(self, task: Task, file: PayloadFile) -> PayloadData:
         try:
             return await self._fetch(task.id, file.kind, file.id)
         except NotFoundError:
@@ -101,7 +103,7 @@ class TaskFiles:
                 "one that exists"
             ) from None
         except (NotPermittedError, ConnectionError, TimeoutError) as error:
-            # The session is over, or the assignments are about to say that the task is.
+            # The session has ended, or the task is about to be unassigned.
             raise UnavailableError(str(error)) from error
 
     async def explained(self, task: Task, refusal: EngineError) -> EngineError:
@@ -110,7 +112,7 @@ class TaskFiles:
         if f"does not exist: {folder}" not in refusal.message:
             return refusal
         if not await self._memory.has(task.id):
-            return EngineError(0, f"{folder} was removed")  # and will be brought again
+            return EngineError(0, f"{folder} was removed")  # it will be fetched again
         return EngineError(refusal.status, UNSEEN.format(folder))
 
     async def sweep(self, is_needed: Callable[[TaskID], bool]) -> None:
@@ -132,10 +134,10 @@ def container_root(info: EngineInfo) -> tuple[int, int]:
         raise UnsupportedError(ROOTLESS)
     if "name=userns" not in names:
         return 0, 0
-    found = re.search(r"/(\d+)\.(\d+)/?$", info.root_dir)
-    if found is None:
+    match = re.search(r"/(\d+)\.(\d+)/?$", info.root_dir)
+    if match is None:
         raise UnsupportedError(
             f"the engine remaps users, and its root folder {info.root_dir} does not show the "
             "mapping: run dockerd without --userns-remap on this node"
         )
-    return int(found[1]), int(found[2])
+    return int(match[1]), int(match[2])

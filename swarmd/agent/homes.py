@@ -12,8 +12,8 @@ from swarmd.ports import Disk
 
 log = logging.getLogger(__name__)
 
-#: Pause before the disk is tried again after it refused.
-_AGAIN_S = 10.0
+#: The pause after a failed write.
+_RETRY_INTERVAL_S = 10.0
 
 
 class HomeMemory:
@@ -22,22 +22,22 @@ class HomeMemory:
     def __init__(self, disk: Disk, cluster_id: ClusterID) -> None:
         self._disk, self._cluster_id = disk, cluster_id
         self.changes = NO_CHANGES
-        self._unsaved = Bell()
+        self._save_bell = Bell()
 
     def load(self) -> None:
         """Read the file.  Blocks; raises OSError."""
         self.changes = load_homes(self._disk, self._cluster_id)
 
     def learn(self, told: HomeChanges) -> None:
-        """Take what the leader tells, unless this host knows of a later change."""
+        """Merge the leader's changes of homes, unless this host knows of later ones."""
         if (changes := merged(self.changes, told)) != self.changes:
             self.changes = changes
-            self._unsaved.ring()
+            self._save_bell.ring()
 
     async def run(self) -> None:
         """Keep the file up to date, until cancelled."""
         while True:
-            await self._unsaved.wait()
+            await self._save_bell.wait()
             try:
                 await self._disk.run(
                     partial(write_homes, self._disk, self._cluster_id, self.changes)
@@ -47,5 +47,5 @@ class HomeMemory:
                     "could not write the homes of this node's slots to the disk, trying again",
                     extra={"reason": str(error)},
                 )
-                await asyncio.sleep(_AGAIN_S)
-                self._unsaved.ring()
+                await asyncio.sleep(_RETRY_INTERVAL_S)
+                self._save_bell.ring()

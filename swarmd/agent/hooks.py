@@ -16,17 +16,17 @@ from swarmd.ports import Timestamp
 replace = msgspec.structs.replace
 
 
-def _hooks(local: Local, phase: Phase) -> tuple[Hook, ...]:
+def _list_hooks(local: Local, phase: Phase) -> tuple[Hook, ...]:
     options = options_of(local.spec)
     return options.post_start if phase == "post_start" else options.pre_stop
 
 
 def run_of(local: Local, phase: Phase) -> HookRun:
-    """How far the hooks of that phase are."""
+    """Return the saved progress of the phase's hooks."""
     return local.memory.post_start if phase == "post_start" else local.memory.pre_stop
 
 
-def _with_run(local: Local, phase: Phase, **changes: object) -> Local:
+def _update_progress(local: Local, phase: Phase, **changes: object) -> Local:
     run = replace(run_of(local, phase), **changes)
     return replace(local, memory=replace(local.memory, **{phase: run}))
 
@@ -34,17 +34,17 @@ def _with_run(local: Local, phase: Phase, **changes: object) -> Local:
 def is_pending(local: Local, phase: Phase) -> bool:
     """Whether a hook of that phase runs, or has yet to."""
     run = run_of(local, phase)
-    return not run.problem and run.done < len(_hooks(local, phase))
+    return not run.problem and run.done < len(_list_hooks(local, phase))
 
 
 def failed(local: Local, phase: Phase, how: str) -> Local:
-    """The task after its current hook has failed.  The text has no command, which may hold a key."""
+    """Mark the current hook as failed.  The message omits the command, which may hold a key."""
     problem = f"{phase} hook {run_of(local, phase).done + 1} {how}"
-    return _with_run(local, phase, problem=problem, exec_id="")
+    return _update_progress(local, phase, problem=problem, exec_id="")
 
 
 def timed(local: Local, phase: Phase, now: Timestamp) -> Local:
-    """The task with a deadline for its pending hooks, or with a problem once that has passed."""
+    """Set a deadline for the task's pending hooks, or fail them once it has passed."""
     if not is_pending(local, phase):
         return local
     limit = POST_START_LIMIT if phase == "post_start" else pre_stop_limit(local.spec)
@@ -52,26 +52,26 @@ def timed(local: Local, phase: Phase, now: Timestamp) -> Local:
     ends_at = min(run_of(local, phase).ends_at or now + limit, now + limit)
     if now >= ends_at:
         return failed(local, phase, f"was not seen to end within {duration_text(limit)}")
-    return _with_run(local, phase, ends_at=ends_at)
+    return _update_progress(local, phase, ends_at=ends_at)
 
 
 def next_action(local: Local, phase: Phase) -> PrepareHook | RunHook:
-    """What to do for the pending hook."""
+    """Return the action that creates or runs the pending hook's exec."""
     run = run_of(local, phase)
     if run.exec_id:
         return RunHook(phase=phase, exec_id=run.exec_id)
-    hook = _hooks(local, phase)[run.done]
+    hook = _list_hooks(local, phase)[run.done]
     return PrepareHook(phase=phase, container_id=local.memory.container_id, hook=hook)
 
 
 def after_hook(local: Local, outcome: HookPrepared | HookSeen) -> Local:
-    """The task with that outcome.  After a failure it is inspected: its end may be the cause."""
+    """Apply a hook's outcome.  A failure forces an inspection: the container may have exited."""
     phase = outcome.phase
     if isinstance(outcome, HookPrepared):
-        return _with_run(local, phase, exec_id=outcome.exec_id)
+        return _update_progress(local, phase, exec_id=outcome.exec_id)
     if outcome.exit_code == 0:
-        return _with_run(local, phase, done=run_of(local, phase).done + 1, exec_id="")
+        return _update_progress(local, phase, done=run_of(local, phase).done + 1, exec_id="")
     if outcome.problem or outcome.exit_code:
-        how = outcome.problem or f"exited with {outcome.exit_code}"
-        return replace(failed(local, phase, how), sighting=None)
+        reason = outcome.problem or f"exited with {outcome.exit_code}"
+        return replace(failed(local, phase, reason), sighting=None)
     return local

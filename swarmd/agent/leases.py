@@ -22,8 +22,8 @@ from swarmd.ports import Disk, Timestamp
 
 log = logging.getLogger(__name__)
 
-#: A renewal is written when this part of the shortest lease has passed since the last write.
-_SAVED_PART = 4
+#: Renewals are saved about this many times within the shortest lease.
+_SAVES_PER_LEASE = 4
 
 
 class LeaseKeeper:
@@ -36,7 +36,7 @@ class LeaseKeeper:
         self._saved_at: Timestamp = 0
         self._saved_leases = NO_LEASES
         self._origin: ClockOrigin | None = None
-        self._unsaved = Bell()
+        self._save_bell = Bell()
         #: the home labels of leases with a fence that ended unnoticed, as while this process hung
         self._missed: set[str] = set()
         #: the leases whose fences are all written, for the node's description
@@ -56,10 +56,10 @@ class LeaseKeeper:
         self.fence_ids = load_fence_ids(self._disk, self._cluster_id)
 
     def learn(self, leases: Leases) -> bool:
-        """Take what the leader tells; returns whether that is new."""
+        """Store the leases that the leader sent, and return whether they changed."""
         is_new, self._leases = leases != self._leases, leases
         if is_new:
-            self._unsaved.ring()
+            self._save_bell.ring()
             self.on_change()
         return is_new
 
@@ -67,7 +67,7 @@ class LeaseKeeper:
         """Set and save `fence_ids`; returns whether they have changed."""
         is_new, self.fence_ids = fence_ids != self.fence_ids, fence_ids
         if is_new:
-            self._unsaved.ring()
+            self._save_bell.ring()
         return is_new
 
     @property
@@ -85,17 +85,20 @@ class LeaseKeeper:
         return {lease.fence_id for lease in self._leases.values() if lease in saved} - {""}
 
     def renew(self, sent_at: Timestamp) -> None:
-        """The leader has answered a message that was sent then."""
+        """Renew all leases from `sent_at`, the send time of a message that the leader answered."""
         for label, lease in self._leases.items():
             if lease.fence_id and sent_at - self.renewed_at >= lease.stop_after:
                 self._missed.add(label)
         self.renewed_at = max(self.renewed_at, sent_at)
-        if self._leases and sent_at - self._saved_at > self._shortest() // _SAVED_PART:
-            self._unsaved.ring()
+        if (
+            self._leases
+            and sent_at - self._saved_at > self._find_shortest_lease() // _SAVES_PER_LEASE
+        ):
+            self._save_bell.ring()
         if self.has_fences:
             self.on_change()
 
-    def _shortest(self) -> int:
+    def _find_shortest_lease(self) -> int:
         return min(lease.stop_after for lease in self._leases.values())
 
     def enforce(self, worker: Worker, now: Timestamp) -> Timestamp | None:
@@ -112,17 +115,20 @@ class LeaseKeeper:
             if spec and (kill_at := kill_times.get(_get_home_label(spec, task.slot))) is not None:
                 worker.change(task.id, partial(fenced, now=now, kill_at=kill_at), now)
         # After a renewal, an expired lease runs again.
-        left = (
-            one.stop_after - (age if age < one.stop_after else 0) for one in self._leases.values()
+        remaining = (
+            lease.stop_after - (age if age < lease.stop_after else 0)
+            for lease in self._leases.values()
         )
-        return now + min(left) if self._leases else None
+        return now + min(remaining) if self._leases else None
 
     async def run(self) -> None:
         """Keep the file up to date, until cancelled.  An outdated file only ends a lease sooner."""
         while True:
-            await self._unsaved.wait()
-            leases, at = self._leases, self.renewed_at
-            write = partial(write_leases, self._disk, self._cluster_id, leases, at, self._origin)
+            await self._save_bell.wait()
+            leases, renewed_at = self._leases, self.renewed_at
+            write = partial(
+                write_leases, self._disk, self._cluster_id, leases, renewed_at, self._origin
+            )
             try:
                 await self._disk.run(partial(write, fence_ids=self.fence_ids))
             except OSError as error:
@@ -131,7 +137,7 @@ class LeaseKeeper:
                     extra={"reason": str(error)},
                 )
             else:
-                self._saved_at, self._saved_leases = at, leases
+                self._saved_at, self._saved_leases = renewed_at, leases
                 self.on_change()
 
 

@@ -1,4 +1,4 @@
-"""What a node knows of one task: what is wanted, what the engine said, and what is on disk."""
+"""A node's state for one task: desired, observed in the engine, and saved on disk."""
 
 from enum import Enum
 
@@ -30,9 +30,9 @@ class Stopping(Record, frozen=True, kw_only=True):
     #: earliest time for the stop signal; until then open connections can finish
     signal_at: Timestamp
     kill_at: Timestamp
-    #: no node is known to send it new connections; the stop signal waits for this
+    #: it is drained: no node is known to send it new connections; the stop signal waits for this
     is_led_away: bool = True
-    #: the engine took the signal
+    #: the engine accepted the stop signal
     is_signalled: bool = False
     #: the container failed its check; the task will be FAILED, not SHUTDOWN
     is_unhealthy: bool = False
@@ -42,20 +42,20 @@ class Stopping(Record, frozen=True, kw_only=True):
     is_foreign: bool = False
     #: its slot's lease has expired
     is_fenced: bool = False
-    #: of the check that it failed; the checks during its stop tell only of the stop
+    #: the output of the failed health check; checks during the stop only reflect the stop
     health_output: str = ""
 
 
 class HookRun(Record, frozen=True, kw_only=True):
     """The saved progress of the hooks after a start, or of those before a stop."""
 
-    #: how many have succeeded
+    #: the number of hooks that have succeeded
     done: int = 0
-    #: the engine's exec for the next one, which may have been started
+    #: the engine's exec for the next hook, which may have been started
     exec_id: str = ""
-    #: for all of them together; 0 = they have not begun
+    #: the deadline for all hooks together; 0 = they have not begun
     ends_at: Timestamp = 0
-    #: why the next one has failed
+    #: why the current hook failed
     problem: str = ""
 
 
@@ -92,7 +92,7 @@ class Image(Enum):
 
 
 class Sighting(msgspec.Struct, frozen=True, kw_only=True):
-    """What the engine last said of the container; None = there is none."""
+    """The result of the last inspection; `container` is None if it does not exist."""
 
     container: Container | None
 
@@ -127,7 +127,7 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     conflict: str = ""
     #: a container that swarmd does not own has this name
     is_name_foreign: bool = False
-    #: the container may lack networks: made by a process that died before it was done
+    #: the container may lack networks, because the process that created it died halfway
     is_doubtful: bool = False
     #: as the engine reported it
     exit_code: int | None = None
@@ -139,7 +139,7 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     is_of_earlier_boot: bool = False
     #: the engine's error message if it refused the start
     start_error: str = ""
-    #: actions that failed in a row, and the time before which none is tried again
+    #: the number of consecutive failed actions, and the earliest time for a retry
     failures: int = 0
     retry_at: Timestamp = 0
 
@@ -164,23 +164,23 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def awaits_readiness(self) -> bool:
         """Whether it has a readiness probe that has not passed yet."""
-        is_open = self.state is TaskState.STARTING and self.memory.readiness != ""
-        return is_open and options_of(self.spec).ready is not None
+        is_pending = self.state is TaskState.STARTING and self.memory.readiness != ""
+        return is_pending and options_of(self.spec).ready is not None
 
     @property
     def unreadiness(self) -> str:
         """Why its readiness probe fails.  Without a verdict, what was last reported holds."""
         verdict, status = self.memory.readiness, self.memory.status
-        is_of_probe = not status.has_lost_port and status.err not in (UNREACHABLE, EXITED)
+        is_from_probe = not status.has_lost_port and status.err not in (UNREACHABLE, EXITED)
         return (
-            (status.err if status.is_unready and is_of_probe else "")
+            (status.err if status.is_unready and is_from_probe else "")
             if verdict is None
             else verdict
         )
 
     @property
     def lacks_files(self) -> bool:
-        """Whether it has secrets or configs that may not be here."""
+        """Whether the task has secrets or configs that may still have to be fetched."""
         container = container_spec(self.spec)
         return bool(container.secrets or container.configs) and not self.files_at
 

@@ -21,31 +21,31 @@ from swarmd.ports import Clock, Engine, Seconds
 
 log = logging.getLogger(__name__)
 
-#: The container of a task; with `follow` waits until it is made, otherwise None if it is not.
+#: Returns a task's container id, or None.  With `follow`, it waits for the container first.
 FindContainer = Callable[[TaskID, bool], Awaitable[str | None]]
 
-#: A batch is sent when it has so many bytes, or when no line is waiting.
-_BATCH_BYTES = 128 * 1024
-#: Somebody removed the container, or its log driver only writes.  Readers see no lines, as Docker's.
-_NOTHING_TO_READ = (404, 501)
+#: A batch is sent when it reaches this size, or when no line is waiting.
+_MAX_BATCH_BYTES = 128 * 1024
+#: The container was removed, or its log driver is write-only.  Readers see no lines, as in Docker.
+_NO_LOGS_STATUSES = (404, 501)
 
 
 class Bucket:
-    """A token bucket: how long to wait before so many bytes may be sent."""
+    """A token bucket that limits the rate of bytes sent."""
 
     def __init__(self, rate: int) -> None:
-        #: bytes per second, and the most that can be saved up
+        #: bytes per second, which is also the burst size
         self._rate = rate
-        self._level = float(rate)
-        self._at: Seconds | None = None
+        self._tokens = float(rate)
+        self._updated_at: Seconds | None = None
 
     def delay_s(self, size_bytes: int, now: Seconds) -> Seconds:
-        """Take `size_bytes`, on credit if need be; seconds until the credit is paid back."""
-        if self._at is not None:
-            self._level = min(self._rate, self._level + (now - self._at) * self._rate)
-        self._at = now
-        self._level -= size_bytes
-        return max(0.0, -self._level / self._rate)
+        """Consume `size_bytes`, on credit if necessary; return the seconds until it is repaid."""
+        if self._updated_at is not None:
+            self._tokens = min(self._rate, self._tokens + (now - self._updated_at) * self._rate)
+        self._updated_at = now
+        self._tokens -= size_bytes
+        return max(0.0, -self._tokens / self._rate)
 
 
 class LogServer:
@@ -66,7 +66,7 @@ class LogServer:
             try:
                 async with closing(client.log_subscriptions(session_id)) as stream:
                     async for message in stream:
-                        self._take(message, client, group)
+                        self._update_subscription(message, client, group)
             except SESSION_ENDS as error:
                 failure = error
             for subscription in self._subscriptions.values():
@@ -75,7 +75,7 @@ class LogServer:
         if failure is not None:
             raise failure
 
-    def _take(
+    def _update_subscription(
         self, message: LogSubscription, client: DispatcherClient, group: asyncio.TaskGroup
     ) -> None:
         subscription = self._subscriptions.get(message.id)
@@ -93,25 +93,25 @@ class LogServer:
                 subscription.start(group, self._read(subscription, task_id))
 
     async def _read(self, subscription: "_Subscription", task_id: TaskID) -> None:
-        """One task's lines into the queue, then the word that there will be no more."""
+        """Queue one task's log lines, followed by an end marker."""
         options, error = subscription.options, ""
         try:
             container_id = await self._find_container(task_id, options.follow)
             if container_id is None:
                 error = f"task {task_id} has no container"
             else:
-                await self._copy(subscription, task_id, container_id)
+                await self._enqueue_lines(subscription, task_id, container_id)
         except EngineError as failure:
-            if failure.status in _NOTHING_TO_READ:
+            if failure.status in _NO_LOGS_STATUSES:
                 log.info(
                     "the engine has no logs of a task",
                     extra={"task": task_id, "reason": failure.message},
                 )
             else:
                 error = failure.message
-        await subscription.queue.put(_Ended(task_id, error))
+        await subscription.queue.put(_EndOfLog(task_id, error))
 
-    async def _copy(
+    async def _enqueue_lines(
         self, subscription: "_Subscription", task_id: TaskID, container_id: str
     ) -> None:
         options = subscription.options
@@ -142,17 +142,17 @@ class LogServer:
             await asyncio.sleep(self._bucket.delay_s(size_bytes, self._clock.monotonic()))
             # No deadline: a person may pause their pager for as long as they like.  The session's
             # end, or the subscription's, ends the wait.
-            if not await self._is_read(client, batch, subscription):
+            if not await self._send_batch(client, batch, subscription):
                 log.debug("the log reader disconnected", extra={"subscription": subscription.id})
                 self._subscriptions.pop(subscription.id, None)
                 subscription.end()
                 return
 
     @staticmethod
-    async def _is_read(
+    async def _send_batch(
         client: DispatcherClient, batch: LogBatch, subscription: "_Subscription"
     ) -> bool:
-        """Send a batch; whether its reader wants more.  After a failure, tell the reader why."""
+        """Send a batch and return whether the reader wants more.  Report a failure to it."""
         try:
             return await client.publish_logs(batch)
         except SESSION_ENDS as error:
@@ -166,22 +166,22 @@ class LogServer:
         return False
 
 
-class _Ended:
-    """In the queue: a task's last word."""
+class _EndOfLog:
+    """The queue item that marks the end of a task's log."""
 
     def __init__(self, task_id: TaskID, error: str) -> None:
         self.task_id, self.error = task_id, error
 
 
 class _Subscription:
-    """What one reader asked for."""
+    """One reader's options, queue and background tasks."""
 
     def __init__(self, message: LogSubscription, queue_lines: int) -> None:
         self.id = message.id
         self.options: LogOptions = message.options
-        #: tasks that are read already; more may come while the reader follows
+        #: tasks that are being read; more may be added while the reader follows
         self.task_ids: dict[TaskID, None] = {}
-        self.queue: asyncio.Queue[LogMessage | _Ended] = asyncio.Queue(queue_lines)
+        self.queue: asyncio.Queue[LogMessage | _EndOfLog] = asyncio.Queue(queue_lines)
         self._loops: list[asyncio.Task[None]] = []
 
     def start(self, group: asyncio.TaskGroup, run: Coroutine[None, None, None]) -> None:
@@ -189,26 +189,26 @@ class _Subscription:
         self._loops.append(group.create_task(run))
 
     def end(self) -> None:
-        """Stop all its loops."""
+        """Cancel the subscription's loops."""
         for loop in self._loops:
             loop.cancel()
 
     async def next_batch(self) -> tuple[LogBatch, int]:
-        """At least one item, and what else is waiting; with its size in bytes."""
+        """Wait for an item, and return a batch of the queued items with its size in bytes."""
         messages: list[LogMessage] = []
         ended: list[TaskID] = []
         errors: dict[TaskID, str] = {}
         size_bytes = 0
         item = await self.queue.get()
         while True:
-            if isinstance(item, _Ended):
+            if isinstance(item, _EndOfLog):
                 ended.append(item.task_id)
                 if item.error:
                     errors[item.task_id] = item.error
             else:
                 messages.append(item)
                 size_bytes += len(item.data)
-            if size_bytes >= _BATCH_BYTES or self.queue.empty():
+            if size_bytes >= _MAX_BATCH_BYTES or self.queue.empty():
                 break
             item = self.queue.get_nowait()
         batch = LogBatch(

@@ -52,16 +52,16 @@ from swarmd.wire.container import CLUSTER_LABEL, ContainerHost
 
 log = logging.getLogger(__name__)
 
-_NANO = 1_000_000_000
+_NS_PER_SECOND = 1_000_000_000
 #: Pause before files that could not be removed are tried again.
-_SWEEP_AGAIN_S = 30.0
-#: Pause before the disk is tried again after it refused.
-_DISK_AGAIN_S = 1.0
+_SWEEP_RETRY_INTERVAL_S = 30.0
+#: The pause after a failed write.
+_SAVE_RETRY_INTERVAL_S = 1.0
 #: The longest waits of `vacate`, for the tasks and then for the leader.  Together they fit into the
 #: `TimeoutStopSec` of swarmd's unit.
-_VACATE_S, _REPORTED_S = 15.0, 2.0
+_VACATE_TIMEOUT_S, _REPORT_TIMEOUT_S = 15.0, 2.0
 #: A vacated node takes tasks again after this time, if its engine has not restarted.
-_VACANT_S = 60.0
+_VACANCY_TIMEOUT_S = 60.0
 #: Within an update's default monitor period, so that a dropped event hides no crash at the start.
 _REINSPECT_DELAY_S = 3.0
 
@@ -88,24 +88,24 @@ class Agent:
         self._homes = HomeMemory(ports.disk, cluster_id)
         self._leases = LeaseKeeper(ports.disk, cluster_id)
         self._fences = FenceKeeper(ports.kernel, self._leases)
-        #: rung when the worker was told something
+        #: rung when the worker has new input
         self._bell = Bell()
-        #: rung when the disk has something to do
+        #: rung when there is state to save
         self._save_bell = Bell()
         #: rung when tasks may have left files
         self._sweep_bell = Bell()
-        #: notified when containers may have come or begun, or tasks ended without one
-        self._news = Broadcast()
+        #: notified when containers may have been created or started, or tasks ended without one
+        self._tasks_changed = Broadcast()
         self._session: SessionLoop | None = None
-        #: the engine's health as the session was last hurried with
+        #: the engine's health when the session was last notified
         self._was_reachable = False
-        #: how often the engine was found when it was last told
-        self._finds = 0
-        #: after `vacate`: how often the engine had been found, and when it counts as a false alarm
-        self._vacant = 0, 0
-        #: as the leader has last said
+        #: `EngineWatch.finds` at the last call of the `on_engine` hook
+        self._engine_connects = 0
+        #: set by `vacate`: `EngineWatch.finds` then, and when it expires as a false alarm
+        self._vacancy = 0, 0
+        #: from the leader's latest session message
         self._rotates_logs = False
-        #: while `run` does
+        #: set while `run` is active
         self._running: tuple[Worker, Rules, SteadyClock] | None = None
 
     @property
@@ -121,18 +121,18 @@ class Agent:
         rules = Rules(
             cluster_id=self._cluster_id,
             boot=ports.clock.boot(),
-            signal_delay=int(config.signal_delay_s * _NANO),
+            signal_delay=int(config.signal_delay_s * _NS_PER_SECOND),
         )
-        worker = Worker(rules, patience=int(config.report_s * _NANO), saved=saved)
-        files = TaskFiles(ports.memory_files, self._fetch, lambda: self._watch.info)
-        session = self._session = self._session_loop(worker)
+        worker = Worker(rules, patience=int(config.report_s * _NS_PER_SECOND), saved=saved)
+        files = TaskFiles(ports.memory_files, self._fetch_payload, lambda: self._watch.info)
+        session = self._session = self._make_session_loop(worker)
         self._running = worker, rules, clock
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._watch.run(worker, self._heard, clock))
-                group.create_task(self._keep_session(session, clock))
-                group.create_task(self._save(worker, clock))
-                group.create_task(self._sweep(worker, files))
+                group.create_task(self._watch.run(worker, self._on_engine_change, clock))
+                group.create_task(self._run_session(session, clock))
+                group.create_task(self._save_loop(worker, clock))
+                group.create_task(self._sweep_loop(worker, files))
                 group.create_task(self._homes.run())
                 group.create_task(self._leases.run())
                 group.create_task(self._fences.run(worker, clock.now, self.describe_anew))
@@ -149,11 +149,11 @@ class Agent:
                     self._hooks.networks,
                     files,
                     pulls,
-                    self._place,
+                    self._describe_host,
                     folders,
                     self._hooks.guard_start,
                 )
-                await self._drive(worker, executor, clock, group)
+                await self._reconcile(worker, executor, clock, group)
         finally:
             self._session = self._running = None
 
@@ -188,44 +188,44 @@ class Agent:
     async def vacate(self, *, is_engine_only: bool) -> tuple[int, int] | str:
         """Stop all tasks in order, and take no new ones until the engine has restarted.
 
-        Returns how many were asked to stop, and how many of them still run after `_VACATE_S`;
-        or why none is asked.
+        Returns how many were asked to stop, and how many of them still run after the timeout;
+        or the reason why none was asked.
         """
         if is_engine_only and self._watch.info and self._watch.info.has_live_restore:
             return "the engine has live-restore, so tasks keep running while it restarts"
         if not (self._running and self._session and self._watch.is_reachable):
             return "swarmd is not connected to the engine; `swarmd doctor` says why"
         worker, rules, clock = self._running
-        self._vacant = self._watch.finds, clock.now() + int(_VACANT_S * _NANO)
+        self._vacancy = self._watch.finds, clock.now() + int(_VACANCY_TIMEOUT_S * _NS_PER_SECOND)
         self._session.health.ring()
-        asked, now = set(worker.working()), clock.now()
-        for task_id in sorted(asked):
+        stopping, now = set(worker.working()), clock.now()
+        for task_id in sorted(stopping):
             worker.change(task_id, partial(vacated, now=now, rules=rules), now)
         self._bell.ring()
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_VACATE_S):
-                while asked.intersection(worker.working()):
-                    await self._news.wait()
-            async with asyncio.timeout(_REPORTED_S):
+            async with asyncio.timeout(_VACATE_TIMEOUT_S):
+                while stopping.intersection(worker.working()):
+                    await self._tasks_changed.wait()
+            async with asyncio.timeout(_REPORT_TIMEOUT_S):
                 while worker.outbox.due_at is not None:  # noqa: ASYNC110 - nothing announces it
-                    await asyncio.sleep(_REPORTED_S / 20)
-        return len(asked), len(asked.intersection(worker.working()))
+                    await asyncio.sleep(_REPORT_TIMEOUT_S / 20)
+        return len(stopping), len(stopping.intersection(worker.working()))
 
-    def _takes_tasks(self) -> bool:
-        """What the leader is told as the engine's health."""
-        finds, until = self._vacant
+    def _accepts_tasks(self) -> bool:
+        """Whether the engine is reachable and the node not vacated; reported as engine health."""
+        finds, until = self._vacancy
         is_vacant = self._running and finds == self._watch.finds and self._running[2].now() < until
         return self._watch.is_reachable and not is_vacant
 
     # -- loops
 
-    async def _drive(
+    async def _reconcile(
         self, worker: Worker, executor: Executor, clock: SteadyClock, group: asyncio.TaskGroup
     ) -> None:
-        """Whenever something happened: what follows?"""
+        """Tick the worker after each event or deadline, and start the orders that it returns."""
 
-        def change(task_id: TaskID, how: Callable[[Local], Local]) -> None:
-            worker.change(task_id, how, clock.now())
+        def change(task_id: TaskID, transform: Callable[[Local], Local]) -> None:
+            worker.change(task_id, transform, clock.now())
             self._bell.ring()
 
         prober = Prober(self._ports.task_probes, clock.now, change, group)
@@ -239,19 +239,19 @@ class Agent:
                     "next step for a task",
                     extra={"key": order.key, "action": type(order.action).__name__},
                 )
-                group.create_task(self._carry_out(worker, executor, clock, order))
+                group.create_task(self._execute(worker, executor, clock, order))
             for update in work.reached:
                 _log_state(update)
             if work.reached:
-                self._news.notify()
+                self._tasks_changed.notify()
             if work.has_leftovers:
                 self._sweep_bell.ring()
-            self._tell(worker, prober)
+            self._publish_changes(worker, prober)
             wake_at = min(filter(None, (work.wake_at, expires_at)), default=None)
             await self._bell.wait(clock.until(wake_at))
 
-    async def _keep_session(self, session: SessionLoop, clock: SteadyClock) -> None:
-        # A node that says what it has from the start need not be described twice.
+    async def _run_session(self, session: SessionLoop, clock: SteadyClock) -> None:
+        # Wait for the engine's info, so that the node need not send its description twice.
         await self._watch.was_asked.wait()
         await session.run(
             self._ports.random,
@@ -260,13 +260,14 @@ class Agent:
             on_assigned=self._bell.ring,
         )
 
-    async def _carry_out(
+    async def _execute(
         self, worker: Worker, executor: Executor, clock: SteadyClock, order: Order
     ) -> None:
+        """Execute an order, and pass its outcome to the worker."""
         if isinstance(order.action, Remove):
             try:
                 await self._hooks.before_removal(order.action.container_id)
-            except Exception:  # its bug must not end the agent, nor keep the container
+            except Exception:  # a bug there must not crash the agent or prevent the removal
                 log.exception("internal error before a removal", extra={"key": order.key})
         outcome = await executor.carry_out(order)
         if isinstance(outcome, Lost):
@@ -278,50 +279,50 @@ class Agent:
             worker.look(TaskID(order.key))
             self._bell.ring()
 
-    def _tell(self, worker: Worker, prober: Prober) -> None:
-        """Pass on what changed: containers, statuses, what belongs on disk."""
+    def _publish_changes(self, worker: Worker, prober: Prober) -> None:
+        """Notify the watchers of containers, the session and the save loop of changes."""
         containers = worker.containers()
         if containers is not None:
             self._hooks.on_local(containers)
             prober.follow(containers)
             self._fences.follow(containers)
-            self._news.notify()
+            self._tasks_changed.notify()
         if self._session is not None and worker.outbox.due_at is not None:
             self._session.reports.ring()
         if worker.is_dirty:
             self._save_bell.ring()
 
-    async def _save(self, worker: Worker, clock: SteadyClock) -> None:
-        """Keep the disk up to date: at once if an action waits for it, otherwise now and then."""
+    async def _save_loop(self, worker: Worker, clock: SteadyClock) -> None:
+        """Save the worker's state: at once if an action waits for it, otherwise after a delay."""
         writer = Writer(self._ports.disk)
-        is_refused = False
+        is_failing = False
         while True:
             await self._save_bell.wait()
-            due_at = clock.now() + int(self._config.save_s * _NANO)
+            due_at = clock.now() + int(self._config.save_s * _NS_PER_SECOND)
             while not worker.is_save_urgent and clock.now() < due_at:
                 await self._save_bell.wait(clock.until(due_at))
             revision, saved = worker.snapshot()
             try:
                 await self._ports.disk.run(partial(writer.write, saved))
             except OSError as error:
-                # Running containers go on; what may not be repeated waits until there is room.
-                if not is_refused:
-                    extra = {"reason": str(error), "retry_s": _DISK_AGAIN_S}
+                # Containers keep running; actions that must not be repeated wait for disk space.
+                if not is_failing:
+                    extra = {"reason": str(error), "retry_s": _SAVE_RETRY_INTERVAL_S}
                     log.error(  # noqa: TRY400  no trace needed
                         "could not write the tasks' state to the disk, trying again", extra=extra
                     )
-                is_refused = True
+                is_failing = True
                 worker.not_saved()
                 self._bell.ring()
-                await asyncio.sleep(_DISK_AGAIN_S)
+                await asyncio.sleep(_SAVE_RETRY_INTERVAL_S)
                 self._save_bell.ring()
                 continue
-            is_refused = False
+            is_failing = False
             worker.saved(revision)
             self._bell.ring()
 
-    async def _sweep(self, worker: Worker, files: TaskFiles) -> None:
-        """Remove files that nobody needs, those of an earlier process as well."""
+    async def _sweep_loop(self, worker: Worker, files: TaskFiles) -> None:
+        """Remove unused secrets and configs, including those of an earlier process."""
         while True:
             await self._sweep_bell.wait()
             try:
@@ -331,25 +332,25 @@ class Agent:
                     "could not remove secrets and configs that no task needs, trying again",
                     extra={"reason": str(error)},
                 )
-                await asyncio.sleep(_SWEEP_AGAIN_S)
+                await asyncio.sleep(_SWEEP_RETRY_INTERVAL_S)
                 self._sweep_bell.ring()
 
-    # -- what the parts ask for
+    # -- callbacks
 
-    async def _fetch(self, task_id: TaskID, kind: str, payload_id: str) -> PayloadData:
+    async def _fetch_payload(self, task_id: TaskID, kind: str, payload_id: str) -> PayloadData:
         if self._session is None:
             raise UnavailableError("the agent ends")
         return await self._session.payload(task_id, kind, payload_id)
 
-    def _session_loop(self, worker: Worker) -> SessionLoop:
-        async def find_container(task_id: TaskID, is_patient: bool) -> str | None:
-            while is_patient and not worker.has_begun(task_id):
-                await self._news.wait()
+    def _make_session_loop(self, worker: Worker) -> SessionLoop:
+        async def find_container(task_id: TaskID, should_wait: bool) -> str | None:
+            while should_wait and not worker.has_begun(task_id):
+                await self._tasks_changed.wait()
             return worker.container_of(task_id)
 
         node = NodeView(
             describe=self._describe,
-            is_engine_reachable=self._takes_tasks,
+            is_engine_reachable=self._accepts_tasks,
             on_answer=self._renew_leases,
             check_health=self._check_health,
         )
@@ -360,13 +361,13 @@ class Agent:
         # A node without its engine counts as down, so its slots may fail over.
         if not self._leases.has_fences:
             self._leases.renew(sent_at)
-        elif self._takes_tasks():
+        elif self._accepts_tasks():
             self._leases.renew(sent_at)
             self._bell.ring()
 
     def _check_health(self) -> NodeHealth:
         now = asyncio.get_running_loop().time()
-        # Without an engine much fails.  That must not count as standing once it is back.
+        # Much fails without an engine.  Those faults must not count as lasting once it is back.
         faults = (*self._hooks.list_faults(), *self.oom_kills.list_faults(now))
         standing = self._faults.select(faults if self._watch.is_reachable else (), now)
         return NodeHealth(wall=self._ports.clock.wall(), faults=standing)
@@ -378,11 +379,11 @@ class Agent:
             if self._leases.learn(message.leases):
                 self._bell.ring()
 
-    def _heard(self) -> None:
-        """The watch told the worker something."""
+    def _on_engine_change(self) -> None:
+        """Wake the main loop, and propagate changes of the engine's reachability."""
         self._bell.ring()
-        if self._watch.finds != self._finds:
-            self._finds = self._watch.finds
+        if self._watch.finds != self._engine_connects:
+            self._engine_connects = self._watch.finds
             self._hooks.on_engine()
         if self._session is not None and self._was_reachable != self._watch.is_reachable:
             self._was_reachable = self._watch.is_reachable
@@ -400,7 +401,8 @@ class Agent:
             description, homes=self._homes.changes, fence_ids=self._leases.fence_ids
         )
 
-    def _place(self) -> ContainerHost | None:
+    def _describe_host(self) -> ContainerHost | None:
+        """Return the host facts for creating containers; None until the engine has answered."""
         info = self._watch.info
         version = parse_version(info.api_version) if info else None
         if info is None or version is None:
@@ -416,11 +418,11 @@ class Agent:
 
 
 def _log_state(update: StatusUpdate) -> None:
-    """Starts and ends are for operators, what lies between for those who look closer."""
+    """Log a state change: starts and ends at INFO for operators, the rest at DEBUG."""
     status = update.status
-    is_told = status.state is TaskState.RUNNING or status.state.is_terminal
+    is_notable = status.state is TaskState.RUNNING or status.state.is_terminal
     log.log(
-        logging.INFO if is_told else logging.DEBUG,
+        logging.INFO if is_notable else logging.DEBUG,
         "task state changed",
         extra={"task": update.task_id, "state": status.state.value, "err": status.err},
     )

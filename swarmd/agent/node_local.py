@@ -19,7 +19,7 @@ from swarmd.wire.node_local import Configuration, NodeLocal, local_request
 
 log = logging.getLogger(__name__)
 
-#: Pause before the engine is asked again.
+#: The retry interval after a failed removal of unused networks.
 AGAIN_S: Seconds = 2.0
 #: No container has a label without a name.
 _NO_LABEL = ""
@@ -32,11 +32,11 @@ class LocalNetworks:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        #: what the engine has, as of the last look
+        #: the engine's node-local networks, as of the last refresh
         self.networks: tuple[PlaneNetwork, ...] = ()
-        #: one makes or removes them at a time
+        #: serialises the creation and removal of networks
         self._lock = asyncio.Lock()
-        #: containers that are being made, by the engine's name of their network
+        #: the number of containers being created, by the engine's name of their network
         self._held: Counter[str] = Counter()
         self._bell = Bell()
 
@@ -46,7 +46,7 @@ class LocalNetworks:
 
     def container_gone(self) -> None:
         """Schedule a check, because a removed container may have left a network unused."""
-        # Most nodes never have one.
+        # Most nodes never have a node-local network.
         if self.networks:
             self.resync()
 
@@ -82,46 +82,48 @@ class LocalNetworks:
         """
         if networks:
             async with self._lock:
-                there = {network.name for network in await self._look()}
-                missing = [network for network in networks if network.name not in there]
+                existing = {network.name for network in await self._refresh()}
+                missing = [network for network in networks if network.name not in existing]
                 for network in missing:
-                    await self._make(network)
+                    await self._create(network)
                 if missing:
-                    await self._look()
+                    await self._refresh()
 
-    async def _make(self, network: NodeLocal) -> None:
-        configuration = await self._configuration(network)
+    async def _create(self, network: NodeLocal) -> None:
+        configuration = await self._load_configuration(network)
         try:
             await self._engine.create_network(local_request(network, configuration))
         except EngineError as error:
             if error.is_unreachable:
                 raise
             raise PreconditionError(
-                f"this node cannot create network {network.spec.name}: {_reason(error)}"
+                f"this node cannot create network {network.spec.name}: {_explain_error(error)}"
             ) from error
 
-    async def _configuration(self, network: NodeLocal) -> Configuration | None:
+    async def _load_configuration(self, network: NodeLocal) -> Configuration | None:
         name = network.spec.config_from
         if not name:
             return None
         document = await self._engine.inspect_network(name)
-        found = None if document is None else msgspec.json.decode(document, type=Configuration)
-        if found is None or not found.config_only:
+        config = None if document is None else msgspec.json.decode(document, type=Configuration)
+        if config is None or not config.config_only:
             raise PreconditionError(
                 f"this node has no configuration {name} for network {network.spec.name}: run "
                 f"`docker network create --config-only … {name}` on it"
             )
-        return found
+        return config
 
     async def tidy(self) -> bool:
         """Remove networks without any container, even a stopped one.  False if that failed."""
         try:
             async with self._lock:
-                unused = [one for one in await self._look() if not await self._is_used(one)]
+                unused = [
+                    network for network in await self._refresh() if not await self._is_used(network)
+                ]
                 for network in unused:
                     await self._engine.remove_network(network.id)
                 if unused:
-                    await self._look()
+                    await self._refresh()
         except EngineError as error:
             log.info("could not remove unused networks", extra={"reason": str(error)})
             return False
@@ -132,22 +134,23 @@ class LocalNetworks:
             return True
         return bool(await self._engine.list_members([network.name], _NO_LABEL))
 
-    async def _look(self) -> Sequence[EngineNetwork]:
-        found = await self._engine.list_networks(NODE_LOCAL_LABEL)
-        self.networks = tuple(map(_shown, found))
-        return found
+    async def _refresh(self) -> Sequence[EngineNetwork]:
+        """List the engine's node-local networks, and update `networks`."""
+        networks = await self._engine.list_networks(NODE_LOCAL_LABEL)
+        self.networks = tuple(map(_to_plane_network, networks))
+        return networks
 
 
-def _reason(error: EngineError) -> str:
-    if found := _NO_PARENT.search(error.message):
+def _explain_error(error: EngineError) -> str:
+    if match := _NO_PARENT.search(error.message):
         return (
-            f"it has no interface {found[1]}. Choose another parent, or give each node its own "
+            f"it has no interface {match[1]}. Choose another parent, or give each node its own "
             "with --config-from"
         )
     return error.message
 
 
-def _shown(network: EngineNetwork) -> PlaneNetwork:
+def _to_plane_network(network: EngineNetwork) -> PlaneNetwork:
     return PlaneNetwork(
         id=NetworkID(network.labels.get(NETWORK_LABEL, "")),
         name=network.labels[NODE_LOCAL_LABEL],

@@ -25,17 +25,27 @@ from swarmd.wire.container import CLUSTER_LABEL
 
 log = logging.getLogger(__name__)
 
-#: Pause between the first look and the second.
-_SETTLE_S = 1.0
+#: The pause between the first scan and the second.
+_SECOND_SCAN_DELAY_S = 1.0
 
-#: An engine on the same machine: asking whether it is back costs nothing.
-_RETRY_MOST_S = 1.0
+#: The engine is on the same machine, so frequent retries cost nothing.
+_MAX_RETRY_INTERVAL_S = 1.0
 
-#: What may change a task's status; health is "health_status: healthy" and the like.
-_TELLING = ("start", "kill", "die", "destroy", "oom", "pause", "unpause", "health_status", "rename")
+#: Events that may change a task's status; health is "health_status: healthy" and the like.
+_TASK_EVENTS = (
+    "start",
+    "kill",
+    "die",
+    "destroy",
+    "oom",
+    "pause",
+    "unpause",
+    "health_status",
+    "rename",
+)
 
-#: What changes who is in a network, or under which name.
-_PLAIN = ("create", "start", "die", "destroy", "rename")
+#: Events that change a network's members or their names.
+_STANDALONE_EVENTS = ("create", "start", "die", "destroy", "rename")
 
 
 class EngineWatch:
@@ -50,22 +60,22 @@ class EngineWatch:
         on_standalone: Callable[[], None],
     ) -> None:
         self._engine, self._config, self._random = engine, config, random
-        #: called when a container that is no task's came, went, began or ended
+        #: called when a standalone container is created, removed, started or stopped
         self._on_standalone = on_standalone
         self._cluster_id = cluster_id
-        #: as last told; None until the engine answered once
+        #: the engine's latest info; None until it has answered once
         self.info: EngineInfo | None = None
         self.is_reachable = False
         #: how often the engine became reachable, including the first time
         self.finds = 0
         #: set after the first call to the engine, successful or not
         self.was_asked = asyncio.Event()
-        self._suspicion = Bell()
+        self._health_check_bell = Bell()
         self.oom_kills = OomKills()
 
     def suspect(self) -> None:
         """Schedule a health check of the engine, because a call got no response."""
-        self._suspicion.ring()
+        self._health_check_bell.ring()
 
     async def run(self, worker: Worker, changed: Callable[[], None], clock: SteadyClock) -> None:
         """Watch the engine until cancelled.  Calls `changed` after notifying the worker.
@@ -74,11 +84,11 @@ class EngineWatch:
         stream last.  A slow engine keeps the stream open.  So only its end shows a restart,
         or the engine's start id if this process was not there to see that.
         """
-        backoff = self._backoff()
+        backoff = self._make_backoff()
         loop = asyncio.get_running_loop()
         while True:
-            await self._await_answer(worker, changed)
-            began = loop.time()
+            await self._await_engine(worker, changed)
+            started_at = loop.time()
             failure = await first_end(
                 self._follow_events(worker, changed, clock),
                 self._follow_health(worker, changed),
@@ -88,39 +98,39 @@ class EngineWatch:
             if has_ended and not (self.info and self.info.has_live_restore):
                 worker.engine_stopped()
             log.info("lost the engine's events, subscribing again", extra={"reason": str(failure)})
-            if loop.time() - began > self._config.look_s:
+            if loop.time() - started_at > self._config.look_s:
                 backoff.reset()
             await asyncio.sleep(backoff.next_s())
 
-    async def _follow_health(self, worker: Worker, changed: Callable[[], None]) -> None:
+    async def _follow_health(self, worker: Worker, on_change: Callable[[], None]) -> None:
         """Inspect the containers while the engine answers, and wait for it while it does not."""
         while True:
             self.finds += 1
             is_restored = self.info is None or self.info.has_live_restore
             worker.engine_found(self.info.start_id if self.info and not is_restored else "")
-            changed()
+            on_change()
             await first_end(
-                self._look_again(worker, changed),
-                self._check_health(),
+                self._rescan_periodically(worker, on_change),
+                self._await_outage(),
                 expected=(EngineError, TimeoutError),
             )
-            if self.is_reachable:  # a call failed, and the next one may
-                await asyncio.sleep(_RETRY_MOST_S)
-            await self._await_answer(worker, changed)
+            if self.is_reachable:  # a call failed, and the next one may fail too
+                await asyncio.sleep(_MAX_RETRY_INTERVAL_S)
+            await self._await_engine(worker, on_change)
 
-    async def _await_answer(self, worker: Worker, changed: Callable[[], None]) -> None:
-        backoff = self._backoff()
-        while not await self._ask():
+    async def _await_engine(self, worker: Worker, on_change: Callable[[], None]) -> None:
+        backoff = self._make_backoff()
+        while not await self._ping():
             worker.engine_lost()
-            changed()
+            on_change()
             await asyncio.sleep(backoff.next_s())
 
-    def _backoff(self) -> Backoff:
+    def _make_backoff(self) -> Backoff:
         first_s = self._config.retry_first_s
-        return Backoff(self._random.uniform, first_s=first_s, most_s=_RETRY_MOST_S)
+        return Backoff(self._random.uniform, first_s=first_s, most_s=_MAX_RETRY_INTERVAL_S)
 
-    async def _ask(self) -> bool:
-        """Whether the engine answers; remembers what it said."""
+    async def _ping(self) -> bool:
+        """Refresh `info` and `is_reachable`, and return whether the engine answered."""
         was_reachable = self.is_reachable
         try:
             async with asyncio.timeout(self._config.health_s):
@@ -139,24 +149,24 @@ class EngineWatch:
         self.was_asked.set()
         return self.is_reachable
 
-    async def _check_health(self) -> None:
-        """Returns when the engine does not answer."""
+    async def _await_outage(self) -> None:
+        """Ping the engine periodically, and return when it does not answer."""
         while True:
-            await self._suspicion.wait(self._config.describe_s)
-            if not await self._ask():
+            await self._health_check_bell.wait(self._config.describe_s)
+            if not await self._ping():
                 return
 
     async def _follow_events(
-        self, worker: Worker, changed: Callable[[], None], clock: SteadyClock
+        self, worker: Worker, on_change: Callable[[], None], clock: SteadyClock
     ) -> None:
-        """Ends when the stream breaks."""
+        """Forward the engine's events until their stream breaks."""
         async with closing(self._engine.events()) as events:
             async for event in events:
-                if self._is_telling(event):
+                if self._is_task_event(event):
                     self._count_oom_kills(event)
-                    _pass_on(event, worker, clock.now())
-                    changed()
-                elif event.action in _PLAIN and TASK_ID_LABEL not in event.labels:
+                    _forward_event(event, worker, clock.now())
+                    on_change()
+                elif event.action in _STANDALONE_EVENTS and TASK_ID_LABEL not in event.labels:
                     self._on_standalone()
 
     def _count_oom_kills(self, event: EngineEvent) -> None:
@@ -167,42 +177,44 @@ class EngineWatch:
         elif event.action in ("die", "destroy"):
             self.oom_kills.forget(task_id)
 
-    def _is_telling(self, event: EngineEvent) -> bool:
+    def _is_task_event(self, event: EngineEvent) -> bool:
         return (
             event.type == "container"
-            and event.action.partition(":")[0] in _TELLING
+            and event.action.partition(":")[0] in _TASK_EVENTS
             and event.labels.get(CLUSTER_LABEL) == self._cluster_id
             and TASK_ID_LABEL in event.labels
         )
 
-    async def _look_again(self, worker: Worker, changed: Callable[[], None]) -> None:
-        await self._find_strays(worker, changed)
-        await asyncio.sleep(_SETTLE_S)
+    async def _rescan_periodically(self, worker: Worker, on_change: Callable[[], None]) -> None:
+        await self._find_strays(worker, on_change)
+        await asyncio.sleep(_SECOND_SCAN_DELAY_S)
         while True:
             worker.look_again()
-            changed()
-            await self._find_strays(worker, changed)
+            on_change()
+            await self._find_strays(worker, on_change)
             await asyncio.sleep(self._config.look_s)
 
-    async def _find_strays(self, worker: Worker, changed: Callable[[], None]) -> None:
-        """Look at containers of this cluster that no task is known to have."""
+    async def _find_strays(self, worker: Worker, on_change: Callable[[], None]) -> None:
+        """Inspect this cluster's containers that belong to no known task."""
         async with asyncio.timeout(self._config.call_s):
-            listed = await self._engine.list_containers(f"{CLUSTER_LABEL}={self._cluster_id}")
-        for container_id in worker.unknown(listed):
+            container_ids = await self._engine.list_containers(
+                f"{CLUSTER_LABEL}={self._cluster_id}"
+            )
+        for container_id in worker.unknown(container_ids):
             async with asyncio.timeout(self._config.quick_call_s):
                 container = await self._engine.inspect_container(container_id)
             if container is not None:
                 worker.sighted(container)
-                changed()
+                on_change()
 
 
-def _pass_on(event: EngineEvent, worker: Worker, now: Timestamp) -> None:
+def _forward_event(event: EngineEvent, worker: Worker, now: Timestamp) -> None:
     task_id, exit_code = TaskID(event.labels[TASK_ID_LABEL]), event.labels.get("exitCode", "")
     if event.action == "start":
         worker.started(task_id)
     elif event.action == "kill":
-        number = event.labels.get("signal", "")
-        worker.change(task_id, lambda local: signalled(local, number, now), now)
+        signal = event.labels.get("signal", "")
+        worker.change(task_id, lambda local: signalled(local, signal, now), now)
     elif event.action == "die" and exit_code.isdecimal():
         worker.died(task_id, event.id, int(exit_code))
     else:

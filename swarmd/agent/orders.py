@@ -10,7 +10,7 @@ from swarmd.ports import Timestamp
 class Order(msgspec.Struct, frozen=True, kw_only=True):
     """An action to execute.  Its outcome goes to `Worker.finished` under the same key."""
 
-    #: the task's id, or the container's of a container that has no task
+    #: the task's id, or the id of a container that has no task
     key: str
     action: Action
 
@@ -23,7 +23,7 @@ class Work(msgspec.Struct, frozen=True, kw_only=True):
     cancelled: tuple[str, ...] = ()
     #: when to tick again if nothing happens before
     wake_at: Timestamp | None = None
-    #: states that tasks came to since the last tick, for the log
+    #: states that tasks have reached since the last tick, for the log
     reached: tuple[StatusUpdate, ...] = ()
     #: there may be files that no task needs (see `needs_files`)
     has_leftovers: bool = False

@@ -18,8 +18,8 @@ class Outbox:
     """The task statuses and image digests that no manager has acknowledged yet."""
 
     def __init__(self, patience: Timestamp) -> None:
-        #: nanoseconds that a status which nobody waits for may wait
-        self._patience = patience
+        #: nanoseconds for which a non-urgent status may stay queued
+        self._max_delay = patience
         self._statuses: dict[TaskID, TaskStatus] = {}
         #: digests and ids of images, which go along with the next report
         self._images: dict[SpecKey, FoundImage] = {}
@@ -35,9 +35,9 @@ class Outbox:
         commit, and a change of the tables on every node.
         """
         self._statuses[task_id] = status
-        due_at = now if is_urgent(status.state) else now + self._patience
+        due_at = now if is_urgent(status.state) else now + self._max_delay
         if more_start and status.state is TaskState.RUNNING:
-            due_at = now + self._patience // 4
+            due_at = now + self._max_delay // 4
         self.due_at = due_at if self.due_at is None else min(self.due_at, due_at)
 
     def found(self, version: SpecKey, *, digest: str = "", image_id: str = "") -> None:
@@ -53,8 +53,8 @@ class Outbox:
 
     def take(self, count: int) -> tuple[StatusUpdate, ...]:
         """Up to `count` statuses, oldest first.  They stay queued until acknowledged."""
-        chosen = list(self._statuses.items())[:count]
-        return tuple(StatusUpdate(task_id=task_id, status=status) for task_id, status in chosen)
+        oldest = list(self._statuses.items())[:count]
+        return tuple(StatusUpdate(task_id=task_id, status=status) for task_id, status in oldest)
 
     def acknowledge(
         self, updates: Iterable[StatusUpdate], images: Iterable[FoundImage] = ()

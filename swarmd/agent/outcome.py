@@ -45,47 +45,49 @@ from swarmd.model.task import TaskState, TaskStatus
 from swarmd.ports import Container, Timestamp
 from swarmd.wire.container import CLUSTER_LABEL
 
-#: Longest pause between two tries of an action that fails.
-_LONGEST_PAUSE = 30 * SECOND
+#: The upper limit of the backoff for a failing action.
+_MAX_RETRY_INTERVAL = 30 * SECOND
 _BLOCKED_RETRY_INTERVAL = 2 * SECOND
 
 #: A task's message while no manager provides its files, for example after a reboot.
 WAITING_FOR_FILES = "waiting for a manager: it has the secrets and configs of this task"
 
 #: "No such image: …", "image with reference … was found but does not provide the specified platform".
-_NAMES_IMAGE = re.compile(r"\bimage\b(?!-)", re.IGNORECASE)
+_IMAGE_ERROR = re.compile(r"\bimage\b(?!-)", re.IGNORECASE)
 
 _ABSENT = Sighting(container=None)
 
 
 def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rules: Rules) -> Local:
-    """The task once `action` has ended with `outcome`."""
+    """Return the task's state after `action` has ended with `outcome`."""
     if isinstance(action, DrainConnections):
-        return _drained(local, now)
-    change: dict[str, object]
+        return _finish_drain(local, now)
+    changes: dict[str, object]
     match outcome:
         case Refused() | Lost() | Blocked():
-            return _not_done(local, action, outcome, now)
+            return _handle_failure(local, action, outcome, now)
         case Pulled():
-            change = _pulled(local, outcome) | {"image_id": outcome.image_id}
+            changes = _changes_after_pull(local, outcome) | {"image_id": outcome.image_id}
         case NetworksReady(networks=networks):
-            change = {"networks": networks}
+            changes = {"networks": networks}
         case FilesReady(files_at=files_at):
-            change = {"files_at": files_at}
+            changes = {"files_at": files_at}
         case Created(container_id=container_id, lost_image=lost):
-            change = _created(local, container_id) | {"lost_image": lost or local.lost_image}
+            changes = _changes_after_create(local, container_id) | {
+                "lost_image": lost or local.lost_image
+            }
         case Inspected(container=container):
-            change = _inspected(local, container, rules)
+            changes = _changes_after_inspect(local, container, rules)
         case HookPrepared() | HookSeen():
-            local, change = after_hook(local, outcome), {}
+            local, changes = after_hook(local, outcome), {}
         case Done():
-            change = _done(local, action, now)
+            changes = _changes_after_success(local, action, now)
         case _:
             assert_never(outcome)
-    return msgspec.structs.replace(local, failures=0, **change)
+    return msgspec.structs.replace(local, failures=0, **changes)
 
 
-def _not_done(
+def _handle_failure(
     local: Local, action: Action, outcome: Refused | Lost | Blocked, now: Timestamp
 ) -> Local:
     if isinstance(outcome, Blocked):
@@ -94,61 +96,66 @@ def _not_done(
             local = with_status(local, status)
         return msgspec.structs.replace(local, retry_at=now + _BLOCKED_RETRY_INTERVAL)
     if isinstance(outcome, Refused):
-        return _refused(local, action, outcome, now)
-    return _lost(local, action, outcome, now)
+        return _handle_refusal(local, action, outcome, now)
+    return _handle_lost_call(local, action, outcome, now)
 
 
-def _pulled(local: Local, pulled: Pulled) -> dict[str, object]:
-    """The create decides, as an image of that name may be here."""
+def _changes_after_pull(local: Local, pulled: Pulled) -> dict[str, object]:
+    """Return the fields that a pull changes.
+
+    A failed pull rejects nothing: the create decides, as an image of that name may be local.
+    """
     if pulled.image_id:
         return {"image": Image.TRIED}
     if local.image is Image.STALE and not pulled.is_late:
         return {"image": Image.TRIED if pulled.digest == local.digest else Image.MISSING}
     if local.digest and (pulled.error or pulled.is_late):
-        # The registry has it no more, or is away: the name alone has to do.
+        # The registry no longer has the digest, or is unreachable: fall back to the tag.
         return {"digest": "", "lost_image": local.digest, "image": Image.ASSUMED}
     image = Image.ASSUMED if pulled.is_late else Image.TRIED
     return {"image": image, "pull_error": pulled.error}
 
 
-def _created(local: Local, container_id: str) -> dict[str, object]:
-    # What the engine just said of it; a look of its own would cost a call per task.
-    seen = Container(id=container_id, name="", labels={}, status="created")
+def _changes_after_create(local: Local, container_id: str) -> dict[str, object]:
+    # Infer the state from the engine's response; an inspection would cost a call per task.
+    container = Container(id=container_id, name="", labels={}, status="created")
     spec = local.spec.task_template.container_spec
     if spec is not None and spec.stop_signal:
-        seen = msgspec.structs.replace(seen, stop_signal=spec.stop_signal)
+        container = msgspec.structs.replace(container, stop_signal=spec.stop_signal)
     return {
-        "memory": _remembering(local, container_id=container_id),
-        "sighting": Sighting(container=seen),
+        "memory": _update_memory(local, container_id=container_id),
+        "sighting": Sighting(container=container),
         "conflict": "",
         "is_doubtful": False,
         "is_unstarted": True,
         "is_cut_off": False,
         "start_error": "",
-        # It was there.  If both are removed before the start, it is pulled again.
+        # The image existed.  If it goes with the container before the start, it is pulled again.
         "image": Image.ASSUMED,
     }
 
 
-def _inspected(local: Local, container: Container | None, rules: Rules) -> dict[str, object]:
-    known = local.memory.container_id
+def _changes_after_inspect(
+    local: Local, container: Container | None, rules: Rules
+) -> dict[str, object]:
+    known_id = local.memory.container_id
     if container is None or not is_of(container, local, rules):
-        change: dict[str, object] = {
+        changes: dict[str, object] = {
             "sighting": _ABSENT,
             "is_name_foreign": container is not None,
         }
         if local.state.rank < TaskState.STARTING.rank or local.is_unstarted:
             # It never ran, so another may be made in its place, under a new id.
-            change["memory"] = _remembering(local, container_id="")
-        return change
+            changes["memory"] = _update_memory(local, container_id="")
+        return changes
     has_ended = not is_alive(container) and container.status != "created"
-    is_half_made = container.status == "created" and len(local.task.attachments) > 1
+    may_lack_networks = container.status == "created" and len(local.task.attachments) > 1
     return {
         "sighting": Sighting(container=container),
-        "memory": _remembering(local, container_id=container.id),
+        "memory": _update_memory(local, container_id=container.id),
         "conflict": "",
         "is_name_foreign": False,
-        "is_doubtful": not known and is_half_made,
+        "is_doubtful": not known_id and may_lack_networks,
         "is_cut_off": local.is_cut_off
         and (has_ended or bool(local.start_error or container.error)),
         "is_unstarted": container.status == "created"
@@ -175,24 +182,27 @@ def is_in_vain(local: Local, action: Action) -> bool:
     return isinstance(action, DrainConnections) and (local.is_condemned or is_fenced)
 
 
-def _drained(local: Local, now: Timestamp) -> Local:
-    """However the wait has ended: a stop waits for nobody any longer."""
+def _finish_drain(local: Local, now: Timestamp) -> Local:
+    """Mark the task as drained, whatever the outcome, so that its stop waits no longer."""
     stopping = local.memory.stopping
     if stopping is None or stopping.is_fenced:
         return local
-    # What was waited for beyond the least pause is not taken off the grace.
-    late = max(0, now - stopping.signal_at)
+    # Time spent draining beyond the minimum delay does not shorten the grace period.
+    overrun = max(0, now - stopping.signal_at)
     stopping = msgspec.structs.replace(
         stopping,
         is_led_away=True,
-        signal_at=stopping.signal_at + late,
-        kill_at=stopping.kill_at + late,
+        signal_at=stopping.signal_at + overrun,
+        kill_at=stopping.kill_at + overrun,
     )
-    return msgspec.structs.replace(local, memory=_remembering(local, stopping=stopping))
+    return msgspec.structs.replace(local, memory=_update_memory(local, stopping=stopping))
 
 
-def _done(local: Local, action: Action, now: Timestamp) -> dict[str, object]:
-    """A start, signal or kill makes the container unknown; a removal makes it absent."""
+def _changes_after_success(local: Local, action: Action, now: Timestamp) -> dict[str, object]:
+    """Return the fields that a `Done` outcome changes.
+
+    A start, signal or kill makes the container unknown; a removal makes it absent.
+    """
     stopping = local.memory.stopping
     match action:
         case Start():
@@ -204,44 +214,47 @@ def _done(local: Local, action: Action, now: Timestamp) -> dict[str, object]:
                 stopping, is_signalled=True, kill_at=now + KILL_AGAIN
             )
         case Remove():
-            memory = _remembering(local, container_id="")
+            memory = _update_memory(local, container_id="")
             return {"sighting": _ABSENT, "memory": memory, "is_doubtful": False}
         case _:
             pass
-    return {"sighting": None, "memory": _remembering(local, stopping=stopping)}
+    return {"sighting": None, "memory": _update_memory(local, stopping=stopping)}
 
 
-def _refused(local: Local, action: Action, refused: Refused, now: Timestamp) -> Local:
+def _handle_refusal(local: Local, action: Action, refused: Refused, now: Timestamp) -> Local:
+    """Apply an engine error: reject the task if it is at fault, or else prepare the next step."""
     match action:
         case Create() if refused.status == 409 and "already in use" in refused.message:
             local = msgspec.structs.replace(local, conflict=refused.message, sighting=None)
-            return _later(local, now)
-        case Create() if _misses_image(refused) and local.image is not Image.TRIED:
+            return _schedule_retry(local, now)
+        case Create() if _is_missing_image(refused) and local.image is not Image.TRIED:
             is_known = local.digest and local.image is not Image.MISSING
             image = Image.STALE if is_known else Image.MISSING
             return msgspec.structs.replace(local, image=image, failures=0)
         case Create() | AwaitNetworks() | BringFiles():
-            is_unpulled = local.pull_error and _misses_image(refused)
-            why = f" (not pulled: {local.pull_error})" if is_unpulled else ""
-            return ended(local, TaskState.REJECTED, refused.message + why)
+            is_unpulled = local.pull_error and _is_missing_image(refused)
+            detail = f" (not pulled: {local.pull_error})" if is_unpulled else ""
+            return ended(local, TaskState.REJECTED, refused.message + detail)
         case Start():
-            # The task's fault, unless the container is being removed: a look tells.
+            # This is the task's fault, unless an inspection shows the container being removed.
             return msgspec.structs.replace(
                 local, sighting=None, start_error=refused.message, failures=0
             )
         case Signal():
-            # A signal that the engine does not know: the deadline will end it.
-            return msgspec.structs.replace(local, failures=0, **_done(local, action, now))
-    return _later(msgspec.structs.replace(local, sighting=None), now)
+            # The engine does not know the signal; the container is killed at the deadline.
+            return msgspec.structs.replace(
+                local, failures=0, **_changes_after_success(local, action, now)
+            )
+    return _schedule_retry(msgspec.structs.replace(local, sighting=None), now)
 
 
-def _misses_image(refused: Refused) -> bool:
-    """Whether there is no image here that fits; a network that is missing is a 404 too."""
-    return refused.status == 404 and _NAMES_IMAGE.search(refused.message) is not None
+def _is_missing_image(refused: Refused) -> bool:
+    """Whether the error means that no local image fits.  A missing network is a 404 too."""
+    return refused.status == 404 and _IMAGE_ERROR.search(refused.message) is not None
 
 
-def _lost(local: Local, action: Action, lost: Lost, now: Timestamp) -> Local:
-    """Nothing is known of the container, unless the action had nothing to do with it."""
+def _handle_lost_call(local: Local, action: Action, lost: Lost, now: Timestamp) -> Local:
+    """Retry an unanswered action, and forget the container's state if it may have changed."""
     if isinstance(action, BringFiles | Pull) and local.is_wanted:
         message = lost.message if isinstance(action, Pull) else WAITING_FOR_FILES
         local = with_status(local, TaskStatus(state=local.state, message=message))
@@ -253,14 +266,14 @@ def _lost(local: Local, action: Action, lost: Lost, now: Timestamp) -> Local:
         # By the next try the node's part of the networks may have been made anew, and the files
         # may have gone.
         local = msgspec.structs.replace(local, networks=None, files_at="")
-    return _later(local, now)
+    return _schedule_retry(local, now)
 
 
-def _later(local: Local, now: Timestamp) -> Local:
-    """Try again, after a pause that doubles with each failure."""
-    pause = min(SECOND << min(local.failures, 10), _LONGEST_PAUSE)
+def _schedule_retry(local: Local, now: Timestamp) -> Local:
+    """Schedule a retry with exponential backoff."""
+    pause = min(SECOND << min(local.failures, 10), _MAX_RETRY_INTERVAL)
     return msgspec.structs.replace(local, failures=local.failures + 1, retry_at=now + pause)
 
 
-def _remembering(local: Local, **changes: object) -> Memory:
+def _update_memory(local: Local, **changes: object) -> Memory:
     return msgspec.structs.replace(local.memory, **changes)

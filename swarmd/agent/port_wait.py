@@ -20,7 +20,7 @@ _MAX_PORTS = 16
 
 
 def list_awaited_ports(local: Local) -> tuple[int, ...]:
-    """Those of `list_probed_ports`; none with a check, or once one has answered."""
+    """The ports that the task still waits for; none if it has a check, or one has answered."""
     has_check = options_of(local.spec).ready or (local.container and local.container.health)
     if has_check or local.memory.port_state in (PortState.OPEN, PortState.LATE):
         return ()
@@ -28,7 +28,7 @@ def list_awaited_ports(local: Local) -> tuple[int, ...]:
 
 
 def list_probed_ports(spec: ServiceSpec) -> tuple[int, ...]:
-    """What a task without a check waits for: the routed ports, or else the published ones."""
+    """The ports that a task without a check waits for: the routed, or else the published ones."""
     if not value(spec.labels, PORT_WAIT) or spec.runs_to_completion:
         return ()
     routed = {route.port for route in routes_of(spec) if route.port}
@@ -37,12 +37,12 @@ def list_probed_ports(spec: ServiceSpec) -> tuple[int, ...]:
 
 
 def awaits_port(local: Local) -> bool:
-    """Whether the wait has not ended yet."""
+    """Whether the task is still waiting for one of its ports to answer."""
     return local.memory.port_state is None and bool(list_awaited_ports(local))
 
 
 def describe_closed_port(local: Local) -> str:
-    """The task's error after a wait in vain; else empty."""
+    """The task's error if the wait for its ports timed out; otherwise empty."""
     if local.memory.port_state is not PortState.CLOSED:
         return ""
     ports = " or ".join(map(str, list_awaited_ports(local)))
@@ -51,7 +51,7 @@ def describe_closed_port(local: Local) -> str:
 
 
 def record_port(local: Local, *, is_open: bool) -> Local:
-    """The task once its port has answered, or the wait is over."""
+    """Record that the task's port has answered, or that the wait has timed out."""
     opened = PortState.LATE if local.memory.port_state else PortState.OPEN
     memory = msgspec.structs.replace(
         local.memory, port_state=opened if is_open else PortState.CLOSED

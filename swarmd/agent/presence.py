@@ -14,11 +14,11 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Container
 
-_HERE = ("created", "running", "paused", "restarting")
+_PRESENT_STATUSES = ("created", "running", "paused", "restarting")
 
 
 class LocalContainer(msgspec.Struct, frozen=True, kw_only=True):
-    """A task's container on this node, made or running."""
+    """A task's container on this node, created or running."""
 
     task: Task
     spec: ServiceSpec
@@ -29,7 +29,7 @@ class LocalContainer(msgspec.Struct, frozen=True, kw_only=True):
     state: TaskState
     #: RUNNING, and not being stopped: traffic may go there
     is_serving: bool
-    #: its readiness probe fails; unlike a stop, that may pass
+    #: its readiness probe fails; unlike a stop, that may be temporary
     is_unready: bool = False
     #: where its probes go
     address: str = ""
@@ -47,15 +47,15 @@ class Presence:
     def show(self, local: Local) -> None:
         """Update the entry for a task's container from the task's current state."""
         if local.sighting is None:
-            before = self._containers.get(local.task.id)
-            if before is not None and before.is_serving and not _is_serving(local):
-                self._put(msgspec.structs.replace(before, is_serving=False, state=local.state))
+            previous = self._containers.get(local.task.id)
+            if previous is not None and previous.is_serving and not _is_serving(local):
+                self._put(msgspec.structs.replace(previous, is_serving=False, state=local.state))
             return
         container = local.sighting.container
-        if container is None or container.status not in _HERE:
+        if container is None or container.status not in _PRESENT_STATUSES:
             self.hide(local.task.id)
             return
-        shown = LocalContainer(
+        entry = LocalContainer(
             task=local.task,
             spec=local.spec,
             container_id=container.id,
@@ -63,14 +63,14 @@ class Presence:
             state=local.state,
             is_serving=_is_serving(local),
             is_unready=local.memory.status.is_unready,
-            address=_own_address(local, container),
+            address=_choose_probe_address(local, container),
             awaited_ports=list_awaited_ports(local),
         )
-        self._put(shown)
+        self._put(entry)
 
-    def _put(self, shown: LocalContainer) -> None:
-        if self._containers.get(shown.task.id) != shown:
-            self._containers[shown.task.id] = shown
+    def _put(self, entry: LocalContainer) -> None:
+        if self._containers.get(entry.task.id) != entry:
+            self._containers[entry.task.id] = entry
             self._is_changed = True
 
     def hide(self, task_id: TaskID) -> None:
@@ -79,20 +79,20 @@ class Presence:
             self._is_changed = True
 
     def taken(self) -> tuple[LocalContainer, ...] | None:
-        """All containers, or None if nothing changed since the last call."""
+        """Return all containers and reset the change flag; None if nothing has changed."""
         if not self._is_changed:
             return None
         self._is_changed = False
         return tuple(self._containers.values())
 
 
-def _own_address(local: Local, container: Container) -> str:
-    """Its address in the service's first cluster network, else in any.
+def _choose_probe_address(local: Local, container: Container) -> str:
+    """Return the container's address in the service's first cluster network, or else in any.
 
-    Not the loopback, if it has another: a server that listens only there serves no client.
+    The loopback is the last resort: a server that listens only there serves no client.
     """
-    own = main_address(local.task, local.spec)
-    return next(filter(None, (own, *sorted(container.addresses.values()))), "127.0.0.1")
+    main = main_address(local.task, local.spec)
+    return next(filter(None, (main, *sorted(container.addresses.values()))), "127.0.0.1")
 
 
 def _is_serving(local: Local) -> bool:

@@ -34,7 +34,7 @@ Change = Callable[[TaskID, Callable[[Local], Local]], None]
 
 
 class Prober:
-    """One loop for each probe of each running container."""
+    """Runs one loop for each probe of each running container."""
 
     def __init__(
         self,
@@ -43,31 +43,31 @@ class Prober:
         change: Change,
         group: asyncio.TaskGroup,
     ) -> None:
-        self._probes, self._now, self._change, self._group = probes, now, change, group
+        self._probes, self._now, self._update_task, self._group = probes, now, change, group
         #: by task, pid and address
         self._loops: dict[tuple[TaskID, int, str], list[asyncio.Task[None]]] = {}
 
     def follow(self, containers: Iterable[LocalContainer]) -> None:
         """Probe those of the containers that run and are wanted, and no others."""
         wanted = {
-            (one.task.id, one.pid, one.address): one
-            for one in containers
-            if one.pid and one.task.is_wanted
+            (container.task.id, container.pid, container.address): container
+            for container in containers
+            if container.pid and container.task.is_wanted
         }
         for key in [key for key in self._loops if key not in wanted]:
             for loop in self._loops.pop(key):
                 loop.cancel()
         for key, container in wanted.items():
             if key not in self._loops:
-                self._loops[key] = self._start(container)
+                self._loops[key] = self._start_probes(container)
 
-    def _start(self, container: LocalContainer) -> list[asyncio.Task[None]]:
+    def _start_probes(self, container: LocalContainer) -> list[asyncio.Task[None]]:
         options, loops = options_of(container.spec), []
         if probe := options.ready:
             tally = Readiness(probe, self._now(), has_run=container.state is TaskState.RUNNING)
-            loops.append(self._keep(container, probe, tally))
+            loops.append(self._probe_forever(container, probe, tally))
         if probe := options.live:
-            loops.append(self._keep(container, probe, Liveness(probe, self._now())))
+            loops.append(self._probe_forever(container, probe, Liveness(probe, self._now())))
         if container.awaited_ports:
             loops.append(self._await_port(container))
         return [self._group.create_task(loop) for loop in loops]
@@ -77,42 +77,42 @@ class Prober:
             async with asyncio.timeout(value(container.spec.labels, PORT_WAIT) / SECOND):
                 await self._poll_ports(container, EAGER_PAUSE)
         except TimeoutError:
-            self._change(container.task.id, partial(record_port, is_open=False))
+            self._update_task(container.task.id, partial(record_port, is_open=False))
             await self._poll_ports(container, _CLOSED_PORT_INTERVAL)
-        self._change(container.task.id, partial(record_port, is_open=True))
+        self._update_task(container.task.id, partial(record_port, is_open=True))
 
     async def _poll_ports(self, container: LocalContainer, interval: int) -> None:
         while True:
             for port in container.awaited_ports:
                 probe = Probe(port=port, interval=interval, timeout=SECOND)
                 with contextlib.suppress(OSError):  # such as a process that has just ended
-                    if not await self._probes.ask(_request(container, probe)):
+                    if not await self._probes.ask(_build_request(container, probe)):
                         return
             await asyncio.sleep(on_the_beat(interval, self._now()) / SECOND)
 
-    async def _keep(
+    async def _probe_forever(
         self, container: LocalContainer, probe: Probe, tally: Readiness | Liveness
     ) -> None:
-        request, task_id = _request(container, probe), container.task.id
+        request, task_id = _build_request(container, probe), container.task.id
         apply = with_readiness if isinstance(tally, Readiness) else with_liveness
         is_logged = False
         while True:
             try:
                 failure = await self._probes.ask(request)
             except OSError as error:
-                # It says nothing about the task.  A process that has just ended is no news.
+                # The error says nothing about the task.  A process that has just ended is normal.
                 if not (is_logged or isinstance(error, ProcessLookupError)):
                     extra = {"task": task_id, "reason": str(error)}
                     log.warning("could not probe a task, trying again", extra=extra)
                     is_logged = True
             else:
                 if (verdict := tally.count(failure, self._now())) is not None:
-                    self._change(task_id, partial(apply, verdict=verdict))
+                    self._update_task(task_id, partial(apply, verdict=verdict))
             now = self._now()
             await asyncio.sleep(on_the_beat(tally.pause(now), now) / SECOND)
 
 
-def _request(container: LocalContainer, probe: Probe) -> ProbeRequest:
+def _build_request(container: LocalContainer, probe: Probe) -> ProbeRequest:
     return ProbeRequest(
         container_id=container.container_id,
         pid=container.pid,

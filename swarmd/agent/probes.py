@@ -1,7 +1,7 @@
 """Decides from the results of probes whether a task is ready and live, and when to probe again.
 
-A verdict costs a commit, so few are given: one failure is none, a task that flaps needs ever more
-passes, and a changing cause is reported only now and then.
+A verdict costs a commit, so verdicts are rare: a single failure is ignored, a flapping task needs
+ever more passes, and a changing cause is reported only at intervals.
 """
 
 import msgspec
@@ -15,11 +15,11 @@ from swarmd.model.spec import SECOND
 from swarmd.model.task import NOT_HEALTHY, NOT_LIVE, NOT_READY, TaskState
 from swarmd.ports import Container, Timestamp
 
-#: A new task is probed this often, for so long, so that it gets traffic soon after it is ready.
+#: The probe interval of a new task, and its duration, so that a ready task gets traffic soon.
 EAGER_PAUSE, EAGER_FOR = SECOND // 2, 300 * SECOND
 #: A new task that fails for less than this is merely starting.
 QUIET_START = 5 * SECOND
-#: Between two reports of why a task is not ready.
+#: The minimum interval between two reports of why a task is not ready.
 RETOLD_AFTER = 30 * SECOND
 #: A task flaps if it fails again within this time of its recovery.
 FLAPPING = 60 * SECOND
@@ -30,46 +30,51 @@ class Readiness:
     """Counts the results of one task's readiness probe."""
 
     def __init__(self, probe: Probe, now: Timestamp, *, has_run: bool) -> None:
-        self._probe, self._began, self._is_new = probe, now, not has_run
-        #: results of one kind in a row
+        self._probe, self._started_at, self._is_new = probe, now, not has_run
+        #: consecutive passes and failures
         self._passes = self._failures = 0
-        #: passes that end a failure
-        self._needed = 1
+        #: the passes that an unready task needs to recover
+        self._required_passes = 1
         #: None = no verdict since this process began
         self._verdict: str | None = None
-        self._told_at = self._recovered_at = 0
+        self._reported_at = self._recovered_at = 0
 
     def pause(self, now: Timestamp) -> int:
         """Nanoseconds until the next probe."""
-        is_eager = self._is_new and now - self._began < EAGER_FOR
+        is_eager = self._is_new and now - self._started_at < EAGER_FOR
         return min(EAGER_PAUSE, self._probe.interval) if is_eager else self._probe.interval
 
     def count(self, failure: str, now: Timestamp) -> str | None:
-        """The new verdict: why the task is not ready, or empty if it is.  None: no change."""
+        """Record a probe's result, and return the new verdict, or None if it is unchanged.
+
+        A verdict says why the task is not ready, and is empty if it is.
+        """
         self._passes = 0 if failure else self._passes + 1
         self._failures = self._failures + 1 if failure else 0
-        verdict = self._failed(failure, now) if failure else self._passed(now)
+        verdict = self._handle_failure(failure, now) if failure else self._handle_pass(now)
         if verdict is None or verdict == self._verdict:
             return None
-        self._verdict, self._told_at = verdict, now
+        self._verdict, self._reported_at = verdict, now
         return verdict
 
-    def _passed(self, now: Timestamp) -> str | None:
-        if self._passes < self._needed:
+    def _handle_pass(self, now: Timestamp) -> str | None:
+        if self._passes < self._required_passes:
             return None
         if self._verdict and not self._is_new:
             self._recovered_at = now
         self._is_new = False
         return ""
 
-    def _failed(self, failure: str, now: Timestamp) -> str | None:
-        is_early = self._is_new and now - self._began < QUIET_START
-        is_told = self._verdict and now - self._told_at < RETOLD_AFTER
-        if self._failures < self._probe.retries or is_early or is_told:
+    def _handle_failure(self, failure: str, now: Timestamp) -> str | None:
+        is_early = self._is_new and now - self._started_at < QUIET_START
+        is_recent = self._verdict and now - self._reported_at < RETOLD_AFTER
+        if self._failures < self._probe.retries or is_early or is_recent:
             return None
         if not self._verdict:
-            flaps = self._recovered_at and now - self._recovered_at < FLAPPING
-            self._needed = min(2 * self._needed, MOST_PASSES) if flaps else 1
+            is_flapping = self._recovered_at and now - self._recovered_at < FLAPPING
+            self._required_passes = (
+                min(2 * self._required_passes, MOST_PASSES) if is_flapping else 1
+            )
         return f"{NOT_READY}: {failure} ({self._probe.url})"
 
 
@@ -77,7 +82,7 @@ class Liveness:
     """Counts the results of one task's liveness probe."""
 
     def __init__(self, probe: Probe, now: Timestamp) -> None:
-        self._probe, self._began = probe, now
+        self._probe, self._started_at = probe, now
         self._has_passed = False
         self._failures = 0
 
@@ -86,31 +91,31 @@ class Liveness:
         return self._probe.interval
 
     def count(self, failure: str, now: Timestamp) -> str | None:
-        """Why the task has to be replaced; None while it need not."""
+        """Record a probe's result, and return why the task must be replaced, or None."""
         probe = self._probe
         self._has_passed = self._has_passed or not failure
-        counts = self._has_passed or now - self._began >= probe.start_period
+        counts = self._has_passed or now - self._started_at >= probe.start_period
         self._failures = self._failures + 1 if failure and counts else 0
         if self._failures < probe.retries:
             return None
-        never = f"; it never passed in its start-period of {duration_text(probe.start_period)}"
-        return f"{NOT_LIVE}: {failure} ({probe.url}){'' if self._has_passed else never}"
+        hint = f"; it never passed in its start-period of {duration_text(probe.start_period)}"
+        return f"{NOT_LIVE}: {failure} ({probe.url}){'' if self._has_passed else hint}"
 
 
 def on_the_beat(pause: int, now: Timestamp) -> int:
-    """The pause, rounded so that probes of many tasks share a wake-up, which halves their cost."""
-    beat = min(pause, SECOND)
-    return (now + pause + beat // 2) // beat * beat - now
+    """Round the pause so that probes of many tasks share a wake-up, which halves their cost."""
+    tick = min(pause, SECOND)
+    return (now + pause + tick // 2) // tick * tick - now
 
 
 def with_readiness(local: Local, verdict: str) -> Local:
-    """The task after a verdict of `Readiness`."""
+    """Record a verdict of `Readiness` in the task."""
     memory = msgspec.structs.replace(local.memory, readiness=verdict)
     return msgspec.structs.replace(local, memory=memory)
 
 
 def with_liveness(local: Local, verdict: str) -> Local:
-    """The task after a verdict of `Liveness`.  A stop that has begun keeps its cause."""
+    """Record a verdict of `Liveness` in the task.  A stop that has begun keeps its cause."""
     if local.memory.stopping or local.state.is_terminal:
         return local
     memory = msgspec.structs.replace(local.memory, not_live=verdict)
@@ -126,5 +131,5 @@ def slow_start_ends_at(local: Local, container: Container) -> Timestamp:
 
 
 def describe_slow_start(local: Local) -> str:
-    """The error of a task that is being spared."""
+    """The error of an unhealthy task that is still within its start deadline."""
     return f"{NOT_HEALTHY}, and has {local.spec.labels[START_DEADLINE]} to start ({START_DEADLINE})"

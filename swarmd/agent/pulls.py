@@ -39,23 +39,23 @@ def make_pre_pull(stored: StoredSpec, image: str, registry_auth: str) -> Pull:
     )
 
 
-class _UnderWay:
-    """One pull, and who waits for it."""
+class _ActivePull:
+    """A pull in progress, and the number of its waiters."""
 
-    running: asyncio.Task[Pulled | Lost]
+    task: asyncio.Task[Pulled | Lost]
 
-    def __init__(self, patient_until: float) -> None:
-        #: the registry has said something, or the pull has ended
+    def __init__(self, answer_deadline: float) -> None:
+        #: set when the registry has responded, or the pull has ended
         self.is_answered = asyncio.Event()
-        self._patient_until = patient_until
-        self.waiting = 0
+        self._answer_deadline = answer_deadline
+        self.waiters = 0
         #: a task started with the local image, so the pull continues in the background
-        self.goes_on = False
+        self.is_detached = False
 
-    async def is_heard(self) -> bool:
-        """Whether the registry answers in time."""
+    async def wait_for_registry(self) -> bool:
+        """Wait for the registry's first response, and return whether it came in time."""
         try:
-            async with asyncio.timeout_at(self._patient_until):
+            async with asyncio.timeout_at(self._answer_deadline):
                 return await self.is_answered.wait()
         except TimeoutError:
             return False
@@ -66,50 +66,51 @@ class Pulls:
 
     def __init__(self, fetch: FetchImage, config: AgentConfig, group: asyncio.TaskGroup) -> None:
         self._fetch, self._config, self._group = fetch, config, group
-        #: by the version of a spec, and the name that it has for its image
-        self._under_way: dict[_Key, _UnderWay] = {}
+        #: by spec version and image name
+        self._active: dict[_Key, _ActivePull] = {}
 
     async def bring(self, action: Pull) -> Pulled | Lost:
         """Wait for the image.  Tasks with the same spec version share one pull."""
-        pull = self._under_way.get(_key(action)) or self._begin(action)
-        pull.waiting += 1
+        pull = self._active.get(_make_key(action)) or self._start(action)
+        pull.waiters += 1
         try:
-            if action.is_needed or await pull.is_heard():
-                return await asyncio.shield(pull.running)
-            pull.goes_on = True
+            if action.is_needed or await pull.wait_for_registry():
+                return await asyncio.shield(pull.task)
+            pull.is_detached = True
             return Pulled(is_late=True)
         finally:
-            pull.waiting -= 1
-            if not (pull.waiting or pull.goes_on):
-                pull.running.cancel()
-                self._forget(_key(action), pull)
+            pull.waiters -= 1
+            if not (pull.waiters or pull.is_detached):
+                pull.task.cancel()
+                self._forget(_make_key(action), pull)
 
-    def _begin(self, action: Pull) -> _UnderWay:
-        until = asyncio.get_running_loop().time() + self._config.registry_s
-        pull = self._under_way[_key(action)] = _UnderWay(until)
-        pull.running = self._group.create_task(self._run(action, pull))
+    def _start(self, action: Pull) -> _ActivePull:
+        deadline = asyncio.get_running_loop().time() + self._config.registry_s
+        pull = self._active[_make_key(action)] = _ActivePull(deadline)
+        pull.task = self._group.create_task(self._run(action, pull))
         return pull
 
-    def _forget(self, key: _Key, pull: _UnderWay) -> None:
-        """The next task that asks begins another one."""
-        if self._under_way.get(key) is pull:
-            del self._under_way[key]
+    def _forget(self, key: _Key, pull: _ActivePull) -> None:
+        """Unregister the pull, so that the next request starts a new one."""
+        if self._active.get(key) is pull:
+            del self._active[key]
 
-    async def _run(self, action: Pull, pull: _UnderWay) -> Pulled | Lost:
+    async def _run(self, action: Pull, pull: _ActivePull) -> Pulled | Lost:
+        """Run a pull with a timeout, then wake its waiters and unregister it."""
         try:
             async with asyncio.timeout(self._config.pull_s):
                 return await self._pull(action, pull)
         except TimeoutError:
             return Lost(message=f"image not pulled within {self._config.pull_s:g} s")
         except Exception as error:
-            # The last frame above one image: its bug must not end the agent of all tasks.
+            # A bug in one pull must not crash the agent for all tasks.
             log.exception("internal error while pulling an image", extra={"image": action.image})
             return Pulled(error=f"internal error: {error!r}")
         finally:
             pull.is_answered.set()
-            self._forget(_key(action), pull)
+            self._forget(_make_key(action), pull)
 
-    async def _pull(self, action: Pull, pull: _UnderWay) -> Pulled | Lost:
+    async def _pull(self, action: Pull, pull: _ActivePull) -> Pulled | Lost:
         try:
             return await self._fetch(action, pull.is_answered.set)
         except EngineError as error:
@@ -121,5 +122,5 @@ class Pulls:
             return Pulled(error=error.message)
 
 
-def _key(action: Pull) -> _Key:
+def _make_key(action: Pull) -> _Key:
     return action.version, action.image

@@ -15,7 +15,7 @@ from swarmd.model.storage.homes import HomeChanges, Leases
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 
-#: Counted up when a reader of the old form would misread the new one.
+#: Incremented when a reader of the old format would misread the new one.
 FORMAT = 1
 
 
@@ -38,7 +38,7 @@ class SavedMemories(Record, frozen=True, kw_only=True):
     cluster_id: ClusterID
     #: the host's boot id when this was written
     boot: str = ""
-    #: `EngineInfo.start_id` then
+    #: `EngineInfo.start_id` when this was written
     engine_start: str = ""
     memories: tuple[Memory, ...] = ()
 
@@ -66,7 +66,7 @@ class SavedLeases(Record, frozen=True, kw_only=True):
     cluster_id: ClusterID
     leases: Leases
     renewed_at: Timestamp
-    #: of `renewed_at`; version 0.3 wrote none
+    #: the clock of `renewed_at`; version 0.3 wrote none
     origin: ClockOrigin | None = None
     #: the leases whose fences were all written
     fence_ids: tuple[str, ...] = ()

@@ -10,8 +10,8 @@ from swarmd.agent.statuses import not_behind
 from swarmd.agent.task import Rules, is_working
 from swarmd.model.task import TaskState
 
-#: The start id of no engine: the next process then knows that an engine has stopped.
-_STOPPED = "stopped"
+#: No engine has this start id, so the next process knows that the engine has stopped.
+_STOPPED_START_ID = "stopped"
 
 
 def to_save(
@@ -21,7 +21,7 @@ def to_save(
     rules: Rules,
     engine_start: str,
 ) -> Saved:
-    """The records from which the worker can continue after a restart."""
+    """Build the records from which the worker can continue after a restart."""
     assignments = SavedAssignments(
         format=FORMAT,
         cluster_id=rules.cluster_id,
@@ -35,7 +35,7 @@ def to_save(
         format=FORMAT,
         cluster_id=rules.cluster_id,
         boot=rules.boot,
-        engine_start=_STOPPED if is_cut_off else engine_start,
+        engine_start=_STOPPED_START_ID if is_cut_off else engine_start,
         memories=tuple(local.memory for local in tasks),
     )
     # Before the first complete set there is nothing that would be safe to act on.
@@ -48,14 +48,14 @@ def restored(
     credentials: RegistryCredentials,
     rules: Rules,
 ) -> Iterator[Local]:
-    """Each assigned task, with what was saved about it before the restart."""
+    """Yield each assigned task, with what was saved about it before the restart."""
     remembered = saved.memories if saved else ()
     memories = {memory.task_id: memory for memory in remembered}
     boot = saved.boot if saved else ""
     for task in assigned.tasks.values():
         stored = assigned.spec_of(task)
         memory = not_behind(memories.get(task.id), task)
-        has_begun = memory.status.state.rank >= TaskState.STARTING.rank
+        has_started = memory.status.state.rank >= TaskState.STARTING.rank
         yield Local(
             task=task,
             spec=stored.spec,
@@ -63,5 +63,5 @@ def restored(
             local_image=stored.local_images.get(task.node_id, ""),
             memory=memory,
             registry_auth=credentials.registry_auth(task.service_id, stored.spec.image),
-            is_of_earlier_boot=has_begun and boot not in ("", rules.boot),
+            is_of_earlier_boot=has_started and boot not in ("", rules.boot),
         )

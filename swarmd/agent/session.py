@@ -39,20 +39,20 @@ from swarmd.ports import Random, Timestamp
 log = logging.getLogger(__name__)
 
 #: Statuses in the request for a session.  A leader of feature level 7 refuses a request past 256 KiB.
-_MOST_INTERRUPTED = 500
+_MAX_INTERRUPTED = 500
 
 T = TypeVar("T")
 
 #: A removal is believed this long after a manager's last refusal.  If all others are lost later, a
 #: removed manager has the last copy of the swarm, and must be able to recover it.
-_REMOVED_NS = 120 * 10**9
+_REMOVAL_EXPIRY_NS = 120 * 10**9
 
-#: Finds a manager that leads, or says why there is none.
+#: Connects to the leader, or raises an error that says why there is none.
 Connect = Callable[[], Awaitable[DispatcherClient]]
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
-    """What a session asks of its node, and tells it."""
+    """The callbacks through which a session queries and notifies its node."""
 
     describe: Callable[[], NodeDescription]
     is_engine_reachable: Callable[[], bool]
@@ -91,22 +91,22 @@ class SessionLoop:
         self.reports = Bell()
         #: rung when the engine's health changed
         self.health = Bell()
-        #: rung when the node may have to be described anew
+        #: rung when the node's description may have changed
         self.facts = Bell()
         #: whether a manager said recently that this node was removed from the swarm
         self.is_removed = False
         self._current: _Session | None = None
-        self._heard = Bell()
-        #: how long a manager's first words are waited for, while they are
-        self._patience: asyncio.Timeout | None = None
+        self._retry_bell = Bell()
+        #: set while the agent waits for a manager's first response
+        self._handshake_timeout: asyncio.Timeout | None = None
 
     def manager_heard(self) -> None:
         """Retry at once, because an unreachable manager is reachable again.
 
         Otherwise both TCP retransmissions and the agent's own retries would wait for their backoff.
         """
-        self._heard.ring()
-        expire(self._patience)
+        self._retry_bell.ring()
+        expire(self._handshake_timeout)
 
     async def run(
         self,
@@ -117,20 +117,20 @@ class SessionLoop:
         on_assigned: Callable[[], None],
     ) -> None:
         """Keep a session until cancelled.  Calls `on_assigned` after applying assignments."""
-        backoff = self._backoff(random)
+        backoff = self._make_backoff(random)
         removed_at = 0
         while True:
-            began = clock.now()
-            self._heard = Bell()
+            started_at = clock.now()
+            self._retry_bell = Bell()
             try:
-                failure = await self._once(random, clock, on_session, on_assigned)
+                failure = await self._run_session(random, clock, on_session, on_assigned)
             except SESSION_ENDS as error:
                 failure = error
             if isinstance(failure, NotPermittedError) and failure.code is ErrorCode.NODE_REMOVED:
                 self.is_removed, removed_at = True, clock.now()
-            elif clock.now() - removed_at > _REMOVED_NS:
+            elif clock.now() - removed_at > _REMOVAL_EXPIRY_NS:
                 self.is_removed = False
-            if clock.now() - began > self._config.retry_most_s * 1e9:
+            if clock.now() - started_at > self._config.retry_most_s * 1e9:
                 backoff.reset()
             pause_s = backoff.next_s()
             log.info(
@@ -140,7 +140,7 @@ class SessionLoop:
                     "pause_s": pause_s,
                 },
             )
-            if await self._heard.wait(pause_s):
+            if await self._retry_bell.wait(pause_s):
                 backoff.reset()
 
     async def goodbye(self) -> None:
@@ -149,14 +149,14 @@ class SessionLoop:
             return
         try:
             async with asyncio.timeout(self._config.manager_call_s):
-                await self._current.client.goodbye(self._beat_of(self._current))
+                await self._current.client.goodbye(self._make_heartbeat(self._current))
         except SESSION_ENDS as error:
             log.info(
                 "could not notify the leader that swarmd is stopping", extra={"reason": str(error)}
             )
 
     async def payload(self, task_id: TaskID, kind: str, payload_id: str) -> PayloadData:
-        """One secret or config of a task.  Raises UnavailableError, or as `DispatcherClient`."""
+        """Fetch a task's secret or config.  Raises UnavailableError, or as `DispatcherClient`."""
         if self._current is None:
             raise UnavailableError("this node has no session with a manager")
         request = PayloadRequest(
@@ -164,26 +164,28 @@ class SessionLoop:
         )
         return await self._current.client.payload(request)
 
-    async def _once(
+    async def _run_session(
         self,
         random: Random,
         clock: SteadyClock,
         on_session: Callable[[SessionMessage], None],
         on_assigned: Callable[[], None],
     ) -> Exception | None:
-        """One session; why it ended."""
-        client = await self._first(self._connect())
+        """Open and run one session, and return the error that ended it, if any."""
+        client = await self._await_handshake(self._connect())
         try:
-            queued = self._worker.outbox.take(_MOST_INTERRUPTED)
+            queued = self._worker.outbox.take(_MAX_INTERRUPTED)
             request = SessionRequest(
                 description=self._node.describe(),
                 engine_reachable=self._node.is_engine_reachable(),
-                interrupted=tuple(_as_shown(u, clock) for u in queued if u.status.is_interrupted),
+                interrupted=tuple(
+                    _to_wall_clock(u, clock) for u in queued if u.status.is_interrupted
+                ),
                 health=self._node.check_health(),
             )
             sent_at = clock.now()
             async with closing(client.open(request)) as stream:
-                message = await self._first(anext(stream, None))
+                message = await self._await_handshake(anext(stream, None))
                 if message is None:
                     raise UnavailableError("the manager ended the session at once")
                 session = self._current = _Session(client, message)
@@ -195,11 +197,11 @@ class SessionLoop:
                 self._node.on_answer(sent_at)
                 on_session(message)
                 return await first_end(
-                    self._follow(session, stream, on_session),
-                    self._beat(session, clock),
+                    self._follow_messages(session, stream, on_session),
+                    self._send_heartbeats(session, clock),
                     self._follow_assignments(session, random, clock, on_assigned),
-                    self._report(session, clock),
-                    self._describe(session, request.description),
+                    self._report_statuses(session, clock),
+                    self._send_descriptions(session, request.description),
                     self._logs.run(client, session.id),
                     expected=SESSION_ENDS,
                 )
@@ -207,14 +209,15 @@ class SessionLoop:
             self._current = None
             await client.close()
 
-    async def _first(self, words: Awaitable[T]) -> T:
+    async def _await_handshake(self, response: Awaitable[T]) -> T:
+        """Await a manager's first response, with a timeout that `manager_heard` can expire."""
         try:
-            async with asyncio.timeout(self._config.manager_call_s) as self._patience:
-                return await words
+            async with asyncio.timeout(self._config.manager_call_s) as self._handshake_timeout:
+                return await response
         finally:
-            self._patience = None
+            self._handshake_timeout = None
 
-    async def _follow(
+    async def _follow_messages(
         self,
         session: _Session,
         stream: AsyncIterator[SessionMessage],
@@ -222,19 +225,19 @@ class SessionLoop:
     ) -> None:
         async for message in stream:
             session.message = message
-            # A message may be the leader's way to ask whether we live: answer at once.
+            # The message may be the leader's liveness check, so send a heartbeat at once.
             self.health.ring()
             on_session(message)
 
-    async def _beat(self, session: _Session, clock: SteadyClock) -> None:
+    async def _send_heartbeats(self, session: _Session, clock: SteadyClock) -> None:
         while True:
             await self.health.wait(session.message.heartbeat_period_s)
             sent_at = clock.now()
             async with asyncio.timeout(self._config.manager_call_s):
-                await session.client.heartbeat(self._beat_of(session))
+                await session.client.heartbeat(self._make_heartbeat(session))
             self._node.on_answer(sent_at)
 
-    def _beat_of(self, session: _Session) -> Heartbeat:
+    def _make_heartbeat(self, session: _Session) -> Heartbeat:
         return Heartbeat(
             session_id=session.id,
             engine_reachable=self._node.is_engine_reachable(),
@@ -248,14 +251,14 @@ class SessionLoop:
         clock: SteadyClock,
         on_assigned: Callable[[], None],
     ) -> None:
-        backoff = self._backoff(random)
+        backoff = self._make_backoff(random)
         while True:
             async with closing(session.client.assignments(session.id)) as stream:
                 async for message in stream:
-                    taken = self._worker.assign(message, clock.now())
-                    if taken is Taken.GAP:
+                    result = self._worker.assign(message, clock.now())
+                    if result is Taken.GAP:
                         break
-                    if taken is Taken.STALE:
+                    if result is Taken.STALE:
                         raise UnavailableError(f"a leader of term {message.term} was deposed")
                     on_assigned()
                 else:
@@ -265,8 +268,8 @@ class SessionLoop:
             )
             await asyncio.sleep(backoff.next_s())
 
-    async def _report(self, session: _Session, clock: SteadyClock) -> None:
-        """The newest statuses, when the first of them is due."""
+    async def _report_statuses(self, session: _Session, clock: SteadyClock) -> None:
+        """Send the queued statuses whenever the first of them is due."""
         outbox = self._worker.outbox
         while True:
             due_s = clock.until(outbox.due_at)
@@ -275,31 +278,31 @@ class SessionLoop:
                 continue
             updates = outbox.take(self._config.report_most)
             images = outbox.images()
-            shown = tuple(_as_shown(update, clock) for update in updates)
-            report = StatusReport(session_id=session.id, updates=shown, images=images)
+            converted = tuple(_to_wall_clock(update, clock) for update in updates)
+            report = StatusReport(session_id=session.id, updates=converted, images=images)
             async with asyncio.timeout(self._config.manager_call_s):
                 await session.client.report(report)
             outbox.acknowledge(updates, images)
 
-    async def _describe(self, session: _Session, told: NodeDescription) -> None:
+    async def _send_descriptions(self, session: _Session, last_sent: NodeDescription) -> None:
         while True:
             await self.facts.wait(self._config.describe_s)
             description = self._node.describe()
-            if description != told:
+            if description != last_sent:
                 async with asyncio.timeout(self._config.manager_call_s):
                     await session.client.describe(description)
-                told = description
+                last_sent = description
 
-    def _backoff(self, random: Random) -> Backoff:
+    def _make_backoff(self, random: Random) -> Backoff:
         return Backoff(
             random.uniform, first_s=self._config.retry_first_s, most_s=self._config.retry_most_s
         )
 
 
-def _as_shown(update: StatusUpdate, clock: SteadyClock) -> StatusUpdate:
-    """With the time that a user reads."""
-    at = clock.as_shown(update.status.timestamp)
-    if at == update.status.timestamp:
+def _to_wall_clock(update: StatusUpdate, clock: SteadyClock) -> StatusUpdate:
+    """Convert the update's timestamp to wall-clock time, which users read."""
+    timestamp = clock.as_shown(update.status.timestamp)
+    if timestamp == update.status.timestamp:
         return update
-    status = msgspec.structs.replace(update.status, timestamp=at)
+    status = msgspec.structs.replace(update.status, timestamp=timestamp)
     return msgspec.structs.replace(update, status=status)

@@ -47,12 +47,12 @@ def load(disk: Disk, cluster_id: ClusterID) -> Saved:
 
 def load_homes(disk: Disk, cluster_id: ClusterID) -> HomeChanges:
     """Read what the host remembers of its homes in this cluster.  Blocks; raises OSError."""
-    found = _read(disk, HOMES_FOLDER + cluster_id, SavedHomes, cluster_id)
-    return found.changes if found else NO_CHANGES
+    saved = _read(disk, HOMES_FOLDER + cluster_id, SavedHomes, cluster_id)
+    return saved.changes if saved else NO_CHANGES
 
 
 def write_homes(disk: Disk, cluster_id: ClusterID, changes: HomeChanges) -> None:
-    """Replace that file.  Blocks; raises OSError."""
+    """Save the host's homes in this cluster.  Blocks; raises OSError."""
     saved = SavedHomes(format=FORMAT, cluster_id=cluster_id, changes=changes)
     disk.write(HOMES_FOLDER + cluster_id, msgspec.msgpack.encode(saved))
 
@@ -61,18 +61,18 @@ def load_leases(
     disk: Disk, cluster_id: ClusterID, origin: ClockOrigin | None = None
 ) -> tuple[Leases, Timestamp]:
     """Read the leases, and when they were renewed, in the time of `origin`.  Blocks; raises OSError."""
-    found = _read(disk, LEASES_FILE, SavedLeases, cluster_id)
-    if found is None:
+    saved = _read(disk, LEASES_FILE, SavedLeases, cluster_id)
+    if saved is None:
         return NO_LEASES, 0
-    if origin and found.origin and origin.boot == found.origin.boot:
-        return found.leases, found.renewed_at + origin.offset - found.origin.offset
-    return found.leases, found.renewed_at
+    if origin and saved.origin and origin.boot == saved.origin.boot:
+        return saved.leases, saved.renewed_at + origin.offset - saved.origin.offset
+    return saved.leases, saved.renewed_at
 
 
 def load_fence_ids(disk: Disk, cluster_id: ClusterID) -> tuple[str, ...]:
     """Read which fences were confirmed.  Blocks; raises OSError."""
-    found = _read(disk, LEASES_FILE, SavedLeases, cluster_id)
-    return found.fence_ids if found else ()
+    saved = _read(disk, LEASES_FILE, SavedLeases, cluster_id)
+    return saved.fence_ids if saved else ()
 
 
 def write_leases(
@@ -84,7 +84,7 @@ def write_leases(
     *,
     fence_ids: tuple[str, ...] = (),
 ) -> None:
-    """Replace that file.  Blocks; raises OSError."""
+    """Save the leases, which were renewed at time `at`.  Blocks; raises OSError."""
     saved = SavedLeases(
         format=FORMAT,
         cluster_id=cluster_id,
@@ -101,17 +101,17 @@ class Writer:
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
-        #: as last written by this process
+        #: each file's content, as last written by this process
         self._written: dict[str, bytes] = {}
 
     def write(self, saved: Saved) -> None:
         """Write both files, assignments first: a `Memory` is useless without its task."""
         if saved.assignments is not None:
-            self._replace(ASSIGNMENTS_FILE, msgspec.msgpack.encode(saved.assignments))
+            self._write_if_changed(ASSIGNMENTS_FILE, msgspec.msgpack.encode(saved.assignments))
         if saved.memories is not None:
-            self._replace(MEMORIES_FILE, msgspec.msgpack.encode(saved.memories))
+            self._write_if_changed(MEMORIES_FILE, msgspec.msgpack.encode(saved.memories))
 
-    def _replace(self, name: str, data: bytes) -> None:
+    def _write_if_changed(self, name: str, data: bytes) -> None:
         if self._written.get(name) != data:
             self._written.pop(name, None)
             self._disk.write(name, data)
@@ -125,12 +125,13 @@ def erase(disk: Disk) -> None:
 
 
 def _read(disk: Disk, name: str, kind: type[_File], cluster_id: ClusterID) -> _File | None:
+    """Decode a state file; None if it is missing, or unusable and therefore renamed."""
     data = disk.read(name)
     if data is None:
         return None
     try:
-        found = msgspec.msgpack.decode(data, type=kind)
-        _check(found, cluster_id)
+        saved = msgspec.msgpack.decode(data, type=kind)
+        _validate(saved, cluster_id)
     except (msgspec.DecodeError, UnicodeDecodeError, StateError) as error:
         log.error(  # noqa: TRY400  no trace needed
             "renamed a state file that could not be read",
@@ -138,12 +139,12 @@ def _read(disk: Disk, name: str, kind: type[_File], cluster_id: ClusterID) -> _F
         )
         disk.rename(name, name + ".unreadable")
         return None
-    return found
+    return saved
 
 
-def _check(found: _File, cluster_id: ClusterID) -> None:
-    """Raises StateError if this process must not act on it."""
-    if found.format != FORMAT:
-        raise StateError(f"it has format {found.format}, this version knows {FORMAT}")
-    if found.cluster_id != cluster_id:
-        raise StateError(f"it belongs to cluster {found.cluster_id}")
+def _validate(saved: _File, cluster_id: ClusterID) -> None:
+    """Raise StateError if the file has another format or belongs to another cluster."""
+    if saved.format != FORMAT:
+        raise StateError(f"it has format {saved.format}, this version knows {FORMAT}")
+    if saved.cluster_id != cluster_id:
+        raise StateError(f"it belongs to cluster {saved.cluster_id}")

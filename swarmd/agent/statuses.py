@@ -18,18 +18,18 @@ def at_least(local: Local, state: TaskState, message: str) -> Local:
 
 def ended(local: Local, state: TaskState, err: str, container: Container | None = None) -> Local:
     """The task marked failed or rejected, with `err` as the reason.  Its message is kept."""
-    before = local.memory.status
-    seen = before.container
+    previous = local.memory.status
+    reported = previous.container
     if container is not None:
-        first = local.memory.stopping.health_output if local.memory.stopping else ""
-        output = (first or container.health_output) if err.endswith(UNHEALTHY) else ""
-        seen = ContainerStatus(
+        failed_output = local.memory.stopping.health_output if local.memory.stopping else ""
+        output = (failed_output or container.health_output) if err.endswith(UNHEALTHY) else ""
+        reported = ContainerStatus(
             container_id=container.id, exit_code=container.exit_code, health_output=output
         )
-    elif seen is not None:
-        seen = msgspec.structs.replace(seen, pid=0)
+    elif reported is not None:
+        reported = msgspec.structs.replace(reported, pid=0)
     return with_status(
-        local, TaskStatus(state=state, message=before.message, err=err, container=seen)
+        local, TaskStatus(state=state, message=previous.message, err=err, container=reported)
     )
 
 
@@ -43,12 +43,12 @@ def note_exit(local: Local) -> Local:
 
 def with_status(local: Local, status: TaskStatus) -> Local:
     """The task with a new status; unchanged if the state is earlier or only the time differs."""
-    before = local.memory.status
-    if status.state.rank < before.state.rank:
+    previous = local.memory.status
+    if status.state.rank < previous.state.rank:
         return local
     if status.state.is_terminal and (problem := local.memory.pre_stop.problem):
         status = msgspec.structs.replace(status, message=problem, err=status.err or problem)
-    if msgspec.structs.replace(status, timestamp=before.timestamp) == before:
+    if msgspec.structs.replace(status, timestamp=previous.timestamp) == previous:
         return local
     return with_memory(local, status=status)
 
@@ -61,15 +61,15 @@ def stamped(local: Local, before: TaskStatus, now: Timestamp) -> TaskStatus:
     """
     status = msgspec.structs.replace(local.memory.status, timestamp=now)
     if before.state is status.state is TaskState.STARTING and before.container:
-        return msgspec.structs.replace(status, timestamp=before.timestamp)  # only its check spoke
+        return msgspec.structs.replace(status, timestamp=before.timestamp)  # only a check changed
     if before.state is not TaskState.RUNNING:
         return status
     if not status.state.is_terminal:  # it has been running since then
         return msgspec.structs.replace(status, timestamp=before.timestamp)
     container = local.container
-    lived = container.finished_at - container.started_at if container else 0
-    measures = (one for one in (now - before.timestamp, lived) if one > 0)
-    return msgspec.structs.replace(status, ran_for=min(measures, default=0))
+    lifetime = container.finished_at - container.started_at if container else 0
+    durations = (duration for duration in (now - before.timestamp, lifetime) if duration > 0)
+    return msgspec.structs.replace(status, ran_for=min(durations, default=0))
 
 
 def not_behind(memory: Memory | None, task: Task) -> Memory:
@@ -82,6 +82,6 @@ def not_behind(memory: Memory | None, task: Task) -> Memory:
 
 
 def with_memory(local: Local, **changes: object) -> Local:
-    """The task with changes to what is saved of it."""
+    """Return the task with these fields of its `Memory` replaced."""
     memory = msgspec.structs.replace(local.memory, **changes)
     return msgspec.structs.replace(local, memory=memory)

@@ -58,24 +58,24 @@ from swarmd.model.task import (
 )
 from swarmd.ports import Container, Timestamp
 
-#: Between two kills of a container that does not die (a process stuck in the kernel).
+#: The interval between kills of a container that does not die (a process stuck in the kernel).
 KILL_AGAIN = SECOND
-#: For a task that somebody else told to stop.  The engine does not say how long `docker stop` waits.
+#: The grace period after an external stop.  The engine does not say how long `docker stop` waits.
 FOREIGN_GRACE = 300 * SECOND
 
 DESTROYED = "dockerexec: container destroyed"
 REBOOTED = "the host rebooted or lost power, which stopped the task"
 FENCED = "swarmd stopped the task because its node lost the managers, which may move the slot"
 
-_BY_TAG = "runs this node's image of the tag, because {:.19} is not available"
+_TAG_FALLBACK = "runs this node's image of the tag, because {:.19} is not available"
 _IN_HOOKS = TaskStatus(state=TaskState.STARTING, message="running post_start hooks")
 #: Events name signals by their numbers.  These are the ones that images use as stop signals.
 _SIGNALS = {"1": "HUP", "2": "INT", "3": "QUIT", "10": "USR1", "12": "USR2", "15": "TERM"}
 _SIGNALS |= {"28": "WINCH", "30": "PWR", "37": "RTMIN+3"}
 _KILL = "9"
-_ALIVE = ("running", "paused", "restarting")
-#: Somebody removes it, or could not to the end; its name is taken until it is gone.
-_GOING = ("removing", "dead")
+_ALIVE_STATUSES = ("running", "paused", "restarting")
+#: A removal is in progress or has failed; the container's name is taken until it is gone.
+_REMOVAL_STATUSES = ("removing", "dead")
 #: How the engine reports a kind of interface that the kernel does not know.
 _NO_MODULE = re.compile(r"failed to create the (ipvlan|macvlan) port: operation not supported")
 #: A word with a digit: a time, a counter, the id of a request.
@@ -97,9 +97,9 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
 
     memory: Memory
     action: Action | None = None
-    #: look at the task again then, whatever happens
+    #: when to decide again, even without an event
     wake_at: Timestamp | None = None
-    #: nothing of it is left here
+    #: nothing of the task is left on this node, so it can be dropped
     is_forgotten: bool = False
 
 
@@ -109,45 +109,45 @@ def next_step(local: Local, now: Timestamp, rules: Rules) -> Step:
         return _remove(local)
     local = at_least(local, TaskState.ACCEPTED, "accepted")
     if local.state.is_terminal:
-        return _rest(local, now, rules)
+        return _keep_stopped(local, now, rules)
     if not local.is_wanted:
         return _shut_down(local, now, rules)
-    if local.is_of_earlier_boot:  # no engine is needed to tell
-        return _step(_interrupted(local, REBOOTED))
+    if local.is_of_earlier_boot:  # this is certain without an inspection
+        return _step(_mark_interrupted(local, REBOOTED))
     if local.state.rank >= TaskState.STARTING.rank:
         return _run(local, now, rules)
     return _prepare(local, now, rules)
 
 
 def _prepare(local: Local, now: Timestamp, rules: Rules) -> Step:
-    """Up to READY: image, networks, container; beyond it once the manager wants it to run."""
+    """Advance the task to READY (image, networks, container), and further once it should run."""
     local = at_least(local, TaskState.PREPARING, "preparing")
     if local.sighting is None:
         return _step(local, Inspect(reference=local.reference))
     container = local.container
     if container is None or local.is_doubtful or is_going(container):
-        return _make_anew(local)
+        return _recreate(local)
     local = at_least(local, TaskState.READY, "prepared")
     if local.task.desired_state.rank < TaskState.RUNNING.rank:
         return _step(local)
     return _run(at_least(local, TaskState.STARTING, "starting"), now, rules)
 
 
-def _make_anew(local: Local) -> Step:
-    """Another container, once the one that is there is gone."""
+def _recreate(local: Local) -> Step:
+    """Remove the existing container, if any, and then create a new one."""
     if local.container is None:
-        return _make(local)
+        return _create(local)
     return _step(local, Remove(container_id=local.container.id))
 
 
-def _make(local: Local) -> Step:
-    """There is no container: the next action on the way to one."""
+def _create(local: Local) -> Step:
+    """Return the next step towards a new container: pull, networks, files, then create."""
     if local.conflict and local.is_name_foreign:
         return _step(ended(local, TaskState.REJECTED, local.conflict))
     if local.image in (Image.MISSING, Image.STALE) and local.registry_auth is None:
         # A manager has the credentials; its next set of assignments brings them.
         return _step(local)
-    if pull := _pull(local):
+    if pull := _plan_pull(local):
         return _step(local, pull)
     if local.networks is None:
         return _step(local, AwaitNetworks(task=local.task))
@@ -164,21 +164,21 @@ def _make(local: Local) -> Step:
     return _step(local, create)
 
 
-def _pull(local: Local) -> Pull | None:
+def _plan_pull(local: Local) -> Pull | None:
     """The pull that has to come before the create, if any."""
     is_missing, is_stale = local.image is Image.MISSING, local.image is Image.STALE
     policy = PullPolicy(value(local.spec.labels, PULL_POLICY))
-    is_open = (
+    may_be_outdated = (
         is_mutable(local.image_name) and not local.pinned_image and policy is PullPolicy.ALWAYS
     )
-    is_due = is_missing or (local.image is Image.UNASKED and is_open)
+    is_due = is_missing or (local.image is Image.UNASKED and may_be_outdated)
     if not (is_due or is_stale) or local.registry_auth is None:
         return None
     return Pull(
-        # By its name, as long as that may do, so that the name is up to date here as well.
+        # Pull by tag while that may give the digest, so that the local tag is updated too.
         image=container_spec(local.spec).image if is_stale else local.image_name,
         version=(local.task.service_id, local.task.spec_version),
-        # Without the one of that digest there may still be one of that name.
+        # An image with that tag may exist even if none has the digest.
         is_needed=is_missing and not local.digest,
         registry_auth=local.registry_auth,
         is_shared=shares_image(local.spec.labels),
@@ -189,39 +189,39 @@ def _pull(local: Local) -> Pull | None:
 
 
 def _run(local: Local, now: Timestamp, rules: Rules) -> Step:
-    """STARTING and RUNNING."""
+    """Return the next step for a task that is STARTING or RUNNING."""
     if local.sighting is None:
         return _step(note_exit(local), Inspect(reference=local.reference))
     container = local.container
     is_untried = local.is_unstarted and local.state is TaskState.STARTING
     if is_untried and (container is None or is_going(container)):
-        # Somebody tidies up what does not run; this one was about to.
-        return _make_anew(local)
+        # Somebody pruned stopped containers just before this one was to start.
+        return _recreate(local)
     if container is None:
-        return _step(_removed(local))
+        return _step(_mark_removed(local))
     if container.status == "created":
         return _start(local, container)
-    return _started(local, container, now, rules)
+    return _supervise(local, container, now, rules)
 
 
-def _started(local: Local, container: Container, now: Timestamp, rules: Rules) -> Step:
-    """Its container runs, or has ended."""
+def _supervise(local: Local, container: Container, now: Timestamp, rules: Rules) -> Step:
+    """Return the next step for a started container: run hooks, stop it, or report its state."""
     if _awaits_post_start(local) and is_alive(container):
         local = hooks.timed(local, "post_start", now)
     memory = local.memory
     spared_until = slow_start_ends_at(local, container)
     is_unhealthy = container.health == "unhealthy" and now >= spared_until
-    is_sick = is_unhealthy or memory.not_live or memory.post_start.problem
-    if is_alive(container) and (memory.stopping or is_sick):
+    has_failed = is_unhealthy or memory.not_live or memory.post_start.problem
+    if is_alive(container) and (memory.stopping or has_failed):
         return _stop(local, container, now, rules)
     if _awaits_post_start(local) and is_alive(container):
         # The status has no container yet, so the services that depend on this one wait.
-        return _hook(with_status(local, _IN_HOOKS), "post_start")
+        return _run_hook(with_status(local, _IN_HOOKS), "post_start")
     if _awaits_post_start(local) and memory.post_start.exec_id:  # it may have ended just before
         return _step(local, hooks.next_action(local, "post_start"))
     if not is_alive(container):
-        return _step(_exited(local, container))
-    return Step(memory=_alive(local, container).memory, wake_at=spared_until or None)
+        return _step(_mark_exited(local, container))
+    return Step(memory=_mark_alive(local, container).memory, wake_at=spared_until or None)
 
 
 def _awaits_post_start(local: Local) -> bool:
@@ -229,13 +229,13 @@ def _awaits_post_start(local: Local) -> bool:
     return is_starting and hooks.is_pending(local, "post_start")
 
 
-def _hook(local: Local, phase: Phase) -> Step:
+def _run_hook(local: Local, phase: Phase) -> Step:
     action, ends_at = hooks.next_action(local, phase), hooks.run_of(local, phase).ends_at
     return Step(memory=local.memory, action=action, wake_at=ends_at)
 
 
-def _alive(local: Local, container: Container) -> Local:
-    """The process runs; the task is RUNNING once its check and its readiness probe have passed."""
+def _mark_alive(local: Local, container: Container) -> Local:
+    """Update a live task's status: it is RUNNING once its check and readiness probe pass."""
     process = ContainerStatus(
         container_id=container.id, pid=container.pid, has_volumes=container.has_volumes
     )
@@ -243,7 +243,7 @@ def _alive(local: Local, container: Container) -> Local:
     if container.health == "unhealthy":
         is_checked, unready = True, describe_slow_start(local)
     if is_checked and local.state is TaskState.STARTING:
-        process = msgspec.structs.replace(process, health_output=_check_output(local, container))
+        process = msgspec.structs.replace(process, health_output=_health_output(local, container))
     is_awaited = local.state is TaskState.STARTING and (is_checked or awaits_port(local))
     if is_awaited or local.awaits_readiness:
         starting = msgspec.structs.replace(
@@ -255,7 +255,7 @@ def _alive(local: Local, container: Container) -> Local:
         message=NOT_READY if unready else "started",
         err=unready
         or describe_closed_port(local)
-        or (local.lost_image and _BY_TAG.format(local.lost_image)),
+        or (local.lost_image and _TAG_FALLBACK.format(local.lost_image)),
         is_unready=bool(unready),
         port_state=local.memory.port_state,
         container=process,
@@ -264,26 +264,26 @@ def _alive(local: Local, container: Container) -> Local:
     return with_status(local, running)
 
 
-def _check_output(local: Local, container: Container) -> str:
-    """What to report of a starting task's check.  Each change costs a commit, so numbers are none."""
-    known = local.memory.status.container
-    before, now = known.health_output if known else "", container.health_output
-    return now if now and _NUMBERED.sub("0", now) != _NUMBERED.sub("0", before) else before
+def _health_output(local: Local, container: Container) -> str:
+    """The check output to report.  Each change costs a commit, so changed numbers are ignored."""
+    reported = local.memory.status.container
+    old, new = reported.health_output if reported else "", container.health_output
+    return new if new and _NUMBERED.sub("0", new) != _NUMBERED.sub("0", old) else old
 
 
 def _start(local: Local, container: Container) -> Step:
-    """A container that has never run: start it, unless that was tried."""
+    """Start a container that has never run, or fail the task if that was already tried."""
     if error := local.start_error or container.error:
         if local.is_cut_off:
-            return _step(_interrupted(local, STOPPED))
+            return _step(_mark_interrupted(local, STOPPED))
         text = f"starting container failed: {error}"
-        if found := _NO_MODULE.search(error):
+        if match := _NO_MODULE.search(error):
             text += (
-                f"; this node's kernel lacks the driver: install and load its module `{found[1]}`"
+                f"; this node's kernel lacks the driver: install and load its module `{match[1]}`"
             )
         return _step(ended(local, TaskState.FAILED, text, container))
     if local.state is TaskState.RUNNING:
-        # Another container than the one that ran: somebody removed that and made this.
+        # This is not the container that ran: somebody removed and recreated it.
         return _step(ended(local, TaskState.FAILED, DESTROYED))
     if local.lacks_files:
         # The machine was restarted since the container was made, or swarmd was.
@@ -293,10 +293,10 @@ def _start(local: Local, container: Container) -> Step:
     return _step(local, Start(container_id=container.id, guarded_labels=labels, folders=folders))
 
 
-def _removed(local: Local) -> Local:
-    """The container is gone; how it ended may be known."""
+def _mark_removed(local: Local) -> Local:
+    """End a task whose container is gone, with its exit code if that is known."""
     if local.is_cut_off:
-        return _interrupted(local, STOPPED)
+        return _mark_interrupted(local, STOPPED)
     if local.exit_code is None:
         return ended(local, TaskState.FAILED, DESTROYED)
     last = Container(
@@ -306,15 +306,15 @@ def _removed(local: Local) -> Local:
         status="exited",
         exit_code=local.exit_code,
     )
-    return _exited(local, last)
+    return _mark_exited(local, last)
 
 
-def _exited(local: Local, container: Container) -> Local:
-    """The process ended by itself, or because its check failed."""
+def _mark_exited(local: Local, container: Container) -> Local:
+    """Set the final status of a task whose process exited by itself or after a failed check."""
     if local.memory.stopping and local.memory.stopping.is_interrupted:
-        return _interrupted(local, FENCED if local.memory.stopping.is_fenced else VACATED)
+        return _mark_interrupted(local, FENCED if local.memory.stopping.is_fenced else VACATED)
     if local.is_cut_off:
-        return _interrupted(local, STOPPED)
+        return _mark_interrupted(local, STOPPED)
     if problem := local.memory.not_live or _post_start_problem(local, container):
         return ended(local, TaskState.FAILED, problem, container)
     code = container.exit_code
@@ -337,7 +337,7 @@ def _exited(local: Local, container: Container) -> Local:
 
 
 def _post_start_problem(local: Local, container: Container) -> str:
-    """Empty for a container that has failed by itself: that is the cause, and not the hook."""
+    """The post_start hooks' error; empty if the container's own failure is the cause."""
     if container.exit_code and not local.memory.stopping:
         return ""
     if _awaits_post_start(local):
@@ -345,28 +345,28 @@ def _post_start_problem(local: Local, container: Container) -> str:
     return local.memory.post_start.problem
 
 
-def _interrupted(local: Local, err: str) -> Local:
-    """The task ended with its engine or host.  Whatever its exit code, it is no result."""
+def _mark_interrupted(local: Local, err: str) -> Local:
+    """Fail a task that ended with its engine or host.  Its exit code is no result."""
     local = ended(local, TaskState.FAILED, err, local.container)
     return with_status(local, msgspec.structs.replace(local.memory.status, is_interrupted=True))
 
 
 def _shut_down(local: Local, now: Timestamp, rules: Rules) -> Step:
-    """The manager wants it stopped."""
+    """Stop a task that the manager no longer wants, and then mark it SHUTDOWN."""
     if local.sighting is None:
         return _step(local, Inspect(reference=local.reference))
     container = local.container
     if container is not None and is_alive(container):
         return _stop(local, container, now, rules)
-    seen = None
+    exit_status = None
     if container is not None and container.status != "created":
-        seen = ContainerStatus(container_id=container.id, exit_code=container.exit_code)
-    status = TaskStatus(state=TaskState.SHUTDOWN, message="shutdown", container=seen)
+        exit_status = ContainerStatus(container_id=container.id, exit_code=container.exit_code)
+    status = TaskStatus(state=TaskState.SHUTDOWN, message="shutdown", container=exit_status)
     return _step(with_status(local, status))
 
 
-def _rest(local: Local, now: Timestamp, rules: Rules) -> Step:
-    """It has ended; its container stays for its logs, and must not run (again)."""
+def _keep_stopped(local: Local, now: Timestamp, rules: Rules) -> Step:
+    """Keep an ended task's container for its logs, and stop it if it runs (again)."""
     if local.sighting is None:
         return _step(local, Inspect(reference=local.reference))
     container = local.container
@@ -376,7 +376,7 @@ def _rest(local: Local, now: Timestamp, rules: Rules) -> Step:
 
 
 def _remove(local: Local) -> Step:
-    """Unassigned: the container goes at once, a stop under way or not."""
+    """Remove an unassigned task's container at once, even during a graceful stop."""
     if local.sighting is None:
         return _step(local, Inspect(reference=local.reference))
     if local.container is None:
@@ -385,9 +385,9 @@ def _remove(local: Local) -> Step:
 
 
 def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> Step:
-    """Hooks, signal, deadline, kill; what is next of it."""
-    grace, is_unhealthy = _grace(local), local.is_wanted and container.health == "unhealthy"
-    stopping = local.memory.stopping or _stopping(local, now, rules, is_unhealthy=is_unhealthy)
+    """Return the next step of a graceful stop: drain, hooks, signal, wait, kill."""
+    grace, is_unhealthy = _grace_period(local), local.is_wanted and container.health == "unhealthy"
+    stopping = local.memory.stopping or _plan_stop(local, now, rules, is_unhealthy=is_unhealthy)
     # A clock that was set back while swarmd was down must not stretch the grace.
     latest = now + rules.signal_delay + grace + KILL_AGAIN
     stopping = msgspec.structs.replace(
@@ -407,7 +407,7 @@ def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> S
     if has_hooks:
         local = hooks.timed(local, "pre_stop", now)
         if hooks.is_pending(local, "pre_stop"):
-            return _hook(local, "pre_stop")
+            return _run_hook(local, "pre_stop")
         # As in Compose, the grace begins after the hooks.
         local = with_memory(local, stopping=msgspec.structs.replace(stopping, kill_at=now + grace))
     if not stopping.is_signalled:
@@ -416,21 +416,21 @@ def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> S
     return Step(memory=local.memory, wake_at=stopping.kill_at)
 
 
-def _grace(local: Local) -> int:
+def _grace_period(local: Local) -> int:
     grace = container_spec(local.spec).stop_grace_period
     grace = STOP_GRACE if grace is None else grace
     is_foreign = local.memory.stopping and local.memory.stopping.is_foreign and local.is_wanted
     return max(grace, FOREIGN_GRACE) if is_foreign else grace
 
 
-def _stopping(
+def _plan_stop(
     local: Local, now: Timestamp, rules: Rules, *, is_unhealthy: bool = False
 ) -> Stopping:
     is_serving = local.state is TaskState.RUNNING and bool(local.task.attachments)
     signal_at = now + (rules.signal_delay if is_serving else 0)
     return Stopping(
         signal_at=signal_at,
-        kill_at=signal_at + _grace(local),
+        kill_at=signal_at + _grace_period(local),
         is_led_away=not is_serving,
         is_unhealthy=is_unhealthy,
         health_output=local.container.health_output if local.container and is_unhealthy else "",
@@ -438,28 +438,28 @@ def _stopping(
 
 
 def is_working(local: Local) -> bool:
-    """Whether its container was started and has not been seen to end."""
+    """Whether the task's container was started and has not been seen to end."""
     return local.state in (TaskState.STARTING, TaskState.RUNNING) and not local.is_unstarted
 
 
 def vacated(local: Local, now: Timestamp, rules: Rules) -> Local:
-    """The task with an orderly stop begun, because its engine or host is about to stop."""
+    """Begin a graceful stop of the task, because its engine or host is about to stop."""
     if local.memory.stopping or not is_working(local):
         return local
-    stopping = msgspec.structs.replace(_stopping(local, now, rules), is_interrupted=True)
+    stopping = msgspec.structs.replace(_plan_stop(local, now, rules), is_interrupted=True)
     return with_memory(local, stopping=stopping)
 
 
 def fenced(local: Local, now: Timestamp, kill_at: Timestamp) -> Local:
-    """The task after its slot's lease has expired: it does not start, and is dead by `kill_at`."""
+    """Stop a task whose slot's lease has expired: it never starts, and is dead by `kill_at`."""
     stopping = local.memory.stopping
     if local.state.is_terminal or (stopping and stopping.is_fenced):
         return local
     if not is_working(local):
-        return _interrupted(local, FENCED)
+        return _mark_interrupted(local, FENCED)
     stopping = Stopping(
         signal_at=now,
-        kill_at=min(kill_at, stopping.kill_at if stopping else now + _grace(local)),
+        kill_at=min(kill_at, stopping.kill_at if stopping else now + _grace_period(local)),
         is_signalled=bool(stopping and stopping.is_signalled),
         is_interrupted=True,
         is_fenced=True,
@@ -468,27 +468,27 @@ def fenced(local: Local, now: Timestamp, kill_at: Timestamp) -> Local:
 
 
 def signalled(local: Local, number: str, now: Timestamp) -> Local:
-    """The task after somebody sent its container a signal, as an engine does that shuts down.
+    """Record an external signal to the task's container, as from an engine that shuts down.
 
     After its stop signal it gets no more traffic.  That is final, so it is killed if it stays.
     """
-    own = (local.container or container_spec(local.spec)).stop_signal or "TERM"
-    is_stop = number == _KILL or own.upper().removeprefix("SIG") in (number, _SIGNALS.get(number))
+    name = (local.container or container_spec(local.spec)).stop_signal or "TERM"
+    is_stop = number == _KILL or name.upper().removeprefix("SIG") in (number, _SIGNALS.get(number))
     if local.memory.stopping or not (is_stop and is_working(local)):
         return local
-    kill_at = now + max(_grace(local), FOREIGN_GRACE)
+    kill_at = now + max(_grace_period(local), FOREIGN_GRACE)
     stopping = Stopping(signal_at=now, kill_at=kill_at, is_signalled=True, is_foreign=True)
     return with_memory(local, stopping=stopping)
 
 
 def is_alive(container: Container | None) -> bool:
     """Whether the container had a process when it was inspected."""
-    return container is not None and container.status in _ALIVE
+    return container is not None and container.status in _ALIVE_STATUSES
 
 
 def is_going(container: Container) -> bool:
     """Whether the container is being removed.  Its exit code is meaningless if it never ran."""
-    return container.status in _GOING
+    return container.status in _REMOVAL_STATUSES
 
 
 def _step(local: Local, action: Action | None = None) -> Step:

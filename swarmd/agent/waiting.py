@@ -10,7 +10,7 @@ from swarmd.ports import Clock, Seconds, Timestamp
 
 T = TypeVar("T")
 
-_NANO = 1_000_000_000
+_NS_PER_SECOND = 1_000_000_000
 
 
 class SteadyClock:
@@ -22,11 +22,11 @@ class SteadyClock:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._offset = clock.wall() - int(clock.monotonic() * _NANO)
+        self._offset = clock.wall() - int(clock.monotonic() * _NS_PER_SECOND)
 
     def now(self) -> Timestamp:
         """Nanoseconds since 1970."""
-        return self._offset + int(self._clock.monotonic() * _NANO)
+        return self._offset + int(self._clock.monotonic() * _NS_PER_SECOND)
 
     def find_origin(self) -> ClockOrigin:
         """What a later process needs to convert these times, even if the wall clock is set meanwhile."""
@@ -37,11 +37,11 @@ class SteadyClock:
 
         The offset is rounded to seconds, so that converting a time twice gives the same result.
         """
-        return at + round((self._clock.wall() - self.now()) / _NANO) * _NANO
+        return at + round((self._clock.wall() - self.now()) / _NS_PER_SECOND) * _NS_PER_SECOND
 
     def until(self, at: Timestamp | None) -> Seconds | None:
         """The seconds from now until `at`; None if `at` is None."""
-        return None if at is None else max(0, at - self.now()) / _NANO
+        return None if at is None else max(0, at - self.now()) / _NS_PER_SECOND
 
 
 async def first_end(
@@ -51,21 +51,21 @@ async def first_end(
 
     Returns that error, if any.  Other errors propagate in an ExceptionGroup.
     """
-    ended: asyncio.Future[Exception | None] = asyncio.get_running_loop().create_future()
+    result: asyncio.Future[Exception | None] = asyncio.get_running_loop().create_future()
 
-    async def watched(run: Coroutine[None, None, None]) -> None:
+    async def watch(run: Coroutine[None, None, None]) -> None:
         failure: Exception | None = None
         try:
             await run
         except expected as error:
             failure = error
-        if not ended.done():
-            ended.set_result(failure)
+        if not result.done():
+            result.set_result(failure)
 
     async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(watched(run)) for run in runs]
+        tasks = [group.create_task(watch(run)) for run in runs]
         try:
-            return await ended
+            return await result
         finally:
             for task in tasks:
                 task.cancel()

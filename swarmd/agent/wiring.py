@@ -33,12 +33,12 @@ class AgentPorts(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def of(cls, ports: Ports) -> "AgentPorts":
-        """Those of a daemon's ports."""
+        """Select the agent's ports from the daemon's."""
         return cls(**{name: getattr(ports, name) for name in cls.__struct_fields__})
 
 
 class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
-    """What an agent needs of the daemon around it, and what it tells it.
+    """The callbacks through which the agent queries and notifies the daemon.
 
     The callbacks are called on the loop and must not block; they may not call the agent back.
     """
@@ -49,7 +49,7 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     facts: Callable[[], NodeFacts]
     networks: NodeNetworks
     fetch_image: FetchImage
-    #: every message of the session, the first one included; says whether the node follows that leader
+    #: gets every session message, the first too; returns whether the node follows that leader
     on_session: Callable[[SessionMessage], bool]
     #: called with all local task containers when one changes; the first call comes after the
     #: containers from before this process were inspected

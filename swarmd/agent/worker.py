@@ -48,43 +48,43 @@ class Worker:
         self._assigned = AssignedSet()
         self._tasks: dict[TaskID, Local] = {}
         self._credentials = RegistryCredentials()
-        #: versions of specs whose image a registry was asked for, or that have run here
-        self._asked: set[SpecKey] = set()
+        #: spec versions whose image was requested from a registry, or that have run here
+        self._pulled_versions: set[SpecKey] = set()
         #: key → action that was ordered and has no outcome yet
         self._in_flight: dict[str, Action] = {}
-        #: tasks of which something was heard while their action was in flight
-        self._look_after: dict[TaskID, None] = {}
-        #: tasks that were told to have started while they were looked at
-        self._look_unless_alive: dict[TaskID, None] = {}
-        #: tasks to be looked at in the next tick, in this order
+        #: tasks that had an event while their action was in flight
+        self._reinspect: dict[TaskID, None] = {}
+        #: tasks whose start event arrived during an inspection
+        self._reinspect_if_dead: dict[TaskID, None] = {}
+        #: tasks to advance in the next tick, in this order
         self._due: dict[TaskID, None] = {}
-        #: (when, task), earliest first; an entry too many costs one look
-        self._wakes: list[tuple[Timestamp, TaskID]] = []
+        #: a heap of (when, task); a stale entry only costs one more decision
+        self._timers: list[tuple[Timestamp, TaskID]] = []
         #: containers of this cluster that no task has
         self._strays: dict[str, None] = {}
-        self._is_engine_here = False
+        self._is_engine_reachable = False
         #: `EngineInfo.start_id` as last seen, and whether that engine's end has been handled
         self._engine_start = saved.memories.engine_start if saved and saved.memories else ""
         self._is_stop_noted = False
-        #: counts changes of what belongs on disk, and up to where the disk has them
+        #: the revision of the persistent state, and the latest one that is saved
         self._revision = 0
         self._saved_revision = 0
         #: task → revision of its last change
-        self._touched: dict[TaskID, int] = {}
+        self._revisions: dict[TaskID, int] = {}
         #: tasks whose next action waits for the disk
         self._unsaved: dict[TaskID, None] = {}
         #: tasks whose end is reported once the disk has this revision
         self._unreported: dict[TaskID, int] = {}
         self.outbox = Outbox(patience)
         self._presence = Presence()
-        #: tasks whose containers nobody has looked at since this process began
-        self._unseen: dict[TaskID, None] = {}
+        #: tasks whose containers have not been inspected since this process started
+        self._uninspected: dict[TaskID, None] = {}
         self._reached: list[StatusUpdate] = []
         self._has_leftovers = False
         if saved is not None:
             self._restore(saved)
 
-    # -- what is wanted
+    # -- desired state
 
     def assign(self, message: Assignments, now: Timestamp) -> Taken:
         """Apply assignments.  Any result but APPLIED means no change, and gives the reason."""
@@ -92,26 +92,26 @@ class Worker:
         if difference.taken is not Taken.APPLIED:
             return difference.taken
         self._credentials.take(message)
-        self._asked &= self._assigned.specs.keys()
+        self._pulled_versions &= self._assigned.specs.keys()
         for task_id in difference.tasks:
-            self._want(self._assigned.tasks[task_id])
+            self._upsert(self._assigned.tasks[task_id])
             if message.is_complete:
                 self._report_again(task_id, now)
-                self._hurry(task_id)
+                self._retry_files(task_id)
         for task_id in difference.removed:
-            self._condemn(task_id)
+            self._mark_for_removal(task_id)
         for task_id in self._assigned.tasks:
-            self._give_credentials(task_id)
+            self._update_credentials(task_id)
         self._revision += 1
         self._has_leftovers = self._has_leftovers or message.is_complete
         return Taken.APPLIED
 
-    def _want(self, task: Task) -> None:
+    def _upsert(self, task: Task) -> None:
         stored = self._assigned.spec_of(task)
         local = self._tasks.get(task.id)
         if local is None:
-            # Never heard of, and never worked on: there is nothing to look at before the create,
-            # whose name says if there is.
+            # A new task that no agent has worked on needs no inspection before the create:
+            # a name conflict reveals any existing container.
             is_fresh = task.state.rank <= TaskState.ASSIGNED.rank
             local = Local(
                 task=task,
@@ -121,47 +121,47 @@ class Worker:
                 memory=Memory(task_id=task.id, status=task.status),
                 sighting=Sighting(container=None) if is_fresh else None,
             )
-            self._watch_for(local)
+            self._track_uninspected(local)
         memory = not_behind(local.memory, task)
         self._tasks[task.id] = msgspec.structs.replace(
             local, task=task, spec=stored.spec, memory=memory, is_condemned=False
         )
-        self._touch(task.id)
+        self._mark_dirty(task.id)
 
     def _report_again(self, task_id: TaskID, now: Timestamp) -> None:
-        """A manager that sends everything may have missed what was reported to another."""
+        """Queue the status again: a manager that sends a complete set may have missed it."""
         local = self._tasks[task_id]
         if local.memory.status != local.task.status and task_id not in self._unreported:
             self.outbox.put(task_id, local.memory.status, now)
 
-    def _hurry(self, task_id: TaskID) -> None:
-        """A manager is here again: whoever waits for files from one need wait no longer."""
+    def _retry_files(self, task_id: TaskID) -> None:
+        """End the backoff of a task that waits for files, because a manager is back."""
         local = self._tasks[task_id]
         if local.lacks_files:
             self._tasks[task_id] = msgspec.structs.replace(local, retry_at=0)
 
-    def _watch_for(self, local: Local) -> None:
-        """A task from before this process may have a container."""
+    def _track_uninspected(self, local: Local) -> None:
+        """Note that a task from before this process may have a container to inspect."""
         if local.sighting is None:
-            self._unseen[local.task.id] = None
+            self._uninspected[local.task.id] = None
 
-    def _condemn(self, task_id: TaskID) -> None:
+    def _mark_for_removal(self, task_id: TaskID) -> None:
         self._tasks[task_id] = msgspec.structs.replace(
             self._tasks[task_id], is_condemned=True, retry_at=0
         )
         self.outbox.forget(task_id)
         self._unreported.pop(task_id, None)
-        self._touch(task_id)
+        self._mark_dirty(task_id)
 
-    def _give_credentials(self, task_id: TaskID) -> None:
-        """A service's credentials may come, or change, without its tasks."""
+    def _update_credentials(self, task_id: TaskID) -> None:
+        """Update a task's credentials, which may arrive or change without the task itself."""
         local = self._tasks[task_id]
         auth = self._credentials.registry_auth(local.task.service_id, local.spec.image)
         if local.registry_auth != auth:
             self._tasks[task_id] = msgspec.structs.replace(local, registry_auth=auth)
             self._due[task_id] = None
 
-    # -- what is seen
+    # -- observed state
 
     def engine_found(self, start_id: str = "") -> None:
         """Note that the engine is reachable (again), and inspect all containers afresh."""
@@ -171,14 +171,14 @@ class Worker:
             self._engine_start = start_id
             self._revision += 1
         self._is_stop_noted = False
-        self._is_engine_here = True
+        self._is_engine_reachable = True
         for task_id, local in self._tasks.items():
             self._tasks[task_id] = msgspec.structs.replace(local, networks=None)
         self.look_again()
 
     def engine_lost(self) -> None:
-        """The engine does not answer; no action is ordered until it does."""
-        self._is_engine_here = False
+        """Note that the engine is unreachable.  No action is ordered until it is back."""
+        self._is_engine_reachable = False
 
     def engine_stopped(self) -> None:
         """Note that the engine has ended, and with it every container that it ran."""
@@ -199,7 +199,7 @@ class Worker:
         if local is None:
             return
         if task_id in self._in_flight:
-            self._look_after[task_id] = None
+            self._reinspect[task_id] = None
             return
         self._tasks[task_id] = msgspec.structs.replace(local, sighting=None)
         self._due[task_id] = None
@@ -209,13 +209,13 @@ class Worker:
         local = self._tasks.get(task_id)
         if local is not None and local.memory.container_id == container_id:
             self._tasks[task_id] = msgspec.structs.replace(local, exit_code=exit_code)
-            self._presence.show(self._tasks[task_id])  # an engine that shuts down allows no look
+            self._presence.show(self._tasks[task_id])  # a stopping engine refuses inspections
         self.look(task_id)
 
     def change(self, task_id: TaskID, how: Callable[[Local], Local], now: Timestamp) -> None:
         """Apply a function of `agent.task` to a task.  Unknown tasks are ignored."""
         if (local := self._tasks.get(task_id)) is not None:
-            self._replace(local, how(local), now)
+            self._update(local, how(local), now)
 
     def assigned(self) -> Iterable[Task]:
         """The tasks that the managers have given to this node."""
@@ -233,7 +233,7 @@ class Worker:
         """
         local, action = self._tasks.get(task_id), self._in_flight.get(task_id)
         if isinstance(action, Inspect):
-            self._look_unless_alive[task_id] = None
+            self._reinspect_if_dead[task_id] = None
         elif local is not None and not is_alive(local.container):
             self.look(task_id)
 
@@ -263,29 +263,29 @@ class Worker:
         task_id = TaskID(key)
         local = self._tasks.get(task_id)
         if local is None:
-            return  # a stray: if it is still there, the next list says so
+            return  # a stray; if it still exists, the next scan finds it
         if isinstance(action, Pull) and isinstance(outcome, Pulled) and is_mutable(action.image):
-            self._asked.add(action.version)
+            self._pulled_versions.add(action.version)
             if outcome.digest and not local.digest:
                 self.outbox.found(action.version, digest=outcome.digest)
         changed = after(local, action, outcome, now=now, rules=self._rules)
-        is_doubtful = task_id in self._look_unless_alive and not is_alive(changed.container)
-        self._look_unless_alive.pop(task_id, None)
-        if task_id in self._look_after or is_doubtful:
-            self._look_after.pop(task_id, None)
+        is_doubtful = task_id in self._reinspect_if_dead and not is_alive(changed.container)
+        self._reinspect_if_dead.pop(task_id, None)
+        if task_id in self._reinspect or is_doubtful:
+            self._reinspect.pop(task_id, None)
             changed = msgspec.structs.replace(changed, sighting=None)
-        self._replace(local, changed, now)
+        self._update(local, changed, now)
         self._due[task_id] = None
 
-    # -- what follows
+    # -- decisions
 
     def tick(self, now: Timestamp) -> Work:
         """Return the work that is due by `now`.  Each order is returned exactly once."""
-        while self._wakes and self._wakes[0][0] <= now:
-            self._due[heapq.heappop(self._wakes)[1]] = None
+        while self._timers and self._timers[0][0] <= now:
+            self._due[heapq.heappop(self._timers)[1]] = None
         self._report_saved(now)
         due, self._due = self._due, {}
-        orders, cancelled = self._orders_of_strays(), []
+        orders, cancelled = self._order_stray_removals(), []
         for task_id in due:
             local = self._tasks.get(task_id)
             action = self._in_flight.get(task_id)
@@ -296,7 +296,7 @@ class Worker:
             elif is_in_vain(local, action):
                 cancelled.append(task_id)
         self._in_flight.update((order.key, order.action) for order in orders)
-        wake_at = self._wakes[0][0] if self._wakes else None
+        wake_at = self._timers[0][0] if self._timers else None
         reached, self._reached = tuple(self._reached), []
         has_leftovers, self._has_leftovers = self._has_leftovers, False
         return Work(
@@ -314,30 +314,30 @@ class Worker:
                 self.outbox.put(task_id, self._tasks[task_id].memory.status, now)
 
     def _advance(self, local: Local, now: Timestamp) -> list[Order]:
-        """Take a task as far as it goes without waiting."""
+        """Advance a task as far as it can go without waiting, and return its order, if any."""
         task_id = local.task.id
-        if local.image is Image.UNASKED and version_of(local.task) in self._asked:
+        if local.image is Image.UNASKED and version_of(local.task) in self._pulled_versions:
             local = msgspec.structs.replace(local, image=Image.ASSUMED)
         step = next_step(local, now, self._rules)
         if step.is_forgotten:
             self._forget(task_id)
             return []
-        local = self._replace(local, msgspec.structs.replace(local, memory=step.memory), now)
+        local = self._update(local, msgspec.structs.replace(local, memory=step.memory), now)
         if step.wake_at is not None:
-            heapq.heappush(self._wakes, (step.wake_at, task_id))
-        if step.action is None or not self._is_engine_here:
+            heapq.heappush(self._timers, (step.wake_at, task_id))
+        if step.action is None or not self._is_engine_reachable:
             return []
         if local.retry_at > now:
-            heapq.heappush(self._wakes, (local.retry_at, task_id))
+            heapq.heappush(self._timers, (local.retry_at, task_id))
             return []
         # A restart must not repeat these, nor take their containers for strays.
-        if isinstance(step.action, Once) and self._touched[task_id] > self._saved_revision:
+        if isinstance(step.action, Once) and self._revisions[task_id] > self._saved_revision:
             self._unsaved[task_id] = None
             return []
         return [Order(key=task_id, action=step.action)]
 
-    def _orders_of_strays(self) -> list[Order]:
-        if not self._is_engine_here:
+    def _order_stray_removals(self) -> list[Order]:
+        if not self._is_engine_reachable:
             return []
         strays, self._strays = self._strays, {}
         return [
@@ -346,8 +346,8 @@ class Worker:
             if container_id not in self._in_flight
         ]
 
-    def _replace(self, before: Local, local: Local, now: Timestamp) -> Local:
-        """Keep a task's new version; note what of it is to be reported, shown and saved."""
+    def _update(self, before: Local, local: Local, now: Timestamp) -> Local:
+        """Store a task's new state, and schedule its reporting, publishing and saving."""
         task_id = local.task.id
         status = local.memory.status
         if status != before.memory.status:
@@ -362,14 +362,15 @@ class Worker:
         self._tasks[task_id] = local
         self._presence.show(local)
         if local.sighting is not None:
-            self._unseen.pop(task_id, None)
+            self._uninspected.pop(task_id, None)
         if local.memory != before.memory:
-            self._touch(task_id)
+            self._mark_dirty(task_id)
         return local
 
     def _report(
         self, task_id: TaskID, before: TaskStatus, status: TaskStatus, now: Timestamp
     ) -> None:
+        """Queue a status.  The end of a task that never ran waits until it is saved."""
         has_run = before.state.rank >= TaskState.RUNNING.rank
         if task_id in self._unreported or (status.state.is_terminal and not has_run):
             self._unreported.setdefault(task_id, self._revision + 1)
@@ -378,27 +379,27 @@ class Worker:
             self.outbox.put(task_id, status, now, more_start=more_start)
 
     def _report_image(self, local: Local) -> None:
-        """A name without a digest may be given to another image, and a rollback needs this one."""
-        is_open = is_mutable(local.image_name) and not local.local_image
-        if is_open and local.container and local.container.image_id:
+        """Report an unpinned image's id: its tag may move, and a rollback needs this image."""
+        is_unpinned = is_mutable(local.image_name) and not local.local_image
+        if is_unpinned and local.container and local.container.image_id:
             self.outbox.found(version_of(local.task), image_id=local.container.image_id)
 
     def _is_starting_any(self) -> bool:
         return any(isinstance(action, Create | Start) for action in self._in_flight.values())
 
-    def _touch(self, task_id: TaskID) -> None:
+    def _mark_dirty(self, task_id: TaskID) -> None:
         self._revision += 1
-        self._touched[task_id] = self._revision
+        self._revisions[task_id] = self._revision
         self._due[task_id] = None
 
     def _forget(self, task_id: TaskID) -> None:
-        del self._tasks[task_id], self._touched[task_id]
+        del self._tasks[task_id], self._revisions[task_id]
         self._presence.hide(task_id)
-        self._unseen.pop(task_id, None)
+        self._uninspected.pop(task_id, None)
         self._has_leftovers = True
         self._revision += 1
 
-    # -- what is kept
+    # -- persistence
 
     @property
     def is_save_urgent(self) -> bool:
@@ -419,13 +420,13 @@ class Worker:
         return self._revision, saved
 
     def saved(self, revision: int) -> None:
-        """Everything up to `revision` is on disk: what waited for it may go on."""
+        """Record that the state up to `revision` is on disk, and resume what waited for it."""
         self._saved_revision = max(self._saved_revision, revision)
         self._due.update(self._unsaved)
         self._unsaved = {}
 
     def not_saved(self) -> None:
-        """The disk refused.  Reports go out anyway, or the leader could not move these tasks."""
+        """Release reports after a failed save, or the leader could not move these tasks."""
         self._unreported = dict.fromkeys(self._unreported, 0)
 
     def _restore(self, saved: Saved) -> None:
@@ -439,14 +440,14 @@ class Worker:
             task = local.task
             self._tasks[task.id] = local
             if local.memory.container_id:
-                self._asked.add(version_of(task))
-            self._watch_for(local)
+                self._pulled_versions.add(version_of(task))
+            self._track_uninspected(local)
             if local.memory.status.is_interrupted and task.is_wanted:  # the session begins with it
                 self._report_again(task.id, 0)
-            self._touched[task.id] = 0
+            self._revisions[task.id] = 0
             self._due[task.id] = None
 
-    # -- what is shown
+    # -- queries
 
     def containers(self) -> tuple[LocalContainer, ...] | None:
         """All containers of tasks, if they changed since the last call.
@@ -454,7 +455,7 @@ class Worker:
         Also None until all assignments are known and their containers inspected.  Otherwise a
         restart would briefly remove the network rules of running containers.
         """
-        if not self._assigned.is_complete or self._unseen:
+        if not self._assigned.is_complete or self._uninspected:
             return None
         return self._presence.taken()
 
@@ -466,8 +467,8 @@ class Worker:
         local = self._tasks.get(task_id)
         if local is None:
             return not self._assigned.is_complete
-        has_none = local.sighting is not None and local.container is None
-        return not (local.state.is_terminal and has_none)
+        is_absent = local.sighting is not None and local.container is None
+        return not (local.state.is_terminal and is_absent)
 
     def spec_of(self, task_id: TaskID) -> ServiceSpec | None:
         """The spec of a task; None unless it is assigned to this node."""
@@ -479,7 +480,7 @@ class Worker:
         return list(self._tasks.values())
 
     def container_of(self, task_id: TaskID) -> str | None:
-        """The container of a task on this node, if it was made."""
+        """The id of a task's container on this node, if it was created."""
         local = self._tasks.get(task_id)
         return (local.memory.container_id or None) if local else None
 
@@ -491,6 +492,6 @@ class Worker:
         local = self._tasks.get(task_id)
         if local is None:
             return False
-        seen = local.sighting.container if local.sighting else None
-        is_seen = seen is not None and seen.status != "created"
-        return is_seen or local.state.rank >= TaskState.RUNNING.rank
+        container = local.sighting.container if local.sighting else None
+        has_started = container is not None and container.status != "created"
+        return has_started or local.state.rank >= TaskState.RUNNING.rank

@@ -11,7 +11,7 @@ RestoreFolder = Callable[[str, str], Awaitable[None]]
 
 
 class Downloads:
-    """They run in `group`, since one may take longer than the start of a task is allowed to."""
+    """Runs downloads in the background, because one may outlast the timeout of a task's start."""
 
     def __init__(self, restore: RestoreFolder, group: asyncio.TaskGroup) -> None:
         self._restore, self._group = restore, group

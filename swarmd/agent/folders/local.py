@@ -35,17 +35,17 @@ def list_folder_versions(spec: ServiceSpec) -> dict[str, str]:
     """The version of each folder's volume that a task of the spec starts with."""
     container = spec.task_template.container_spec
     mounts = container.mounts if container else ()
-    found = find_versions([(m.source, m.target) for m in mounts if m.type == "volume"])
+    versions = find_versions([(m.source, m.target) for m in mounts if m.type == "volume"])
     # Only a project's own services go back to the time before the first version.
-    own = f"{spec.labels.get(NAMESPACE_LABEL, '')}_{DATA_DIRECTORY}"
+    project_prefix = f"{spec.labels.get(NAMESPACE_LABEL, '')}_{DATA_DIRECTORY}"
     return {
         name: version
-        for name, version in found.items()
-        if version or (SHARED_HOME in spec.labels and name.startswith(own))
+        for name, version in versions.items()
+        if version or (SHARED_HOME in spec.labels and name.startswith(project_prefix))
     }
 
 
-def _find_successor(tasks: Sequence[Local], name: str, applied: str) -> str | None:
+def _choose_version(tasks: Sequence[Local], name: str, applied: str) -> str | None:
     """The version that a volume should have now; None if no other one is running.
 
     It goes back once all tasks of `applied` have failed or were stopped.
@@ -54,29 +54,33 @@ def _find_successor(tasks: Sequence[Local], name: str, applied: str) -> str | No
     running = {version for version, state in states if state is TaskState.RUNNING} - {None, applied}
     if not running:
         return None
-    own = {state for version, state in states if version == applied}
-    is_needed = not own or own & {TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE}
+    applied_states = {state for version, state in states if version == applied}
+    is_needed = not applied_states or applied_states & {
+        TaskState.STARTING,
+        TaskState.RUNNING,
+        TaskState.COMPLETE,
+    }
     return applied if is_needed or len(running) > 1 else running.pop()
 
 
 async def find_paths(engine: Engine, name: str) -> dict[str, str]:
-    """Those of a folder's volume and of its store, as far as they exist."""
+    """Return the paths of a folder's volume and its store, by name, if they exist."""
     paths = {}
-    for wanted in (name, name + STORE_SUFFIX):
-        volume = await engine.inspect_volume(wanted)
+    for volume_name in (name, name + STORE_SUFFIX):
+        volume = await engine.inspect_volume(volume_name)
         if volume and volume.driver == "local" and not volume.options:
-            paths[wanted] = volume.path
+            paths[volume_name] = volume.path
     return paths
 
 
 class LocalFolders:
-    """Every method raises SwarmError."""
+    """Applies versions of project folders to local volumes.  Every method raises SwarmError."""
 
     def __init__(
         self, engine: Engine, files: VolumeFiles, downloads: Downloads | None = None
     ) -> None:
         self._engine, self._files, self._downloads = engine, files, downloads
-        #: the last version of each volume on which tasks of another may run
+        #: volume → the version applied last, while tasks of another version may still run
         self._applied: dict[str, str] = {}
         self._locks = defaultdict[str, asyncio.Lock](asyncio.Lock)
         self._bell = Bell()
@@ -90,16 +94,17 @@ class LocalFolders:
                 await self._merge(name, version)
 
     async def run(self, list_tasks: Callable[[], Sequence[Local]]) -> None:
-        """Take a failed version's files back where old tasks still run, as with start-first."""
+        """Roll back a failed version's files where old tasks still run, as with start-first."""
         while True:
             await self._bell.wait(_POLL_INTERVAL_S if self._applied else None)
             for name in list(self._applied):
                 async with self._locks[name]:
-                    await self._settle(
-                        name, _find_successor(list_tasks(), name, self._applied[name])
+                    await self._reconcile(
+                        name, _choose_version(list_tasks(), name, self._applied[name])
                     )
 
-    async def _settle(self, name: str, version: str | None) -> None:
+    async def _reconcile(self, name: str, version: str | None) -> None:
+        """Switch the volume to `version`, or stop tracking it if that is None."""
         if version is None:
             del self._applied[name]
         elif version != self._applied[name]:
@@ -111,6 +116,7 @@ class LocalFolders:
                 log.warning("the former files return only with the next task", extra=extra)
 
     async def _merge(self, name: str, version: str) -> None:
+        """Merge a version into the volume, downloading it first if necessary."""
         paths = list((await find_paths(self._engine, name)).values())
         if len(paths) < 2:
             if version:
@@ -143,7 +149,7 @@ class LocalFolders:
         return reason and f". It could not be restored from the backups: {reason}"
 
     async def inspect(self, name: str, query: FolderQuery) -> FolderState | Entries:
-        """Answer a client that plans the next version."""
+        """Return a folder's state or entries, from which a client plans the next version."""
         paths = await find_paths(self._engine, name)
 
         def answer(*opened: Tree) -> FolderState | Entries:

@@ -46,7 +46,7 @@ from swarmd.ports.trees import ROOT, Entry, EntryKind, Tree
 T = TypeVar("T")
 replace = msgspec.structs.replace
 
-#: More than a stack has revisions.
+#: This exceeds the number of revisions that a stack keeps.
 MAX_VERSIONS = 25
 _RECORD, _VERSIONS = "record", "versions"
 _MAX_RECORD_BYTES = 64 << 20
@@ -72,7 +72,7 @@ def _load(store: Tree | None, name: str, type_: type[T]) -> T | None:
         ) from error
 
 
-def _make_private(store: Tree, kind: EntryKind) -> Entry:
+def _make_private_entry(store: Tree, kind: EntryKind) -> Entry:
     root = store.inspect(ROOT) or Entry(kind)
     return Entry(kind, mode=0o600 if kind is EntryKind.FILE else 0o700, uid=root.uid, gid=root.gid)
 
@@ -80,11 +80,12 @@ def _make_private(store: Tree, kind: EntryKind) -> Entry:
 def _save(store: Tree, name: str, value: object) -> None:
     store.stage(name, msgspec.json.encode(value))
     store.sync()
-    store.put(name, _make_private(store, EntryKind.FILE))
+    store.put(name, _make_private_entry(store, EntryKind.FILE))
     store.sync()
 
 
 def _load_record(volume: Tree | None, store: Tree | None) -> _Record:
+    """Load the store's record, including what an interrupted merge has already written."""
     if volume is None or volume.is_new():
         return _Record()
     record = _load(store, _RECORD, _Record)
@@ -93,26 +94,26 @@ def _load_record(volume: Tree | None, store: Tree | None) -> _Record:
         return _Record(state=FolderState(adopted_at=adopted_at))
     # A path whose kind changes is empty for a moment.
     written = {
-        path: there and entry
+        path: actual and entry
         for path, entry in record.journal.items()
-        if (there := volume.inspect(path)) is None or has_same_content(there, entry)
+        if (actual := volume.inspect(path)) is None or has_same_content(actual, entry)
     }
-    entries = _overlay(record.state.entries, written)
+    entries = _apply_changes(record.state.entries, written)
     return replace(record, state=replace(record.state, entries=entries))
 
 
-def _overlay(entries: Entries, changes: Changes) -> Entries:
+def _apply_changes(entries: Entries, changes: Changes) -> Entries:
     return {path: entry for path, entry in {**entries, **changes}.items() if entry}
 
 
 def read_state(volume: Tree | None, store: Tree | None) -> FolderState:
-    """None stands for a volume that does not exist."""
+    """Read a folder's state and stored versions.  Pass None for a volume that does not exist."""
     stored = _load(store, _VERSIONS, tuple[str, ...]) or ()
     return replace(_load_record(volume, store).state, stored=stored)
 
 
 def load_version(store: Tree, version_id: str) -> FolderVersion | None:
-    """None if the store lacks it.  Raises PreconditionError."""
+    """Load a version; None if the store lacks it.  Raises PreconditionError."""
     return _load(store, VERSION_PREFIX + version_id, FolderVersion)
 
 
@@ -122,35 +123,35 @@ def has_version(version_id: str, store: Tree) -> bool:
 
 
 def forget_record(store: Tree) -> None:
-    """For a volume that is filled anew: the next merge must delete nothing that an earlier one listed."""
+    """Delete the record of a refilled volume, so the next merge deletes nothing that it listed."""
     if store.inspect(_RECORD):
         store.remove(_RECORD)
         store.sync()
 
 
 def inspect_paths(volume: Tree, paths: Iterable[str], *, is_read_only: bool) -> Entries:
-    """What the volume has at these paths.  Any path of a database is untouchable, even a free one."""
+    """Return the entries at these paths.  A database's paths are untouchable, even unused ones."""
     list_names = functools.cache(lambda path: frozenset(volume.list_names(path)))
     is_database = functools.cache(lambda path: is_database_directory(list_names(path)))
-    found = {}
+    existing = {}
     root = volume.inspect(ROOT)
     if not (root and root.uid) and not list_names(ROOT):
-        return {}  # as the engine has made it, so it gets the owner of the project's folder
+        return {}  # the engine has just created it, so it gets the project folder's owner
     for path in paths:
         parent, name = posixpath.split(path)
         if not is_read_only and (
             any(map(is_database, (ROOT, path, *list_parents(path))))
             or is_database_file(name, volume.read(path, HEAD_BYTES), list_names(parent or ROOT))
         ):
-            found[path] = Entry(EntryKind.UNTOUCHABLE)
+            existing[path] = Entry(EntryKind.UNTOUCHABLE)
         elif entry := volume.inspect(path):
-            found[path] = entry
-    return found
+            existing[path] = entry
+    return existing
 
 
 def add_to_store(incoming: Tree, store: Tree) -> None:
     """Move a client's contents and version in, and delete what only the oldest versions need."""
-    store.put(ROOT, _make_private(store, EntryKind.DIRECTORY))
+    store.put(ROOT, _make_private_entry(store, EntryKind.DIRECTORY))
     names = incoming.list_names()
     new = [name.removeprefix(VERSION_PREFIX) for name in names if name.startswith(VERSION_PREFIX)]
     for name in names:
@@ -169,6 +170,7 @@ def add_to_store(incoming: Tree, store: Tree) -> None:
 
 
 def _prune(store: Tree, record: _Record, versions: Collection[str]) -> None:
+    """Delete the stored files that neither these versions nor the record refer to."""
     needed = {entry.content for entry in record.displaced.values() if entry}
     for name in (VERSION_PREFIX + version for version in versions):
         version = _load(store, name, FolderVersion) or FolderVersion()
@@ -197,9 +199,9 @@ def apply_version(version_id: str, volume: Tree, store: Tree) -> str:
             raise PreconditionError(problem)
         return problem  # as after the restore of an older backup
     if is_new:
-        _save(store, _RECORD, record)  # an earlier one is of a volume that was removed
-    left = _merge_into(volume, store, record, version_id, version)
-    return f"{len(left)} files stay as they are, such as {min(left)}" if left else ""
+        _save(store, _RECORD, record)  # any earlier record is of a removed volume
+    skipped = _merge_into(volume, store, record, version_id, version)
+    return f"{len(skipped)} files stay as they are, such as {min(skipped)}" if skipped else ""
 
 
 def _began_unversioned(store: Tree) -> bool:
@@ -212,40 +214,44 @@ def _began_unversioned(store: Tree) -> bool:
 def _merge_into(
     volume: Tree, store: Tree, record: _Record, version_id: str, version: FolderVersion
 ) -> Collection[str]:
-    """Returns the paths that could not be changed."""
+    """Merge a version into the volume, and return the paths that could not be changed."""
     state, is_next = record.state, record.state.version == version.parent
     kept, forced = (version.kept, version.forced) if is_next else ((), ())
     declined = state.find_declined(version.entries).difference(forced)
     if is_next:
         declined.update(version.declined)
         state = replace(state, declined={path: version.entries.get(path) for path in declined})
-    base = _overlay(state.entries, {path: version.entries.get(path) for path in (*kept, *declined)})
-    wanted = _overlay(version.entries, record.displaced if version_id == record.previous else {})
+    base = _apply_changes(
+        state.entries, {path: version.entries.get(path) for path in (*kept, *declined)}
+    )
+    wanted = _apply_changes(
+        version.entries, record.displaced if version_id == record.previous else {}
+    )
     affected = list_affected(base, wanted, forced)
-    found = inspect_paths(volume, affected, is_read_only=version.is_read_only)
-    merged = merge(base, wanted, found, forced)
+    existing = inspect_paths(volume, affected, is_read_only=version.is_read_only)
+    merged = merge(base, wanted, existing, forced)
     displaced = {
-        path: found.get(path)
+        path: existing.get(path)
         for path in merged.changes.keys() & forced
-        if not has_same_content(found.get(path), base.get(path))
+        if not has_same_content(existing.get(path), base.get(path))
     }
-    changes = _stage(volume, store, merged.changes, found)
-    _keep_copies(volume, store, f"{REPLACED}/{version_id}", _overlay({}, displaced))
+    changes = _stage(volume, store, merged.changes, existing)
+    _back_up_displaced(volume, store, f"{REPLACED}/{version_id}", _apply_changes({}, displaced))
     displaced |= record.displaced if record.journal and is_next else {}
     record = replace(record, previous=state.version, displaced=displaced)
     _save(store, _RECORD, replace(record, journal={path: wanted.get(path) for path in changes}))
-    left = {*merged.conflicts, *(merged.changes.keys() - _write(volume, changes, found))}
-    entries = _overlay(version.entries, {path: base.get(path) for path in left})
+    skipped = {*merged.conflicts, *(merged.changes.keys() - _write(volume, changes, existing))}
+    entries = _apply_changes(version.entries, {path: base.get(path) for path in skipped})
     state = replace(state, version=version_id, entries=entries)
     _save(store, _RECORD, replace(record, state=state, journal={}))
-    return left
+    return skipped
 
 
-def _stage(volume: Tree, store: Tree, changes: Changes, found: Entries) -> Changes:
+def _stage(volume: Tree, store: Tree, changes: Changes, existing: Entries) -> Changes:
     """Stage the new contents, and store the old ones.  Returns the changes that have both."""
     stored, saved, ready = set(store.list_names()), set[str](), {}
     for path, new in changes.items():
-        old = found.get(path)
+        old = existing.get(path)
         if not has_same_content(old, new):
             if old and old.kind is EntryKind.FILE and old.content not in stored:
                 if store.stage(old.content, (volume, path)) != old.content:
@@ -258,14 +264,14 @@ def _stage(volume: Tree, store: Tree, changes: Changes, found: Entries) -> Chang
         ready[path] = new
     if saved:
         store.sync()
-    private = _make_private(store, EntryKind.FILE)
+    private = _make_private_entry(store, EntryKind.FILE)
     for name in sorted(saved):
         store.put(name, private)
     return ready
 
 
-def _keep_copies(volume: Tree, store: Tree, directory: str, entries: Entries) -> None:
-    private = _make_private(store, EntryKind.DIRECTORY)
+def _back_up_displaced(volume: Tree, store: Tree, directory: str, entries: Entries) -> None:
+    private = _make_private_entry(store, EntryKind.DIRECTORY)
     for path, entry in entries.items():
         copy = f"{directory}/{path}"
         for parent in sort_paths(list_parents(copy)):
@@ -277,14 +283,21 @@ def _keep_copies(volume: Tree, store: Tree, directory: str, entries: Entries) ->
         store.put(copy, entry)
 
 
-def _write(volume: Tree, changes: Changes, found: Entries) -> set[str]:
-    """Returns the paths that were changed.  Another task may run, so each is looked at once more."""
-    expected, paths, done = dict(found), sort_paths(changes), set[str]()
+def _write(volume: Tree, changes: Changes, existing: Entries) -> set[str]:
+    """Write the changes to the volume, and return the changed paths.
+
+    Another task may be running, so each path is checked again first.
+    """
+    expected, paths, done = dict(existing), sort_paths(changes), set[str]()
     for path in reversed(paths):
-        old, new = found.get(path), changes[path]
+        old, new = existing.get(path), changes[path]
         if old and path != ROOT and (new is None or new.kind is not old.kind):
-            there = volume.inspect(path)
-            if there and has_same_content(there, old) and not (is_directory(there) and there.size):
+            actual = volume.inspect(path)
+            if (
+                actual
+                and has_same_content(actual, old)
+                and not (is_directory(actual) and actual.size)
+            ):
                 volume.remove(path)
                 del expected[path]
     for path in paths:

@@ -11,7 +11,7 @@ from tests.virtual import in_virtual_time, until
 
 
 @in_virtual_time
-async def test_an_assigned_task_runs_and_the_manager_hears_of_it() -> None:
+async def test_an_assigned_task_runs_and_is_reported() -> None:
     world = World()
     async with world.running(task(1), task(2)):
         assert {c.name for c in world.machine.containers.values()} == {
@@ -67,7 +67,7 @@ async def test_the_disk_is_lost_and_a_container_that_should_not_run_is_found() -
 
 
 @in_virtual_time
-async def test_what_ended_while_swarmd_was_down_is_told_afterwards() -> None:
+async def test_an_exit_while_swarmd_was_down_is_reported_afterwards() -> None:
     world = World()
     await world.lived(task(1))
     world.machine.die("c1", 3)
@@ -78,7 +78,7 @@ async def test_what_ended_while_swarmd_was_down_is_told_afterwards() -> None:
 
 
 @in_virtual_time
-async def test_an_engine_that_goes_away_and_returns_fails_nothing() -> None:
+async def test_an_engine_outage_fails_no_task() -> None:
     """The engine is restarted with live-restore; one container died meanwhile."""
     world = World()
     async with world.running(task(1), task(2)):
@@ -98,9 +98,7 @@ async def test_an_engine_that_goes_away_and_returns_fails_nothing() -> None:
 
 
 @in_virtual_time
-async def test_a_node_without_its_engine_is_listed_and_described_anew_when_the_engine_comes() -> (
-    None
-):
+async def test_a_node_registers_without_its_engine_and_updates_its_description_later() -> None:
     """The machine boots, and swarmd is up before the engine."""
     world = World()
     world.engine.is_away = True
@@ -124,7 +122,7 @@ async def test_an_engine_that_refuses_to_list_is_not_asked_in_a_busy_loop() -> N
 
 
 @in_virtual_time
-async def test_an_event_hurries_the_look_and_a_lost_one_only_delays_it() -> None:
+async def test_an_event_triggers_an_inspection_and_a_lost_event_only_delays_it() -> None:
     world = World()
     async with world.running(task(1), task(2)):
         world.machine.die("c1", 0)
@@ -135,7 +133,7 @@ async def test_an_event_hurries_the_look_and_a_lost_one_only_delays_it() -> None
 
 
 @in_virtual_time
-async def test_what_the_check_of_a_starting_task_prints_is_reported_but_not_its_clock() -> None:
+async def test_health_output_of_a_starting_task_is_reported_unless_only_numbers_change() -> None:
     world = World()
     world.machine.health = "starting"
     async with world.running():
@@ -173,7 +171,7 @@ async def test_a_health_check_decides_when_a_task_runs_and_when_it_fails() -> No
 
 
 @in_virtual_time
-async def test_the_node_hears_each_time_that_the_engine_was_found() -> None:
+async def test_the_node_is_notified_each_time_the_engine_becomes_reachable() -> None:
     """What the engine keeps, its networks and firewall, may be another than before."""
     world = World()
     async with world.running():

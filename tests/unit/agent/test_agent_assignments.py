@@ -75,7 +75,7 @@ async def test_a_deposed_leader_is_not_obeyed_even_after_a_restart() -> None:
 
 
 @in_virtual_time
-async def test_managers_whose_disks_were_set_back_are_followed_once_there_are_no_others() -> None:
+async def test_managers_with_rolled_back_disks_are_followed_once_there_are_no_others() -> None:
     """The snapshot of a virtual machine was restored: they count terms from there again."""
     world = World()
     world.manager.term = 5
@@ -117,7 +117,7 @@ async def test_a_set_that_lacks_a_spec_is_asked_for_again() -> None:
 
 
 @in_virtual_time
-async def test_a_full_disk_keeps_new_containers_from_being_made_and_running_ones_run() -> None:
+async def test_a_full_disk_blocks_new_containers_but_not_running_ones() -> None:
     world = World()
     async with world.running(task(1)):
         world.disk.is_full = True
@@ -132,7 +132,7 @@ async def test_a_full_disk_keeps_new_containers_from_being_made_and_running_ones
 
 @pytest.mark.parametrize("damage", ["half", "foreign", "later", "empty"])
 @in_virtual_time
-async def test_state_that_cannot_be_used_is_set_aside_and_the_manager_sends_it_again(
+async def test_unusable_state_is_set_aside_and_resent_by_the_manager(
     damage: str,
 ) -> None:
     """Bits that rot, a state directory copied from another node, a downgrade."""

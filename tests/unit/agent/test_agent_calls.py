@@ -48,7 +48,7 @@ async def test_networks_are_awaited_before_the_create_and_reject_the_task_when_t
 
 
 @in_virtual_time
-async def test_a_bug_in_one_tasks_action_is_told_and_leaves_the_other_tasks_alone(
+async def test_a_bug_in_one_action_is_reported_and_affects_no_other_task(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """Without a last frame the whole agent would be begun anew, and meet the same task, for ever."""
@@ -85,7 +85,7 @@ async def test_older_engines_get_their_networks_one_by_one_or_no_container_at_al
 
 
 @in_virtual_time
-async def test_calls_that_are_too_late_are_looked_after_not_repeated_blindly() -> None:
+async def test_timed_out_calls_are_followed_by_an_inspection_not_a_blind_retry() -> None:
     """An engine that is busy for minutes still makes the container in the end."""
     world = World()
     async with world.running():

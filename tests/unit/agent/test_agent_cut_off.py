@@ -53,7 +53,7 @@ async def test_a_task_that_ends_while_its_engine_is_only_slow_has_its_own_result
 
 
 @in_virtual_time
-async def test_a_container_that_a_user_stops_is_complete_if_it_says_so_as_in_docker() -> None:
+async def test_a_container_that_exits_with_zero_on_a_manual_stop_is_complete() -> None:
     world = World()
     async with world.running(task(1)):
         _is_told_to_stop(world)
@@ -76,7 +76,7 @@ async def test_a_task_that_ends_while_an_engine_with_live_restore_is_away_has_it
 
 @pytest.mark.parametrize(("boots", "state"), [(1, "failed"), (0, "complete")])
 @in_virtual_time
-async def test_what_ended_while_the_machine_went_down_has_failed(boots: int, state: str) -> None:
+async def test_a_task_that_ended_with_the_machine_has_failed(boots: int, state: str) -> None:
     """Without a restart of the machine it ended by itself, while swarmd alone was away."""
     world = World()
     await world.lived(task(1))

@@ -145,7 +145,7 @@ async def test_a_template_that_cannot_be_expanded_is_named_and_not_shown(
 
 
 @in_virtual_time
-async def test_memory_that_is_full_is_told() -> None:
+async def test_full_memory_is_reported() -> None:
     world = made_world()
     world.memory.is_full = True
     assert "cannot keep the task's secrets and configs in memory" in await refusal(world)
@@ -153,7 +153,7 @@ async def test_memory_that_is_full_is_told() -> None:
 
 
 @in_virtual_time
-async def test_an_engine_that_does_not_see_the_files_is_told_with_the_way_out() -> None:
+async def test_files_invisible_to_the_engine_are_reported_with_a_remedy() -> None:
     world = made_world()
     text = 'invalid mount config for type "bind": bind source path does not exist: {}/secrets'
     world.engine.faults["create_container"] = [EngineError(400, text.format("/memory/t1"))]
@@ -161,7 +161,7 @@ async def test_an_engine_that_does_not_see_the_files_is_told_with_the_way_out() 
 
 
 @in_virtual_time
-async def test_a_bug_does_not_tell_what_it_stumbled_over(caplog) -> None:
+async def test_an_internal_error_does_not_leak_a_secret(caplog) -> None:
     world = made_world()
     world.manager.payloads["s1"] = UnicodeDecodeError("utf-8", WORDS, 0, 1, "tell nobody")
     assert await refusal(world) == "internal error: RuntimeError('UnicodeDecodeError')"
@@ -185,7 +185,7 @@ async def refusal(world: World) -> str:
         (("name=userns",), "/var/lib/docker/100000.100001", (100_000, 100_001)),
     ],
 )
-def test_root_of_a_container_is_who_the_engine_says(options, root_dir, ids) -> None:
+def test_the_container_root_user_follows_the_engines_user_mapping(options, root_dir, ids) -> None:
     info = msgspec.structs.replace(INFO, security_options=options, root_dir=root_dir)
     assert container_root(info) == ids
 
@@ -194,7 +194,7 @@ def test_root_of_a_container_is_who_the_engine_says(options, root_dir, ids) -> N
     ("options", "words"),
     [(("name=rootless",), ROOTLESS), (("name=userns",), "run dockerd without --userns-remap")],
 )
-def test_an_engine_that_cannot_read_the_files_is_told_what_to_do(options, words) -> None:
+def test_an_engine_that_cannot_read_the_files_is_rejected_with_a_remedy(options, words) -> None:
     info = msgspec.structs.replace(INFO, security_options=options, root_dir="/var/lib/docker")
     with pytest.raises(UnsupportedError, match=words):
         container_root(info)

@@ -133,6 +133,6 @@ def test_ten_minutes_of_flapping_give_few_verdicts(results: tuple[str, ...], mos
         " ",
     ],
 )
-def test_a_probe_names_no_host_and_forges_no_line(text: str) -> None:
+def test_a_probe_cannot_name_a_host_or_inject_a_line(text: str) -> None:
     with pytest.raises(InvalidArgumentError, match=r"write|close the quote"):
         PARSERS[READY](text)

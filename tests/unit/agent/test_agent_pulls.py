@@ -12,7 +12,7 @@ FIFTY = tuple(task(n) for n in range(1, 51))
 
 
 @in_virtual_time
-async def test_fifty_replicas_are_one_pull() -> None:
+async def test_fifty_replicas_share_one_pull() -> None:
     world = World()
     world.machine.registry.add(IMAGE)
     async with world.running(*FIFTY):
@@ -40,7 +40,7 @@ async def test_a_silent_registry_delays_a_deployment_by_three_seconds_once() -> 
 
 
 @in_virtual_time
-async def test_the_manager_is_told_what_the_name_stood_for() -> None:
+async def test_the_pulled_digest_is_reported_to_the_manager() -> None:
     world = World()
     world.machine.registry.add(IMAGE)
     world.machine.digest = "sha256:" + "a" * 64
@@ -65,9 +65,7 @@ async def test_a_registry_that_has_answered_is_waited_for() -> None:
 
 
 @in_virtual_time
-async def test_an_image_that_nobody_has_rejects_its_tasks_with_dockers_words_and_the_reason() -> (
-    None
-):
+async def test_a_missing_image_rejects_its_tasks_with_dockers_message_and_the_reason() -> None:
     world = World()
     world.machine.images.clear()
     async with world.running():

@@ -25,7 +25,7 @@ async def run_first_task(world: World) -> None:
 
 
 @in_virtual_time
-async def test_statuses_are_batched_and_the_ones_that_somebody_waits_for_go_at_once() -> None:
+async def test_statuses_are_batched_and_urgent_ones_are_sent_at_once() -> None:
     world = World()
     world.config = AgentConfig(report_most=20)
     await world.lived(*(task(n) for n in range(1, 51)))
@@ -49,7 +49,7 @@ def test_a_task_that_runs_waits_briefly_for_those_that_still_start(more_start, s
 
 
 @in_virtual_time
-async def test_a_goodbye_is_said_and_its_failure_hurts_nobody() -> None:
+async def test_a_goodbye_is_sent_and_its_failure_is_harmless() -> None:
     world = World()
     await world.agent.goodbye()
     async with world.running():
@@ -94,7 +94,7 @@ async def test_logs_of_a_task_are_followed_from_before_its_container_exists() ->
 
 
 @in_virtual_time
-async def test_the_log_of_a_container_that_waits_for_its_start_is_not_at_its_end() -> None:
+async def test_following_the_log_of_an_unstarted_container_does_not_end_early() -> None:
     """`service logs -f` while a task is restarted: the next one is made before its delay is over."""
     world = World()
     manager = world.manager
@@ -114,7 +114,7 @@ async def test_the_log_of_a_container_that_waits_for_its_start_is_not_at_its_end
 
 
 @in_virtual_time
-async def test_logs_read_once_end_and_a_reader_that_left_ends_them_too() -> None:
+async def test_a_log_stream_ends_after_one_read_or_when_its_reader_leaves() -> None:
     world = World()
     manager = world.manager
     async with world.running():
@@ -159,7 +159,7 @@ async def test_a_reader_is_told_when_the_leader_refuses_the_lines() -> None:
 
 @pytest.mark.parametrize("hangs", [False, True])
 @in_virtual_time
-async def test_a_manager_that_is_heard_again_is_asked_at_once(
+async def test_the_agent_reconnects_at_once_when_a_manager_is_reachable_again(
     monkeypatch: pytest.MonkeyPatch, hangs: bool
 ) -> None:
     """After a partition: the pause has grown, or a call waits for packets that were lost."""
@@ -187,7 +187,7 @@ async def test_a_manager_that_is_heard_again_is_asked_at_once(
 
 @pytest.mark.parametrize(("lived_s", "ran_s"), [(2, 2), (60, 20), (-5, 20)])
 @in_virtual_time
-async def test_a_task_that_ends_tells_the_shorter_measure_of_how_long_it_ran(lived_s, ran_s):
+async def test_an_ended_task_reports_the_shorter_measure_of_its_run_time(lived_s, ran_s):
     """The agent noticed the end late; the container was slow to get healthy; the clock was set."""
     world = World()
     async with world.running(task(1)):

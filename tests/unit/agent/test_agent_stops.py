@@ -16,7 +16,7 @@ from tests.virtual import in_virtual_time, until
 
 
 @in_virtual_time
-async def test_a_pull_is_cut_short_when_its_task_is_no_longer_wanted() -> None:
+async def test_a_pull_is_cancelled_when_its_task_is_no_longer_wanted() -> None:
     """A registry that answers nothing, and a user who corrects the image."""
     world = World()
     world.machine.images.clear()
@@ -81,7 +81,7 @@ async def test_a_stop_deadline_survives_a_restart() -> None:
 
 
 @in_virtual_time
-async def test_traffic_is_led_elsewhere_before_a_container_is_asked_to_stop() -> None:
+async def test_connections_are_drained_before_a_container_is_stopped() -> None:
     world = World()
     world.networks = TaskNetworks(endpoints=(TaskEndpoint(network="swarmd-net0"),))
     loop = asyncio.get_running_loop()

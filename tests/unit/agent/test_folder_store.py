@@ -113,7 +113,7 @@ FIRST = {"a": "1", "d/b": "1"}
         ({}, {"a": "->/etc/passwd"}, {"a": "->/etc/passwd", "d/b": "1"}),
     ],
 )
-def test_edits_arrive_and_a_rollback_takes_only_them_back(
+def test_edits_are_applied_and_a_rollback_reverts_only_them(
     site: Site, written: Files, edited: Files, result: Files
 ) -> None:
     first = site.up(FIRST)
@@ -236,7 +236,7 @@ def test_another_checkout_edits_but_deletes_only_when_told_to(site: Site, tmp_pa
 @pytest.mark.parametrize("is_taken_back", [True, False])
 @pytest.mark.parametrize("method", ["stage", "put", "remove"])
 @pytest.mark.usefixtures("site")
-def test_a_merge_that_ends_at_any_step_is_finished_or_taken_back(
+def test_a_merge_interrupted_at_any_step_is_completed_or_reverted(
     tmp_path: Path, method: str, *, is_taken_back: bool
 ) -> None:
     original = getattr(_HostTree, method)
@@ -261,7 +261,7 @@ def test_a_merge_that_ends_at_any_step_is_finished_or_taken_back(
     assert step > 1
 
 
-def test_old_versions_go_and_a_removed_volume_is_filled_again(
+def test_old_versions_are_pruned_and_a_removed_volume_is_refilled(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(folder_store, "MAX_VERSIONS", 3)
@@ -283,7 +283,7 @@ def test_a_file_that_changes_while_it_is_sent_is_refused(site: Site) -> None:
 
 
 @pytest.mark.parametrize("name", ["../out", "{top}/out", "d/../../out"])
-def test_no_path_of_a_version_leaves_the_volume(site: Site, tmp_path: Path, name: str) -> None:
+def test_no_path_of_a_version_escapes_the_volume(site: Site, tmp_path: Path, name: str) -> None:
     site.up(FIRST)
     entries = site.edit(read_state).entries
     version, data = FolderVersion(

@@ -34,7 +34,7 @@ def on_lan() -> ServiceSpec:
 
 
 @in_virtual_time
-async def test_the_network_of_a_task_goes_with_its_last_container() -> None:
+async def test_a_network_is_removed_with_its_last_container() -> None:
     world = World(Manager(on_lan()))
     world.machine.configurations["part"] = json.dumps(PART).encode()
     async with world.running(), beside(world.local_networks.run()):
@@ -51,7 +51,7 @@ async def test_the_network_of_a_task_goes_with_its_last_container() -> None:
 
 
 @in_virtual_time
-async def test_a_network_is_not_removed_under_a_container_that_is_being_made() -> None:
+async def test_a_network_is_kept_while_its_container_is_being_created() -> None:
     engine = FakeEngine(Machine())
     engine.machine.configurations["part"] = json.dumps(PART).encode()
     local = LocalNetworks(engine)
@@ -63,7 +63,7 @@ async def test_a_network_is_not_removed_under_a_container_that_is_being_made() -
 
 
 @in_virtual_time
-async def test_what_the_node_lacks_is_said_and_holds_nothing() -> None:
+async def test_a_missing_prerequisite_is_reported_and_holds_no_network() -> None:
     engine = FakeEngine(Machine())
     local = LocalNetworks(engine)
     for _ in range(2):

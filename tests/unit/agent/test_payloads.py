@@ -30,7 +30,7 @@ def test_after_a_restart_the_credentials_are_missing_until_a_manager_sends_them(
     assert payloads.registry_auth(SERVICE, "busybox") == "secret"
 
 
-def test_credentials_that_a_service_has_no_more_are_forgotten() -> None:
+def test_removed_credentials_are_forgotten() -> None:
     payloads = RegistryCredentials()
     payloads.take(complete(auth="secret"))
     payloads.take(msgspec.structs.replace(change(2), registry_auth={SERVICE: ""}))
@@ -38,7 +38,7 @@ def test_credentials_that_a_service_has_no_more_are_forgotten() -> None:
     assert payloads.with_credentials == ()
 
 
-def test_no_registry_is_shown_the_credentials_for_another() -> None:
+def test_credentials_are_not_sent_to_another_registry() -> None:
     """Tasks of the spec before may still pull their image."""
     payloads = RegistryCredentials()
     theirs = complete(auth="secret")

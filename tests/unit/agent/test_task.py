@@ -75,13 +75,13 @@ def test_a_replacement_is_prepared_and_waits_for_its_turn() -> None:
         (500, "no space left on device"),
     ],
 )
-def test_what_the_engine_refuses_to_create_is_rejected(status: int, message: str) -> None:
+def test_a_refused_create_rejects_the_task(status: int, message: str) -> None:
     life = ready_life()
     assert life.meets(Refused(status=status, message=message)) is None
     assert life.messages[-1] == f"rejected: preparing ({message})"
 
 
-def test_networks_that_do_not_come_reject_the_task() -> None:
+def test_unavailable_networks_reject_the_task() -> None:
     life = Life(local())
     text = "node is missing network attachments, ip addresses may be exhausted"
     assert life.meets(Refused(status=503, message=text)) is None
@@ -118,7 +118,7 @@ def test_a_start_that_fails_fails_the_task() -> None:
         (container(labels={}), "failed: started (dockerexec: container destroyed)"),
     ],
 )
-def test_the_end_of_a_running_container(seen: Container | None, text: str) -> None:
+def test_a_container_exit_sets_the_final_status(seen: Container | None, text: str) -> None:
     life = Life(local(TaskState.RUNNING, container(), message="started"))
     assert life.sees(seen) is None
     assert life.messages[-1] == text
@@ -129,7 +129,7 @@ GONE = Refused(status=404, message="No such container: c1")
 
 
 @pytest.mark.parametrize("refusal", [GOING, GONE])
-def test_a_container_that_is_removed_before_its_start_is_made_anew(refusal: Refused) -> None:
+def test_a_container_removed_before_its_start_is_recreated(refusal: Refused) -> None:
     """`docker container prune` on a timer, while the agent waits for its lane."""
     life = created_life()
     assert life.meets(refusal) == LOOK
@@ -154,14 +154,14 @@ def test_a_container_that_is_being_removed_before_its_start_makes_room_first() -
 
 
 @pytest.mark.parametrize("outcome", [Done(), Lost(message="timeout")])
-def test_a_container_that_may_have_run_is_not_made_anew(outcome: Done | Lost) -> None:
+def test_a_container_that_may_have_run_is_not_recreated(outcome: Done | Lost) -> None:
     life = created_life()
     assert life.meets(outcome) == LOOK
     assert life.meets(Inspected(container=None)) is None
     assert life.messages[-1] == "failed: starting (dockerexec: container destroyed)"
 
 
-def test_a_container_on_its_way_out_is_not_taken_for_the_one_that_is_to_be_made() -> None:
+def test_a_container_being_removed_is_not_adopted() -> None:
     """The same, while the task waits in READY: the name has to be free first."""
     life = created_life(TaskState.READY)
     assert life.sees(container(status="removing")) == Remove(container_id="c1")
@@ -233,7 +233,7 @@ def test_a_stop_is_a_signal_a_deadline_and_a_kill() -> None:
     )
 
 
-def test_traffic_is_led_elsewhere_before_the_signal() -> None:
+def test_connections_are_drained_before_the_signal() -> None:
     one = local(TaskState.RUNNING, container(), desired=TaskState.SHUTDOWN, task=task(networks=1))
     one = msgspec.structs.replace(one, task=one.task.asked_to(TaskState.SHUTDOWN))
     life = Life(one)
@@ -243,7 +243,7 @@ def test_traffic_is_led_elsewhere_before_the_signal() -> None:
     assert isinstance(life.at(T0 + RULES.signal_delay), Signal)
 
 
-def test_time_in_which_traffic_was_led_elsewhere_is_not_taken_off_the_grace() -> None:
+def test_draining_does_not_shorten_the_grace_period() -> None:
     """One of the other nodes took long, or never answered."""
     one = local(TaskState.RUNNING, container(), task=task(networks=1))
     life = Life(msgspec.structs.replace(one, spec=spec(stop_grace_period=3 * SECOND)))
@@ -329,7 +329,7 @@ def test_a_name_in_use_is_adopted_if_the_container_is_this_tasks() -> None:
     assert life.meets(Inspected(container=container(status="created"))) == Start(container_id="c1")
 
 
-def test_a_name_that_something_else_has_rejects_the_task() -> None:
+def test_a_name_conflict_with_a_foreign_container_rejects_the_task() -> None:
     life = ready_life()
     life.meets(Refused(status=409, message=f'The container name "/{NAME}" is already in use'))
     assert life.meets(Inspected(container=container(labels={"mine": "1"}))) is None
@@ -345,7 +345,7 @@ def test_a_name_that_became_free_is_taken_later() -> None:
     assert isinstance(life.meets(Created(container_id="c2")), Start)
 
 
-def test_a_container_that_may_lack_networks_is_made_anew() -> None:
+def test_a_container_that_may_lack_networks_is_recreated() -> None:
     """An older engine connects networks one by one; swarmd was killed between two of them."""
     life = ready_life(task=task(networks=2))
     life.meets(Refused(status=409, message=f'The container name "/{NAME}" is already in use'))
@@ -355,7 +355,7 @@ def test_a_container_that_may_lack_networks_is_made_anew() -> None:
 
 
 @pytest.mark.parametrize("state", [TaskState.STARTING, TaskState.RUNNING])
-def test_an_engine_that_does_not_answer_fails_nothing(state: TaskState) -> None:
+def test_an_unreachable_engine_fails_no_task(state: TaskState) -> None:
     life = Life(msgspec.structs.replace(local(state, container()), sighting=None))
     for _ in range(20):
         assert life.meets(Lost(message="connection refused")) == Inspect(reference="c1")
@@ -363,7 +363,7 @@ def test_an_engine_that_does_not_answer_fails_nothing(state: TaskState) -> None:
     assert life.local.retry_at == T0 + 30 * SECOND
 
 
-def test_a_create_that_was_lost_is_looked_for() -> None:
+def test_a_lost_create_is_followed_by_an_inspection() -> None:
     life = ready_life()
     assert life.meets(Lost(message="timeout")) == Inspect(reference=NAME)
     assert life.meets(Inspected(container=container(status="created"))) == Start(container_id="c1")
@@ -382,7 +382,7 @@ def test_a_start_that_failed_before_a_restart_is_not_tried_again() -> None:
     assert life.local.memory.status.err == "starting container failed: no such file"
 
 
-def test_a_prepared_container_that_was_removed_is_made_anew() -> None:
+def test_a_removed_prepared_container_is_recreated() -> None:
     """`docker container prune` removes created containers."""
     life = created_life(TaskState.READY)
     assert isinstance(life.sees(None), Create)
@@ -390,7 +390,7 @@ def test_a_prepared_container_that_was_removed_is_made_anew() -> None:
     assert life.local.state is TaskState.READY
 
 
-def test_ports_of_mode_host_are_told_as_the_engine_bound_them() -> None:
+def test_host_ports_are_reported_as_the_engine_bound_them() -> None:
     made = msgspec.structs.replace(
         spec(),
         endpoint_spec=EndpointSpec(

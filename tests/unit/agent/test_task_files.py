@@ -38,7 +38,7 @@ def life() -> Life:
 
 
 @pytest.mark.parametrize("made", [SPEC, spec(configs=(SETTINGS,))])
-def test_the_files_come_before_the_container(made) -> None:
+def test_files_are_fetched_before_the_container_is_created(made) -> None:
     one = Life(local(spec=made))
     bring = BringFiles(task=one.local.task, spec=made)
     assert one.meets(NetworksReady(networks=TaskNetworks())) == bring
@@ -81,12 +81,12 @@ def test_a_container_that_never_started_gets_its_files_again(state: TaskState) -
     assert one.meets(READY) == Start(container_id="c1")
 
 
-def test_a_container_that_runs_needs_nothing_of_us() -> None:
+def test_a_running_container_needs_no_files_fetched() -> None:
     one = Life(local(TaskState.RUNNING, container(), spec=SPEC))
     assert one.step.action is None
 
 
-def test_files_that_went_before_the_create_are_brought_again() -> None:
+def test_files_lost_before_the_create_are_fetched_again() -> None:
     one = life()
     one.meets(READY)
     assert one.meets(Lost(message="the folder was removed")) == Inspect(reference="web.1.t1")
@@ -95,7 +95,7 @@ def test_files_that_went_before_the_create_are_brought_again() -> None:
     assert isinstance(one.meets(NetworksReady(networks=TaskNetworks())), BringFiles)
 
 
-def test_a_task_that_is_to_end_does_not_say_that_it_waits() -> None:
+def test_an_unwanted_task_does_not_report_waiting_for_files() -> None:
     one = life()
     one.local = msgspec.structs.replace(one.local, task=one.local.task.asked_to(TaskState.SHUTDOWN))
     assert one.meets(Lost(message="no longer wanted")) is None

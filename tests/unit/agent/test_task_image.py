@@ -25,7 +25,7 @@ NEEDED = msgspec.structs.replace(PULL, is_needed=True)
 NO_IMAGE = Refused(status=404, message="No such image: busybox:latest")
 
 
-def test_a_pull_carries_the_credentials_and_its_name_does_not_show_them() -> None:
+def test_a_pull_carries_the_credentials_and_its_repr_hides_them() -> None:
     life = ready_life(registry_auth="c2VjcmV0")
     pull = life.meets(NO_IMAGE)
     assert pull == msgspec.structs.replace(NEEDED, registry_auth="c2VjcmV0")
@@ -52,13 +52,13 @@ def test_a_failed_pull_reads_as_in_docker_and_then_says_why() -> None:
     )
 
 
-def test_a_pull_that_does_not_end_says_so_while_it_is_tried_again() -> None:
+def test_an_unfinished_pull_is_reported_while_it_is_retried() -> None:
     life = Life(local(image=Image.UNASKED))
     life.meets(Lost(message="image not pulled within 3600 s"))
     assert life.messages[-1] == "preparing: image not pulled within 3600 s"
 
 
-def test_an_image_that_is_here_is_used_when_its_registry_refuses() -> None:
+def test_a_local_image_is_used_when_its_registry_refuses() -> None:
     life = Life(local(image=Image.UNASKED))
     life.meets(Pulled(error="toomanyrequests"))
     life.meets(NetworksReady(networks=TaskNetworks()))
@@ -87,7 +87,7 @@ DIGEST = "sha256:" + "a" * 64
 FOUND = f"{IMAGE}@{DIGEST}"
 
 
-def test_what_the_first_node_found_holds_for_the_others() -> None:
+def test_the_digest_from_the_first_node_applies_to_the_others() -> None:
     """The tag has moved since; all replicas run the same code."""
     life = Life(local(image=Image.UNASKED, digest=DIGEST))
     create = life.meets(NetworksReady(networks=TaskNetworks()))
@@ -98,7 +98,7 @@ def test_what_the_first_node_found_holds_for_the_others() -> None:
     assert life.meets(Pulled(digest=DIGEST)) == create
 
 
-def test_of_a_name_that_stands_for_another_image_by_now_the_first_one_is_pulled() -> None:
+def test_the_original_digest_is_pulled_after_its_tag_has_moved() -> None:
     life = Life(local(image=Image.UNASKED, digest=DIGEST))
     create = life.meets(NetworksReady(networks=TaskNetworks()))
     life.meets(NO_IMAGE)
@@ -107,7 +107,7 @@ def test_of_a_name_that_stands_for_another_image_by_now_the_first_one_is_pulled(
     assert life.meets(Pulled()) == create
 
 
-def test_a_digest_that_the_registry_has_no_more_gives_way_to_the_name() -> None:
+def test_a_digest_that_the_registry_lacks_falls_back_to_the_tag() -> None:
     life = Life(local(image=Image.UNASKED, digest=DIGEST))
     life.meets(NetworksReady(networks=TaskNetworks()))
     life.meets(NO_IMAGE)
@@ -124,7 +124,7 @@ def test_a_digest_that_the_registry_has_no_more_gives_way_to_the_name() -> None:
     )
 
 
-def test_an_image_that_was_brought_by_hand_runs_where_no_registry_answers() -> None:
+def test_a_manually_loaded_image_runs_without_a_registry() -> None:
     life = Life(local(image=Image.UNASKED, digest=DIGEST))
     life.meets(NetworksReady(networks=TaskNetworks()))
     life.meets(NO_IMAGE)
@@ -133,7 +133,7 @@ def test_an_image_that_was_brought_by_hand_runs_where_no_registry_answers() -> N
     assert create.image == IMAGE
 
 
-def test_an_image_for_other_machines_is_pulled_anew() -> None:
+def test_an_image_for_another_platform_is_pulled_again() -> None:
     """As an engine with containerd's store says it."""
     text = "image with reference busybox was found but does not provide the specified platform"
     assert ready_life().meets(Refused(status=404, message=text)) == NEEDED

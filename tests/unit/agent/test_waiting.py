@@ -27,7 +27,7 @@ async def test_a_steady_clock_does_not_follow_a_wall_clock_that_jumps() -> None:
 
 
 @in_virtual_time
-async def test_a_moment_is_shown_by_the_wall_clock_that_was_set_late() -> None:
+async def test_timestamps_follow_a_wall_clock_that_was_set_after_startup() -> None:
     """A host without a battery clock begins in the past, until it has asked for the time."""
     clock = LoopClock()
     steady = SteadyClock(clock)
@@ -39,7 +39,7 @@ async def test_a_moment_is_shown_by_the_wall_clock_that_was_set_late() -> None:
 
 
 @in_virtual_time
-async def test_the_first_end_ends_the_others_and_only_expected_failures_are_returned() -> None:
+async def test_first_end_cancels_the_rest_and_returns_only_expected_errors() -> None:
     ended: list[str] = []
 
     async def forever() -> None:
@@ -72,9 +72,7 @@ def test_a_bucket_lets_a_burst_through_and_then_its_rate() -> None:
 
 
 @in_virtual_time
-async def test_a_node_has_the_generic_resources_of_its_engine_and_those_that_swarmd_was_told() -> (
-    None
-):
+async def test_generic_resources_of_the_engine_and_of_swarmd_are_merged() -> None:
     info = msgspec.structs.replace(
         await FakeEngine(Machine()).info(),
         generic_resources=(("gpu", "a"), ("gpu", "b"), ("ssd", 2)),

@@ -50,7 +50,7 @@ def live(machine: Machine, disk: list[Saved], steps: int) -> int:
 
 
 @pytest.mark.parametrize("is_tidied", [False, True])
-def test_cut_after_any_action_and_restarted_from_disk_no_task_starts_twice(
+def test_no_task_starts_twice_after_a_crash_at_any_action(
     is_tidied: bool,
 ) -> None:
     """And while swarmd is down its containers end, and perhaps somebody removes them."""
@@ -114,7 +114,7 @@ def test_a_deployment_costs_the_engine_three_calls_per_task() -> None:
 
 
 @pytest.mark.parametrize("is_told_late", [False, True])
-def test_a_start_of_our_own_that_the_engine_tells_of_is_not_looked_at_again(
+def test_the_event_of_an_own_start_causes_no_second_inspection(
     is_told_late: bool,
 ) -> None:
     machine, worker = Machine(IMAGE), worker_with(task(1))
@@ -128,7 +128,7 @@ def test_a_start_of_our_own_that_the_engine_tells_of_is_not_looked_at_again(
 
 
 @pytest.mark.parametrize("is_told_late", [False, True])
-def test_a_start_that_a_look_has_not_seen_is_looked_at(is_told_late: bool) -> None:
+def test_a_start_that_an_inspection_missed_causes_another_inspection(is_told_late: bool) -> None:
     """Somebody starts the container of a task that has ended, while the agent looks at it."""
     machine, worker = Machine(IMAGE), worker_with(task(1))
     settle(worker, machine)
@@ -145,7 +145,7 @@ def test_a_start_that_a_look_has_not_seen_is_looked_at(is_told_late: bool) -> No
     assert [order.action for order in worker.tick(T0).orders] == [Inspect(reference="c1")]
 
 
-def test_nothing_is_made_before_the_disk_knows_of_it() -> None:
+def test_no_container_is_created_before_its_task_is_saved() -> None:
     machine = Machine(IMAGE)
     worker = worker_with(task(1))
     for _ in range(10):
@@ -158,7 +158,7 @@ def test_nothing_is_made_before_the_disk_knows_of_it() -> None:
     assert isinstance(worker.tick(T0).orders[0].action, Create)
 
 
-def test_a_container_is_not_started_before_the_disk_knows_of_the_decision() -> None:
+def test_no_container_is_started_before_the_decision_is_saved() -> None:
     machine = Machine(IMAGE)
     worker = worker_with(task(1, TaskState.READY))
     settle(worker, machine)
@@ -254,7 +254,7 @@ def test_a_second_container_of_a_task_is_a_stray() -> None:
     assert worker.tick(T0).orders == (Order(key="copy", action=Remove(container_id="copy")),)
 
 
-def test_a_manager_that_gave_a_task_up_has_its_container_stopped() -> None:
+def test_the_container_of_a_task_that_the_manager_gave_up_is_stopped() -> None:
     """The constraint enforcer rejects a running task."""
     machine = Machine(IMAGE)
     worker = worker_with(task(1))
@@ -275,7 +275,7 @@ def test_statuses_are_reported_again_to_a_manager_that_may_have_missed_them() ->
     assert update.status.state is TaskState.RUNNING
 
 
-def test_a_status_that_changed_while_it_was_reported_stays_to_be_reported() -> None:
+def test_a_status_that_changes_during_its_report_stays_queued() -> None:
     worker = worker_with(task(1))
     outbox = worker.outbox
     accepted = TaskStatus(state=TaskState.ACCEPTED)
