@@ -13,19 +13,19 @@ from swarmd.ports.volumes import VolumeFiles
 
 
 class NameOrder(msgspec.Struct, frozen=True, kw_only=True):
-    """What a manager asks of the task's node."""
+    """A manager's request to name a task's anonymous volume."""
 
     task_id: str
     stack: str
     volume: str
-    #: it gets the first of them that has neither files nor a running container
+    #: candidate names; the first whose volume has neither files nor a running container is used
     names: tuple[str, ...]
 
 
 async def name_volume(engine: Engine, files: VolumeFiles, order: NameOrder) -> str:
-    """Return the volume that has the files now.  Raises SwarmError or OSError."""
-    listed = {volume.name: volume for volume in await engine.list_volumes()}
-    old = listed.get(order.volume)
+    """Move the files to a named volume, and return its name.  Raises SwarmError or OSError."""
+    volumes = {volume.name: volume for volume in await engine.list_volumes()}
+    old = volumes.get(order.volume)
     users = (*old.running, *old.stopped) if old else ()
     if old is None or not any(user.endswith(f".{order.task_id}") for user in users):
         raise PreconditionError("the task no longer has that volume: run `swarmd up` again")
@@ -35,7 +35,7 @@ async def name_volume(engine: Engine, files: VolumeFiles, order: NameOrder) -> s
             "outside any container"
         )
     for name in order.names:
-        new = listed.get(name) or await engine.create_volume(name, {NAMESPACE_LABEL: order.stack})
+        new = volumes.get(name) or await engine.create_volume(name, {NAMESPACE_LABEL: order.stack})
         is_plain = new.driver == "local" and not new.options
         if is_plain and not new.running and not await files.has_files(new.path):
             await files.mark(old.path)
@@ -45,5 +45,5 @@ async def name_volume(engine: Engine, files: VolumeFiles, order: NameOrder) -> s
 
 
 async def was_named(files: VolumeFiles, volume: Volume) -> bool:
-    """Whether `name_volume` has taken its files, so that only its shell is left."""
+    """Whether `name_volume` has moved this volume's files away, leaving only its entry."""
     return await files.is_marked(volume.path) and await files.has_files(volume.path) is None

@@ -55,7 +55,7 @@ from swarmd.volumes.states import is_mounted
 
 
 def parse_undeployed(reference: str, volume: str) -> tuple[str, int]:
-    """The service and slot that are to get a volume.  Raises InvalidArgumentError."""
+    """Parse the service and slot for an import before deployment.  Raises InvalidArgumentError."""
     name, slot = split_slot(reference)
     if not name or dns_name_problem(name):
         raise InvalidArgumentError("name the slot that will mount the volume, such as shop_db.1")
@@ -96,7 +96,7 @@ def select_volume(view: View, reference: str, wanted: str, node: Node) -> SlotVo
 
 
 def select_node(view: View, operation: Operation, constraints: Sequence[str]) -> Node:
-    """The node that was named, the home, or a first home.  Raises SwarmError.
+    """Choose the named node, or else the slot's home or a first home.  Raises SwarmError.
 
     `constraints` are those of a service that is not deployed.
     """
@@ -114,45 +114,47 @@ def select_node(view: View, operation: Operation, constraints: Sequence[str]) ->
 
 
 def _place_undeployed(view: View, operation: Operation, constraints: Sequence[str]) -> Node | None:
-    """Ask the scheduler about a stand-in.  Nodes with other data of the stack come first."""
-    identity, version = ServiceID(id_from("stand-in", operation.run)), Version(1)
+    """Choose a node by scheduling a placeholder.  Nodes with other data of the stack come first."""
+    service_id, version = ServiceID(id_from("stand-in", operation.run)), Version(1)
     placement = Placement(constraints=tuple(constraints))
     spec = ServiceSpec(
-        name=identity,
+        name=service_id,
         labels={},
         task_template=TaskSpec(force_update=0, container_spec=ContainerSpec(), placement=placement),
         mode=ServiceMode(replicated=Replicated(replicas=1)),
     )
     check_placement(spec)
     service, draft = (
-        Service(id=identity, name=identity, spec_version=version),
+        Service(id=service_id, name=service_id, spec_version=version),
         Draft(view, view.time),
     )
-    draft.add([PutSpec(record=untried(view, identity, version, spec)), PutService(record=service)])
+    draft.add(
+        [PutSpec(record=untried(view, service_id, version, spec)), PutService(record=service)]
+    )
     prefix = operation.service.partition("_")[0] + "_"
     for node in draft.after.nodes().values():
-        is_near = any(home_service(label).startswith(prefix) for label in node.spec.labels)
-        if is_near and not (absence(node) or refusal(draft.after, service, 1, node)):
+        has_stack_data = any(home_service(label).startswith(prefix) for label in node.spec.labels)
+        if has_stack_data and not (absence(node) or refusal(draft.after, service, 1, node)):
             return node
     return best_node(draft.after, service, 1, None)
 
 
 def _find_home(view: View, operation: Operation) -> Node | None:
-    """Raises PreconditionError unless it is certain where the slot's data is, or that it has none."""
+    """Return the slot's home, or None if it has no data.  Raises PreconditionError if uncertain."""
     label = home_label(operation.service, operation.slot)
-    found, loss = whereabouts(view, label), view.losses().get(label)
-    if len(found.homes) > 1 or found.is_in_doubt:
+    location, loss = whereabouts(view, label), view.losses().get(label)
+    if len(location.homes) > 1 or location.is_in_doubt:
         raise PreconditionError(
             f"it is not certain which node has the data of {operation.subject}: see "
             f"`swarmd service explain {operation.service}`"
         )
-    if loss and not found.homes and not loss.is_accepted:
+    if loss and not location.homes and not loss.is_accepted:
         raise PreconditionError(describe_loss(view, loss, None))
-    return found.homes[0] if found.homes else None
+    return location.homes[0] if location.homes else None
 
 
 def reads_old_copy(view: View, operation: Operation) -> bool:
-    """Whether it exports what a move, a fail-over or a mirror has left on another node than the home."""
+    """Whether the operation exports a copy that a move, fail-over or mirror left off the home."""
     node, name = view.node(operation.node_id), operation.volumes[0].name
     labels = node.spec.labels if node else {}
     is_old = bool(KEPT_SUFFIX.search(name)) or old_copy_label(name) in labels
@@ -161,7 +163,7 @@ def reads_old_copy(view: View, operation: Operation) -> bool:
 
 
 def check_node(view: View, operation: Operation) -> Node | None:
-    """The slot's home, if the operation's node can begin the work.  Raises PreconditionError."""
+    """Raise PreconditionError unless the operation's node can begin.  Returns the slot's home."""
     node, home = view.node(operation.node_id), _find_home(view, operation)
     if node is None:
         raise PreconditionError("its node was removed from the swarm")
@@ -172,22 +174,22 @@ def check_node(view: View, operation: Operation) -> Node | None:
         )
     if node.feature_level < ARCHIVES_LEVEL:
         raise PreconditionError(f"{name} runs an older swarmd: upgrade it")
-    if why := absence(node):
-        raise PreconditionError(f"{name} {why}: try again when it is back")
+    if reason := absence(node):
+        raise PreconditionError(f"{name} {reason}: try again when it is back")
     if operation.is_unmounted:
         check_unmounted(view, operation)
     elif home is None:
         service, slot = find_slot(view, subject)
         is_outdated = node in find_old_copies(view, view.spec(service), slot)
-        if why := refusal(view, service, slot, node) or "may have an old copy" * is_outdated:
+        if reason := refusal(view, service, slot, node) or "may have an old copy" * is_outdated:
             raise PreconditionError(
-                f"{subject} cannot run on {name}, which {why}: name another one with --node"
+                f"{subject} cannot run on {name}, which {reason}: name another one with --node"
             )
     return home
 
 
 def check_unmounted(view: View, operation: Operation) -> None:
-    """Raises PreconditionError if a service has the volume after all."""
+    """Raise PreconditionError if a service mounts the supposedly unmounted volume."""
     name = operation.volumes[0].name
     if operation.adds_to_store or reads_old_copy(view, operation):
         return

@@ -27,7 +27,7 @@ _INTERRUPTED = "the copy was interrupted, and the volume is unchanged: run the c
 
 
 async def connect(peers: ConnectionPool, own_address: str, node: Node, run: str) -> Connection:
-    """A manager's connection for the archive of an operation.  Raises SwarmError."""
+    """Open a manager's connection for the archive of an operation.  Raises SwarmError."""
     connection = await peers.dial(address_of(node, own_address), methods.ARCHIVE, node_id=node.id)
     with contextlib.ExitStack() as on_error:
         on_error.callback(connection.close)
@@ -45,7 +45,7 @@ async def send_chunk(connection: Connection, chunk: bytes) -> None:
         async with _detect_interruption(_STALL_TIMEOUT_S):
             connection.send(chunk[start : start + _FRAME_BYTES])
             await connection.drain()
-        await asyncio.sleep(0)  # nothing else waits while both ends keep up
+        await asyncio.sleep(0)  # yield to the event loop: nothing else does while both ends keep up
 
 
 async def finish(connection: Connection) -> None:
@@ -69,6 +69,7 @@ async def receive_chunks(connection: Connection) -> AsyncGenerator[bytes, None]:
 
 @contextlib.asynccontextmanager
 async def _detect_interruption(timeout_s: Seconds | None) -> AsyncIterator[None]:
+    """Turn a timeout or a broken connection in the block into UnavailableError."""
     try:
         async with asyncio.timeout(timeout_s):
             yield
@@ -84,7 +85,9 @@ class ArchiveConnections:
         self._connections: dict[str, Connection] = {}
 
     def _is_open(self, run: str) -> bool:
-        return any(found.run == run and found.has_archive for found in self._operations())
+        return any(
+            operation.run == run and operation.has_archive for operation in self._operations()
+        )
 
     async def serve(self, connection: Connection) -> None:
         """Keep a manager's connection for the operation that it names."""
@@ -105,7 +108,7 @@ class ArchiveConnections:
             del self._connections[run]
 
     async def wait_for(self, operation: Operation) -> Connection:
-        """The operation's connection.  Raises UnavailableError if none comes."""
+        """Wait for the operation's connection.  Raises UnavailableError if none comes."""
         async with _detect_interruption(0 if operation.holds_slot else CONNECT_TIMEOUT_S):
             await poll(lambda: operation.run in self._connections)
         return self._connections[operation.run]

@@ -26,12 +26,12 @@ from swarmd.volumes.slots import find_slot, split_slot
 
 
 class Catalog:
-    """Every method raises SwarmError."""
+    """Creates and lists backup repositories.  Every method raises SwarmError."""
 
     def __init__(self, ports: Ports) -> None:
         self._archive, self._crypto = ports.archive, ports.crypto
         #: Each restic takes about 100 MiB to check a password.
-        self._running = asyncio.Semaphore(2)
+        self._restic_limit = asyncio.Semaphore(2)
 
     async def create(self, view: View, location: str, secret: str) -> None:
         """Create the repository of the swarm's state, or verify the password of the one there."""
@@ -41,7 +41,7 @@ class Catalog:
         repository = msgspec.structs.replace(
             state_repository(location, credentials), landmark=landmark
         )
-        async with self._running:
+        async with self._restic_limit:
             await self._archive.open(repository, creates=True)
 
     async def backups(self, view: View, reference: str) -> tuple[str, list[Backup]]:
@@ -51,25 +51,25 @@ class Catalog:
         reference means the swarm's state.
         """
         service, slot = split_slot(reference)
-        if known := view.service_named(service):
-            service, slot = home_slot(view.spec(known).labels, known.name, slot)
+        if existing := view.service_named(service):
+            service, slot = home_slot(view.spec(existing).labels, existing.name, slot)
         elif reference:
-            service, slot = _by_volume(view, reference) or (service, slot)
+            service, slot = _find_slot_by_volume(view, reference) or (service, slot)
         if service and (problem := dns_name_problem(service)):
             raise InvalidArgumentError(f"{reference} is no service or slot: {problem}")
-        found = list(backups_among(await self._list_snapshots(view, service), service))
+        backups = list(backups_among(await self._list_snapshots(view, service), service))
         for name, last_id in find_former_names(view, service, slot or 1).items():
-            found += list_backups_until(await self._list_snapshots(view, name), name, last_id)
-        found.sort(key=lambda backup: backup.at)
-        return service, [backup for backup in found if slot in (0, backup.slot)]
+            backups += list_backups_until(await self._list_snapshots(view, name), name, last_id)
+        backups.sort(key=lambda backup: backup.at)
+        return service, [backup for backup in backups if slot in (0, backup.slot)]
 
     async def _list_snapshots(self, view: View, service: str) -> Sequence[Snapshot]:
-        async with self._running:
+        async with self._restic_limit:
             repository = repository_of(view, self._crypto, service)
             return await self._archive.snapshots(repository, skips_unreadable=True)
 
 
-def _by_volume(view: View, reference: str) -> tuple[str, int] | None:
+def _find_slot_by_volume(view: View, reference: str) -> tuple[str, int] | None:
     try:
         service, slot = find_slot(view, reference)
     except (NotFoundError, PreconditionError):

@@ -61,17 +61,18 @@ from swarmd.volumes.slots import (
 )
 
 _MINUTE = 60 * SECOND
-#: From a backup, without `--move-after`.  A short partition must not discard all writes since the last backup.
+#: The delay of a fail-over from a backup, without `--move-after`.
+#: A short partition must not discard all writes since the last backup.
 _DEFAULT_DELAY = 5 * _MINUTE
-#: Clients wait for it in each fail-over, and mirrored data must withstand a power cut anyway.
+#: Clients wait out the grace period, and mirrored data must withstand a power cut anyway.
 _MAX_MIRROR_GRACE = 5 * SECOND
-#: For a host that has stopped its tasks in order, as before a reboot.
+#: The delay for a host that has stopped its tasks in order, as before a reboot.
 _REBOOT_DELAY = 30 * _MINUTE
 _RETRY_DELAY = _MINUTE
 #: Longer than the leader takes to mark a dead node down.
 _DETECTION_TIME = _MINUTE
 _USUAL_DETECTION_TIME = 20 * SECOND
-#: Others, such as gVisor and Kata, may bring a network stack of their own.
+#: Other runtimes, such as gVisor and Kata, may bring a network stack of their own.
 _FENCED_RUNTIMES = ("", "runc", "io.containerd.runc.v2", "crun", "nvidia")
 
 
@@ -80,9 +81,9 @@ class Forecast(NamedTuple):
 
     #: why it does not fail over, and what to do; the other fields are empty then
     obstacle: str = ""
-    #: the copy from which it goes on: see `find_mirror_copy`
+    #: the copy from which it is restored: see `find_mirror_copy`
     backup: Backup | None = None
-    #: from the moment at which the home is marked down
+    #: nanoseconds from the moment at which the home is marked down
     delay: int = 0
     #: the obstacle is that too few other nodes or managers are left
     lacks_nodes: bool = False
@@ -143,15 +144,16 @@ def _has_just_lost_node(view: View, now: Timestamp) -> bool:
 def _renew_lease(
     view: View, service: Service, record: Failover, home: Node, now: Timestamp
 ) -> Failover:
-    outlook = forecast(view, service, record.slot, home, now)
-    if outlook.obstacle:
+    """Return the record with its lease granted, kept or withdrawn, as the forecast allows."""
+    prediction = forecast(view, service, record.slot, home, now)
+    if prediction.obstacle:
         # The home may have died together with the others, and is only yet to be marked down.
-        if outlook.lacks_nodes and record.node_id == home.id and _has_just_lost_node(view, now):
+        if prediction.lacks_nodes and record.node_id == home.id and _has_just_lost_node(view, now):
             return record
         return replace(record, node_id=home.id, lease=None)
-    assert outlook.backup is not None
-    lease = _compute_lease(view, service, record.slot, outlook.backup)
-    record = replace(record, is_for_mirror=outlook.backup.is_mirror)
+    assert prediction.backup is not None
+    lease = _compute_lease(view, service, record.slot, prediction.backup)
+    record = replace(record, is_for_mirror=prediction.backup.is_mirror)
     if record.lease and record.node_id == home.id and replace(record.lease, fence_id="") == lease:
         return record
     fence_id = id_from("fence", record.id, now)
@@ -170,10 +172,11 @@ def _compute_lease(view: View, service: Service, slot: int, copy: Backup) -> Lea
 
 
 def _plan_restore(view: View, service: Service, slot: int, home: Node, now: Timestamp) -> Step:
-    outlook = forecast(view, service, slot, home, now)
-    if outlook.obstacle:
+    """Queue the restore of a slot whose home is down, or return when it is due."""
+    prediction = forecast(view, service, slot, home, now)
+    if prediction.obstacle:
         return Step()
-    due_at = home.status.since + outlook.delay
+    due_at = home.status.since + prediction.delay
     if earlier := find_restore(view, service, slot, home):
         if not earlier.has_ended:
             return Step()
@@ -183,11 +186,11 @@ def _plan_restore(view: View, service: Service, slot: int, home: Node, now: Time
     run = id_from("failover", service.name, slot, now)
     restore = replace(
         queued(view, Action.RESTORE, service.name, slot, run, now),
-        backup=outlook.backup,
+        backup=prediction.backup,
         is_requested=True,
         is_for_lost_home=True,
         is_failover=True,
-        uses_snapshots=outlook.backup is not None and outlook.backup.is_mirror,
+        uses_snapshots=prediction.backup is not None and prediction.backup.is_mirror,
     )
     return Step(changes=(PutOperation(record=restore),))
 
@@ -200,11 +203,11 @@ def find_restore(view: View, service: Service, slot: int, home: Node) -> Operati
 
 
 def forecast(view: View, service: Service, slot: int, home: Node, now: Timestamp) -> Forecast:
-    """Whether, when and from which copy a slot of `list_failover_slots` fails over."""
+    """Predict whether, when and from which copy a slot of `list_failover_slots` fails over."""
     labels, mirror = view.spec(service).labels, view.mirrors().get(home_label(service.name, slot))
     has_mirror = mirror is not None or mirror_interval(labels) is not None
-    saving = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
-    backup = last_good(view, saving) if saving else None
+    backup_operation = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
+    backup = last_good(view, backup_operation) if backup_operation else None
     if backup:
         from_backup = _forecast_copy(view, service, home, backup, now)
     else:
@@ -231,6 +234,7 @@ def _advise_backup(service: Service, slot: int, home: Node) -> str:
 def _forecast_copy(
     view: View, service: Service, home: Node, copy: Backup, now: Timestamp
 ) -> Forecast:
+    """Predict the fail-over from one backup or mirror copy."""
     is_down, slot = home.status.state is NodeState.DOWN, copy.slot
     # A mirror's limit is so short that the time to notice a death counts.
     age = (home.status.since if is_down else now + _USUAL_DETECTION_TIME * copy.is_mirror) - copy.at
@@ -257,17 +261,17 @@ def _forecast_copy(
 
 
 def _check_mirror_node(view: View, service: Service, copy: Backup) -> Iterator[str]:
-    """Why the slot could not start where its mirror's copy is."""
+    """Yield reasons why the slot could not start where its mirror's copy is."""
     mirror = view.mirrors().get(home_label(service.name, copy.slot))
     if copy.is_mirror and mirror and mirror.copy:
         node = view.nodes()[mirror.copy.node_id]
         lacks_pool = node.pool in (PoolState.NONE, PoolState.UNUSABLE) and "cannot use its pool"
-        if why := absence(node) or lacks_pool or refusal(view, service, copy.slot, node):
-            yield f"{name_of(node)}, which has its mirror, {why}"
+        if reason := absence(node) or lacks_pool or refusal(view, service, copy.slot, node):
+            yield f"{name_of(node)}, which has its mirror, {reason}"
 
 
 def _check_data(view: View, service: Service, slot: int, backup: Backup, age: int) -> Iterator[str]:
-    """Why the backup would not bring the slot back whole, or its tasks cannot be fenced."""
+    """Yield reasons why the backup would not restore the whole slot, or it cannot be fenced."""
     labels = view.spec(service).labels
     if home_label(service.name, slot) in view.losses() or doubt(view, service, slot):
         yield "its data is lost or in doubt: settle that first"
@@ -305,16 +309,18 @@ def _find_gap(view: View, service: Service, slot: int, home: Node, backup: Backu
     except PreconditionError:
         return "no backup can save its volumes"
     missing = {volume.name for volume in volumes} - {*backup.filled, *backup.empty}
-    what = "mirror" if backup.is_mirror else "last backup"
-    return f"its {what} lacks volume {', '.join(sorted(missing))}" if missing else ""
+    copy_name = "mirror" if backup.is_mirror else "last backup"
+    return f"its {copy_name} lacks volume {', '.join(sorted(missing))}" if missing else ""
 
 
 def _check_other_nodes(view: View, service: Service, slot: int, home: Node) -> Iterator[str]:
-    """Why the rest of the swarm could not go on without the home."""
+    """Yield reasons why the rest of the swarm could not go on without the home."""
     managers = view.nodes_marked(MANAGING)
     voters = [node for node in managers if node.member and not node.member.is_learner]
-    left = [node for node in voters if node is not home and node.status.state is NodeState.READY]
-    if 2 * len(left) <= len(voters):
+    survivors = [
+        node for node in voters if node is not home and node.status.state is NodeState.READY
+    ]
+    if 2 * len(survivors) <= len(voters):
         yield (
             f"the managers would have no quorum without {name_of(home)}: run three managers, or "
             "move the slot to a worker"
@@ -324,7 +330,7 @@ def _check_other_nodes(view: View, service: Service, slot: int, home: Node) -> I
 
 
 def _check_dead_home(view: View, service: Service, slot: int, home: Node) -> Iterator[str]:
-    """Why a person has to decide, now that the home is down."""
+    """Yield reasons why a person has to decide, now that the home is down."""
     if is_down_since_restore(view, home):
         yield f"the swarm was restored or recovered, so {name_of(home)} may still run it"
     if find_fence(view, service, slot, home) is None:
@@ -351,7 +357,7 @@ def _has_vacated(view: View, service: Service, slot: int, home: Node) -> bool:
 
 
 def record_lost_writes(view: View, restore: Operation) -> Iterator[Change]:
-    """The change that notes what a restore leaves on a home that was down."""
+    """Yield the change that records the writes which a restore leaves on a dead home."""
     slot, source = (restore.service, restore.slot), view.node(restore.source)
     if not (restore.backup and source) or level_of(view.cluster) < FAILOVER_LEVEL:
         return

@@ -23,7 +23,7 @@ from swarmd.store.losses import find_last_backup
 from swarmd.store.view import View
 from swarmd.volumes.slots import sharers
 
-#: Each costs a list of backups one more run of restic.
+#: Each former name adds one run of restic to a listing of backups.
 _MAX_FORMER_NAMES = 8
 
 
@@ -46,34 +46,43 @@ def inherit_backups(
 
     `is_of_stack` tells whether the name of a removed service belongs to the owner's stack.
     """
-    own = view.operations().get(operation_id(owner.name, 1, Action.BACKUP))
+    current = view.operations().get(operation_id(owner.name, 1, Action.BACKUP))
     candidates = [
         (operation, operation.backup)
         for operation in view.operations().values()
         if (operation.action, operation.slot) == (Action.BACKUP, 1)
         if operation.backup and operation.service != owner.name
-        if _is_successor(operation.backup, own)
+        if _should_inherit(operation.backup, current)
         if view.service_named(operation.service) or is_of_stack(operation.service)
         if not _has_other_data(view, operation.service, owner)
     ]
     volumes = _list_home_volumes(view, owner)
-    if found := [pair for pair in candidates if volumes & _list_saved_volumes(pair[0])]:
-        former, backup = max(found, key=lambda pair: (pair[1].at, len(pair[1].former_names)))
-        yield PutOperation(record=_make_record(former, backup, owner, now))
-        yield from _hand_over(view, former, owner)
+    if matches := [pair for pair in candidates if volumes & _list_saved_volumes(pair[0])]:
+        former, backup = max(matches, key=lambda pair: (pair[1].at, len(pair[1].former_names)))
+        yield PutOperation(record=_make_inherited_record(former, backup, owner, now))
+        yield from _transfer_loss(view, former, owner)
 
 
-def _is_successor(backup: Backup, own: Operation | None) -> bool:
-    """A slot keeps its own last backup, unless it has its name back and that is an older one."""
-    if own is None or own.backup is None:
-        return own is None or own.has_ended
-    return own.has_ended and own.service in backup.former_names and backup.at > own.backup.at
+def _should_inherit(backup: Backup, current: Operation | None) -> bool:
+    """Whether `backup` should replace the slot's current record.
+
+    A slot keeps its own last backup, unless it has its former name back and that backup is older.
+    """
+    if current is None or current.backup is None:
+        return current is None or current.has_ended
+    return (
+        current.has_ended
+        and current.service in backup.former_names
+        and backup.at > current.backup.at
+    )
 
 
-def _make_record(former: Operation, backup: Backup, owner: Service, now: Timestamp) -> Operation:
+def _make_inherited_record(
+    former: Operation, backup: Backup, owner: Service, now: Timestamp
+) -> Operation:
     # The former name may itself have made no backup.
-    is_its_own = backup.id not in backup.former_names.values()
-    names = {**backup.former_names, **({former.service: backup.id} if is_its_own else {})}
+    is_from_former = backup.id not in backup.former_names.values()
+    names = {**backup.former_names, **({former.service: backup.id} if is_from_former else {})}
     kept = dict(list(names.items())[-_MAX_FORMER_NAMES:])
     return Operation(
         action=Action.BACKUP,
@@ -89,8 +98,11 @@ def _make_record(former: Operation, backup: Backup, owner: Service, now: Timesta
     )
 
 
-def _hand_over(view: View, former: Operation, owner: Service) -> Iterator[Change]:
-    """Under its new name too, a slot that has lost its node waits for its restore."""
+def _transfer_loss(view: View, former: Operation, owner: Service) -> Iterator[Change]:
+    """Pass a pending loss to the new owner, and delete the former owner's obsolete records.
+
+    A slot that has lost its node must wait for its restore under its new name too.
+    """
     label, service = home_label(owner.name, 1), view.service_named(former.service)
     loss = view.losses().get(home_label(former.service, 1))
     if loss and loss.awaits_restore and not homes_of(view, label):
@@ -118,7 +130,7 @@ def _has_other_data(view: View, name: str, owner: Service) -> bool:
 
 
 def _list_saved_volumes(record: Operation) -> set[str]:
-    """A backup that has not begun knows only those that had files the last time."""
+    """The volumes of a backup's record.  Before it begins, only those that last had files."""
     filled = record.backup.filled if record.backup else ()
     return {*filled, *(volume.name for volume in record.volumes)}
 

@@ -41,13 +41,13 @@ class StandbyImages:
         self.problem = ""
 
     def update(self, images: Sequence[Sequence[Pull]]) -> None:
-        """Take the images that the leader names."""
+        """Set the images to keep, and schedule a pull if they have changed."""
         if images != self._images:
             self._images = images
             self._bell.ring()
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Pull missing images after each update and at intervals, until cancelled."""
         while True:
             await self._bell.wait(_CHECK_INTERVAL_S)
             images = [[_skip_if_present(pull) for pull in pulls] for pulls in self._images]

@@ -22,22 +22,25 @@ SPARE_BYTES = 256 << 20
 
 
 class LocalVolumes:
-    """Every method raises SwarmError or OSError."""
+    """Checks, creates and switches this node's volumes.  Methods raise SwarmError or OSError."""
 
     def __init__(self, ports: Ports) -> None:
         self._engine, self._files, self._meters = ports.engine, ports.volume_files, ports.meters
         self._ports = ports
 
-    async def _listed(self) -> Mapping[str, Volume]:
-        return {one.name: one for one in await self._engine.list_volumes()}
+    async def _index_volumes(self) -> Mapping[str, Volume]:
+        return {volume.name: volume for volume in await self._engine.list_volumes()}
 
     async def own(self, operation: Operation, *, may_run: tuple[str, ...] | None) -> list[Volume]:
-        """The slot's volumes.  Only containers whose names begin with `may_run` may run with them."""
-        listed, found = await self._listed(), []
-        for name in (one.name for one in operation.volumes):
-            volume = listed.get(name)
+        """Return the slot's volumes, after checking that they exist and are usable.
+
+        Only containers whose names begin with a prefix in `may_run` may be running with them.
+        """
+        existing, volumes = await self._index_volumes(), []
+        for name in (volume.name for volume in operation.volumes):
+            volume = existing.get(name)
             if volume is not None:
-                _check(volume, may_run)
+                _check_usable(volume, may_run)
             elif operation.has_archive:
                 raise PreconditionError(f"there is no volume {name}: see `swarmd volume ls`")
             if volume is None or await self._files.has_files(volume.path) is None:
@@ -47,21 +50,23 @@ class LocalVolumes:
                     f"volume {name} is missing: restore it from a backup with "
                     f"`swarmd volume restore {operation.subject}`"
                 )
-            found.append(volume)
-        return found
+            volumes.append(volume)
+        return volumes
 
     async def size(self, operation: Operation) -> int:
-        """The bytes that those of the slot's volumes take which are here."""
-        listed = await self._listed()
-        paths = [listed[one.name].path for one in operation.volumes if one.name in listed]
+        """Return the total size in bytes of the slot's volumes on this node."""
+        existing = await self._index_volumes()
+        paths = [
+            existing[volume.name].path for volume in operation.volumes if volume.name in existing
+        ]
         return sum([await self._files.size(p) for p in paths if await self._files.has_files(p)])
 
     async def check_unused(self, operation: Operation, *, may_run: tuple[str, ...] | None) -> None:
-        """Raise if a volume that has the name of one of the slot's could not be set aside."""
-        listed = await self._listed()
+        """Raise if an existing volume of the slot could not be set aside."""
+        existing = await self._index_volumes()
         for volume in operation.volumes:
-            if volume.name in listed:
-                _check(listed[volume.name], may_run)
+            if volume.name in existing:
+                _check_usable(existing[volume.name], may_run)
 
     async def prepare(
         self,
@@ -82,13 +87,13 @@ class LocalVolumes:
         for volume in operation.volumes:
             name = operation.incoming(volume.name)
             await self._engine.remove_volume(name)
-            made = await self._engine.create_volume(name, {OPERATION_LABEL: operation.run})
-            if await self._files.has_files(made.path) is None:
+            created = await self._engine.create_volume(name, {OPERATION_LABEL: operation.run})
+            if await self._files.has_files(created.path) is None:
                 raise PreconditionError(
-                    f"swarmd does not see {made.path}: run it on the engine's host, outside any container"
+                    f"swarmd does not see {created.path}: run it on the engine's host, outside any container"
                 )
-            incoming[volume.name] = made
-        paths = [made.path for made in incoming.values()]
+            incoming[volume.name] = created
+        paths = [created.path for created in incoming.values()]
         if snapshot:
             return await (await LocalPool.open(self._ports)).place(operation, incoming, snapshot)
         if pool and paths:
@@ -98,7 +103,7 @@ class LocalVolumes:
         return paths
 
     async def check_room(self, path: str, size_bytes: int) -> None:
-        """Raise unless so many more bytes fit into the volume at `path`."""
+        """Raise unless `size_bytes` and a reserve fit on the file system of `path`."""
         space = await self._meters.disk(path)
         free, needed = space.total_bytes - space.used_bytes, size_bytes + SPARE_BYTES
         if free < needed:
@@ -109,46 +114,46 @@ class LocalVolumes:
             )
 
     async def check_replaceable(self, operation: Operation) -> None:
-        """Raise if an import would take the place of files unasked, or could not keep them."""
-        listed, name = await self._listed(), operation.volumes[0].name
+        """Raise if an import would replace files without --replace, or could not keep them."""
+        existing, name = await self._index_volumes(), operation.volumes[0].name
         if operation.adds_to_store:
             return
-        if name not in listed or not await self._files.has_files(listed[name].path):
+        if name not in existing or not await self._files.has_files(existing[name].path):
             return
         if not operation.may_replace:
             raise PreconditionError(
                 f"volume {name} has files already: add --replace, which keeps them in another volume"
             )
-        if _make_kept_name(operation, name) in listed:
+        if _make_kept_name(operation, name) in existing:
             raise PreconditionError(f"volume {name} was replaced in this very second: try again")
 
     async def incoming(
         self, operation: Operation, *, may_run: tuple[str, ...] | None = None
     ) -> list[Volume]:
-        """The volumes that `prepare` has made."""
-        listed = await self._listed()
-        names = [operation.incoming(one.name) for one in operation.volumes]
+        """Return the new volumes that `prepare` created, after checking that they are usable."""
+        existing = await self._index_volumes()
+        names = [operation.incoming(volume.name) for volume in operation.volumes]
         for name in names:
-            if name not in listed or listed[name].labels.get(OPERATION_LABEL) != operation.run:
+            if name not in existing or existing[name].labels.get(OPERATION_LABEL) != operation.run:
                 raise PreconditionError(f"somebody removed volume {name}: try again")
-            _check(listed[name], may_run)
-        return [listed[name] for name in names]
+            _check_usable(existing[name], may_run)
+        return [existing[name] for name in names]
 
     async def switch(self, operation: Operation) -> tuple[str, ...]:
         """Give the slot's volumes the new data.  Returns the volumes that now have the old data.
 
         It may be repeated after a crash: a new volume without its directory is switched already.
         """
-        incoming, listed = await self.incoming(operation), await self._listed()
+        incoming, existing = await self.incoming(operation), await self._index_volumes()
         if operation.adds_to_store:
             store = await self._engine.create_volume(operation.volumes[0].name, {})
-            _check(store, ("",))
+            _check_usable(store, ("",))
             await self._files.edit([incoming[0].path, store.path], add_to_store)
             return ()
         renames: list[tuple[str, str]] = []
         kept = []
-        for one, new in zip(operation.volumes, incoming, strict=True):
-            before = _make_kept_name(operation, one.name)
+        for volume, new in zip(operation.volumes, incoming, strict=True):
+            kept_name = _make_kept_name(operation, volume.name)
             has_files = await self._files.has_files(new.path)
             if has_files is None and new.link:
                 raise PreconditionError(describe_missing_files(new))
@@ -156,31 +161,33 @@ class LocalVolumes:
             is_restored = not operation.reads_dump or await self._files.is_marked(new.path)
             is_old_copy = operation.source != operation.node_id
             if has_files or (has_files is not None and (is_restored or is_old_copy)):
-                live = listed.get(one.name) or await self._engine.create_volume(
-                    one.name, one.labels
+                live = existing.get(volume.name) or await self._engine.create_volume(
+                    volume.name, volume.labels
                 )
-                _check(live, None)
+                _check_usable(live, None)
                 if live.link or await self._files.has_files(live.path):
-                    keeper = listed.get(before) or await self._engine.create_volume(before, {})
-                    renames.append((live.mountpoint, keeper.mountpoint))
-                    kept.append(before)
+                    old_copy = existing.get(kept_name) or await self._engine.create_volume(
+                        kept_name, {}
+                    )
+                    renames.append((live.mountpoint, old_copy.mountpoint))
+                    kept.append(kept_name)
                 renames.append((new.mountpoint, live.mountpoint))
                 await self._files.mark(new.path if new.link else live.mountpoint)
-            kept += [before] if before in listed and before not in kept else []
+            kept += [kept_name] if kept_name in existing and kept_name not in kept else []
         await self._files.rename(renames)
         return tuple(kept)
 
     async def tidy(self, is_open: Callable[[str], bool]) -> Sequence[str]:
         """Remove the new volumes of operations that have ended.  Returns those that a container still has."""
-        left = []
-        for volume in (await self._listed()).values():
+        in_use = []
+        for volume in (await self._index_volumes()).values():
             run = volume.labels.get(OPERATION_LABEL)
             if run and not is_open(run) and volume.name.endswith(INCOMING_INFIX + run[-8:]):
                 if volume.running or volume.stopped:
-                    left.append(volume.name)
+                    in_use.append(volume.name)
                 else:
                     await self._engine.remove_volume(volume.name)
-        return left
+        return in_use
 
 
 def _make_kept_name(operation: Operation, name: str) -> str:
@@ -188,12 +195,13 @@ def _make_kept_name(operation: Operation, name: str) -> str:
 
 
 def name_kept_copy(name: str, at: Timestamp) -> str:
-    """The volume in which data is set aside at that time."""
+    """Return the name for the old copy of a volume that is set aside at time `at`."""
     stamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(at // SECOND))
     return f"{name}-before-{stamp}"
 
 
-def _check(volume: Volume, may_run: tuple[str, ...] | None) -> None:
+def _check_usable(volume: Volume, may_run: tuple[str, ...] | None) -> None:
+    """Raise if the volume is not plain and local, or a container outside `may_run` uses it."""
     if volume.driver != "local" or volume.options:
         raise PreconditionError(
             f"volume {volume.name} has a driver or options of its own here, so swarmd leaves it alone"

@@ -27,36 +27,36 @@ log = logging.getLogger(__name__)
 
 _PRINCIPAL = "volume operations"
 _MINUTE = 60 * SECOND
-#: Between two looks, however much changes; and after a commit that failed.
-_PAUSE_S: Seconds = 0.05
-_RETRY_S: Seconds = 0.5
+#: The minimum pause between passes, however much changes, and the pause after a failed commit.
+_MIN_PASS_INTERVAL_S: Seconds = 0.05
+_RETRY_INTERVAL_S: Seconds = 0.5
 
 
 class Operations:
-    """Runs during one leadership term.  The operations themselves outlast it."""
+    """Drives volume operations during one leadership term.  The operations outlast it."""
 
     def __init__(self, store: Store, crypto: Crypto) -> None:
         self._store, self._crypto = store, crypto
         self._bell = Bell()
-        #: when `due` is asked next
+        #: when the schedules are checked next
         self._due_at: Timestamp = 0
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Reconcile after each relevant change and when work is due, until cancelled."""
         unwatch = self._store.watch(self._on_change)
         try:
             while True:
                 try:
-                    await self._look()
+                    await self._reconcile()
                 except SwarmError as error:
                     extra = {"reason": str(error)}
                     log.info(
                         "could not commit a step of a move or backup, trying again", extra=extra
                     )
-                    await asyncio.sleep(_RETRY_S)
+                    await asyncio.sleep(_RETRY_INTERVAL_S)
                     continue
                 if await self._bell.wait(max(0, self._due_at - self._store.now()) / SECOND):
-                    await asyncio.sleep(_PAUSE_S)
+                    await asyncio.sleep(_MIN_PASS_INTERVAL_S)
         finally:
             unwatch()
 
@@ -70,18 +70,19 @@ class Operations:
         if not self._due_at or self._store.glance().open_operations():
             self._bell.ring()
 
-    async def _look(self) -> None:
+    async def _reconcile(self) -> None:
+        """Advance open operations, then plan the backups, mirrors and fail-overs that are due."""
         now = self._store.now()
-        # First, so that a crash in the schedules keeps no slot stopped.
+        # This comes first, so that a crash in the schedules keeps no slot stopped.
         if self._store.glance().open_operations() and self._advance(self._store.view(), now):
-            await self._write(self._advance)
+            await self._commit(self._advance)
         if now >= self._due_at:
             if due(self._store.view(), now):
-                await self._write(due)
+                await self._commit(due)
             self._due_at = (now // _MINUTE + 1) * _MINUTE
             if plan_mirrors(self._store.view(), now):
                 self._due_at = 0
-                await self._write(plan_mirrors)
+                await self._commit(plan_mirrors)
             await self._fail_over(now)
 
     async def _fail_over(self, now: Timestamp) -> None:
@@ -89,42 +90,42 @@ class Operations:
         self._due_at = min(self._due_at, step.wake_at or self._due_at)
         if step.changes:
             self._due_at = 0
-            await self._write(lambda view, now: plan_failovers(view, now).changes)
+            await self._commit(lambda view, now: plan_failovers(view, now).changes)
 
     def _advance(self, view: View, now: Timestamp) -> Sequence[Change]:
         return advance(view, now, NodeID(self._store.node_id))
 
-    async def _write(self, decide: Callable[[View, Timestamp], Sequence[Change]]) -> None:
+    async def _commit(self, decide: Callable[[View, Timestamp], Sequence[Change]]) -> None:
         await self._store.write(
             Write(request_id=RequestID(""), principal=_PRINCIPAL, decide=decide)
         )
 
     async def order(self, peer: Peer, payload: bytes) -> bytes:
-        """Report → Order.  A deposed leader gives none."""
-        await self._write(nothing)
+        """Answer a node's `Report` with the `Order` for its phase.  A deposed leader refuses."""
+        await self._commit(nothing)
         return pack(
             order_for(self._store.view(), self._crypto, peer.node_id, unpack(payload, Report))
         )
 
     async def report(self, peer: Peer, payload: bytes) -> bytes:
-        """Report → empty, once committed."""
+        """Commit a node's `Report`, and return an empty response."""
         report = unpack(payload, Report)
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             try:
                 return accepted(view, peer.node_id, report, now)
             except Exception as error:  # the node would repeat its report without end
-                why = f"its report caused the leader an {log_bug(error)}"
-                failure = Report(id=report.id, run=report.run, phase=report.phase, error=why)
+                reason = f"its report caused the leader an {log_bug(error)}"
+                failure = Report(id=report.id, run=report.run, phase=report.phase, error=reason)
                 return accepted(view, peer.node_id, failure, now)
 
-        await self._write(decide)
+        await self._commit(decide)
         return b""
 
     async def report_round(self, peer: Peer, payload: bytes) -> bytes:
-        """Round → Order, once committed."""
+        """Commit a mirror's `Round`, and answer with an `Order` that lists its images."""
         report, arrived_at = unpack(payload, Round), self._store.now()
-        await self._write(lambda view, _: accept_round(view, peer.node_id, report, arrived_at))
+        await self._commit(lambda view, _: accept_round(view, peer.node_id, report, arrived_at))
         return pack(make_mirror_order(self._store.glance(), self._crypto, peer.node_id, report.id))
 
 
@@ -140,5 +141,5 @@ def _concerns_copies(view: View, change: Touched) -> bool:
         services = [view.service_named(home_service(label)) for label in node.spec.labels]
     else:
         services = [view.service(change.id) if change.kind is Kind.SERVICE else None]
-    labels = (view.spec(service).labels for service in services if service)
-    return any(failover_max_loss(own) or mirror_interval(own) for own in labels)
+    all_labels = (view.spec(service).labels for service in services if service)
+    return any(failover_max_loss(labels) or mirror_interval(labels) for labels in all_labels)

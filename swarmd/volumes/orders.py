@@ -35,16 +35,16 @@ from swarmd.volumes.repository import SNAPSHOT_ID, location_of, repository_of
 from swarmd.volumes.requests import describe_outdated_node
 from swarmd.volumes.slots import list_dumped_volumes, name_of
 
-_PROBLEM_CHARS, _NAME_CHARS = 600, 255
+_MAX_PROBLEM_CHARS, _MAX_NAME_CHARS = 600, 255
 _MAX_WARNINGS = 5
-_MOST_BYTES = 1 << 62
+_MAX_BYTES = 1 << 62
 
 
 class FormerRepository(Record, frozen=True, kw_only=True):
     """Where a slot's backups are from before its service was renamed."""
 
     service: str
-    #: of the last backup there that is the slot's
+    #: the id of the last backup there that is the slot's
     last_id: str
     repository: Repository
 
@@ -53,9 +53,9 @@ class Order(Record, frozen=True, kw_only=True):
     """What a node needs for its work, beyond the operation's record."""
 
     repository: Repository | None = None
-    #: of the node that a move copies from
+    #: the address of the node that a move copies from
     source_address: str = ""
-    #: makes or loads a dump
+    #: the command that makes or loads a dump
     command: tuple[str, ...] = ()
     keep: Mapping[str, int] = {}
     stack: str = ""
@@ -91,16 +91,17 @@ class Report(Record, frozen=True, kw_only=True):
     unsaved: str = ""
 
 
-def _awaiting(view: View, node_id: str, report: Report) -> Operation | None:
-    found = view.open_operations().get(report.id)
-    asked = (report.run, report.phase, node_id)
-    is_same = found is not None and (found.run, found.phase, found.node_id) == asked
-    return found if found and is_same and found.awaits_node else None
+def _find_pending(view: View, node_id: str, report: Report) -> Operation | None:
+    """Return the report's operation, if it is waiting for this node in that phase."""
+    operation = view.open_operations().get(report.id)
+    key = (report.run, report.phase, node_id)
+    is_same = operation is not None and (operation.run, operation.phase, operation.node_id) == key
+    return operation if operation and is_same and operation.awaits_node else None
 
 
 def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order:
-    """The order of the phase that a report names.  Raises SwarmError."""
-    operation, node = _awaiting(view, node_id, report), view.node(node_id)
+    """Build the order of the phase that a report names.  Raises SwarmError."""
+    operation, node = _find_pending(view, node_id, report), view.node(node_id)
     if operation is None or node is None or not (operation.service or node.role is Role.MANAGER):
         raise NotPermittedError("this node has no such work")
     if operation.phase is Phase.SWITCHING or operation.has_archive:
@@ -141,7 +142,7 @@ def make_mirror_order(view: View, crypto: Crypto, node_id: str, mirror_id: str) 
 def _list_former_repositories(
     view: View, crypto: Crypto, operation: Operation, node: Node
 ) -> tuple[FormerRepository, ...]:
-    """Only for a node that reads a backup which may be there.  Raises SwarmError."""
+    """List former repositories, only if the backup to read may be there.  Raises SwarmError."""
     wanted = operation.backup if operation.action in (Action.RESTORE, Action.TRIAL) else None
     last = find_last_backup(view, (operation.service, operation.slot))
     if wanted is None or last is None:
@@ -169,50 +170,58 @@ def _list_pulls(view: View, crypto: Crypto, stored: StoredSpec) -> tuple[Pull, .
 
 
 def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequence[Change]:
-    """The changes that record a report; none if its phase is over."""
-    operation, node = _awaiting(view, node_id, report), view.node(node_id)
+    """Return the changes that record a report; none if its phase is over."""
+    operation, node = _find_pending(view, node_id, report), view.node(node_id)
     if operation is None or node is None:
         return ()
     if report.error:
-        why = f"on {name_of(node)}: {one_line(report.error)}"[:_PROBLEM_CHARS]
+        reason = f"on {name_of(node)}: {one_line(report.error)}"[:_MAX_PROBLEM_CHARS]
         if report.is_interrupted or _has_lost_task(view, operation):
-            return retry_or_fail(view, operation, why, now)
-        return fail_or_hold(view, operation, why, now)
+            return retry_or_fail(view, operation, reason, now)
+        return fail_or_hold(view, operation, reason, now)
     changed = msgspec.structs.replace(
         operation,
-        done_bytes=_bounded(report.done_bytes),
-        total_bytes=_bounded(report.total_bytes) or operation.total_bytes,
+        done_bytes=_clamp_size(report.done_bytes),
+        total_bytes=_clamp_size(report.total_bytes) or operation.total_bytes,
         is_reported=report.is_done,
-        kept=tuple(one_line(name)[:_NAME_CHARS] for name in report.kept[: len(operation.volumes)]),
+        kept=tuple(
+            one_line(name)[:_MAX_NAME_CHARS] for name in report.kept[: len(operation.volumes)]
+        ),
     )
     if report.warnings and level_of(view.cluster) >= DUMP_FILES_LEVEL:
-        texts = (one_line(text)[:_PROBLEM_CHARS] for text in report.warnings[:_MAX_WARNINGS])
+        texts = (one_line(text)[:_MAX_PROBLEM_CHARS] for text in report.warnings[:_MAX_WARNINGS])
         changed = msgspec.structs.replace(changed, warnings=tuple(texts))
-    made = report.backup
-    if made and operation.mode and report.is_done and SNAPSHOT_ID.fullmatch(made.id):
-        empty = tuple(volume.name for volume in operation.volumes if volume.name not in made.filled)
+    saved = report.backup
+    if saved and operation.mode and report.is_done and SNAPSHOT_ID.fullmatch(saved.id):
+        empty = tuple(
+            volume.name for volume in operation.volumes if volume.name not in saved.filled
+        )
         backup = Backup(
-            id=made.id,
+            id=saved.id,
             mode=operation.mode,
             slot=operation.slot,
             at=operation.since,
             location=location_of(view),
-            size_bytes=_bounded(made.size_bytes),
-            filled=tuple(one.name for one in operation.volumes if one.name in made.filled),
+            size_bytes=_clamp_size(saved.size_bytes),
+            filled=tuple(
+                volume.name for volume in operation.volumes if volume.name in saved.filled
+            ),
             empty=empty if level_of(view.cluster) >= FAILOVER_LEVEL else (),
             former_names=operation.backup.former_names if operation.backup else {},
             is_snapshot=operation.uses_snapshots,
         )
         changed = msgspec.structs.replace(changed, backup=backup)
-        if operation.mode is Mode.DUMP and (why := describe_outdated_node(view, operation, node)):
-            return failed(view, changed, f"the dump is saved, but {why}", now)
+        if operation.mode is Mode.DUMP and (
+            reason := describe_outdated_node(view, operation, node)
+        ):
+            return failed(view, changed, f"the dump is saved, but {reason}", now)
         if report.unsaved:
-            return failed(view, changed, one_line(report.unsaved)[:_PROBLEM_CHARS], now)
+            return failed(view, changed, one_line(report.unsaved)[:_MAX_PROBLEM_CHARS], now)
     return () if changed == operation else [PutOperation(record=changed)]
 
 
 def _has_lost_task(view: View, operation: Operation) -> bool:
-    """Whether the task in which it makes or loads a dump was stopped, as by an update."""
+    """Whether the task that makes or loads the operation's dump was stopped, as by an update."""
     return bool(operation.container_id) and not any(
         task.is_wanted and task.status.container.container_id == operation.container_id
         for task in view.tasks_on(operation.node_id).values()
@@ -220,5 +229,5 @@ def _has_lost_task(view: View, operation: Operation) -> bool:
     )
 
 
-def _bounded(size_bytes: int) -> int:
-    return min(max(size_bytes, 0), _MOST_BYTES)
+def _clamp_size(size_bytes: int) -> int:
+    return min(max(size_bytes, 0), _MAX_BYTES)

@@ -74,12 +74,12 @@ from swarmd.volumes.slots import (
 #: The longest that one phase keeps a slot stopped.
 HOLD_LIMIT = HOUR
 #: The longest phase of a scheduled operation, and the longest start of a scratch service.
-_PHASE_LIMIT, _START_LIMIT = 24 * HOUR, HOUR // 4
+_PHASE_TIMEOUT, _START_TIMEOUT = 24 * HOUR, HOUR // 4
 #: The longest that a dump's command, which may hang, keeps the operations of other services waiting.
-_COMMAND_WAIT_LIMIT = HOUR // 60
+_MAX_COMMAND_WAIT = HOUR // 60
 #: Longer than the leader takes to notice a silent host.  A later silence may be a reboot that mends it.
-_SILENCE_WAIT_LIMIT = 15 * SECOND
-_ORDER = list(Action)
+_MAX_SILENCE_WAIT = 15 * SECOND
+_ACTION_ORDER = list(Action)
 _MAX_RETRIES = 3
 replace = msgspec.structs.replace
 
@@ -91,9 +91,9 @@ class _InterruptedError(PreconditionError):
 def advance(view: View, now: Timestamp, leader: NodeID) -> list[Change]:
     """Take each open operation one step further, if it can go.  Requests come before schedules."""
     draft = Draft(view, now)
-    for operation in sorted(view.open_operations().values(), key=_precedence):
+    for operation in sorted(view.open_operations().values(), key=_priority_key):
         try:
-            changes = list(_step(draft.after, operation, now, leader))
+            changes = list(_advance_operation(draft.after, operation, now, leader))
         except WaitError as error:
             changes = [PutOperation(record=replace(operation, problem=str(error)))]
         except _InterruptedError as error:
@@ -106,20 +106,20 @@ def advance(view: View, now: Timestamp, leader: NodeID) -> list[Change]:
     return draft.changes()
 
 
-def _precedence(one: Operation) -> tuple[bool, bool, int, Timestamp, str]:
+def _priority_key(operation: Operation) -> tuple[bool, bool, int, Timestamp, str]:
     return (
-        not one.is_under_way,
-        not one.is_requested,
-        _ORDER.index(one.action),
-        one.queued_at,
-        one.id,
+        not operation.is_under_way,
+        not operation.is_requested,
+        _ACTION_ORDER.index(operation.action),
+        operation.queued_at,
+        operation.id,
     )
 
 
 def failed(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
-    """End the operation, which releases its slot."""
+    """Return the changes that fail the operation, which releases its slot."""
     ended = replace(operation, phase=Phase.FAILED, ahead=(), since=now, problem=why)
-    return [*_without_scratch(view, operation), PutOperation(record=ended)]
+    return [*_delete_scratch(view, operation), PutOperation(record=ended)]
 
 
 def fail_or_hold(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
@@ -138,16 +138,21 @@ def retry_or_fail(view: View, operation: Operation, why: str, now: Timestamp) ->
     run = id_from("retry", operation.run, now)
     retry = queued(view, operation.action, operation.service, operation.slot, run, now)
     retry = replace(retry, backup=retry.backup or operation.backup, retries=operation.retries + 1)
-    return [*_without_scratch(view, operation), PutOperation(record=retry)]
+    return [*_delete_scratch(view, operation), PutOperation(record=retry)]
 
 
-def _without_scratch(view: View, operation: Operation) -> list[Change]:
-    identity = scratch.scratch_id(operation)
-    return [Delete(kind=Kind.SERVICE, id=identity)] if view.service(identity) else []
+def _delete_scratch(view: View, operation: Operation) -> list[Change]:
+    service_id = scratch.scratch_id(operation)
+    return [Delete(kind=Kind.SERVICE, id=service_id)] if view.service(service_id) else []
 
 
-def _step(view: View, operation: Operation, now: Timestamp, leader: NodeID) -> Iterator[Change]:
-    """Raises WaitError while it cannot go on, and another SwarmError if it never will."""
+def _advance_operation(
+    view: View, operation: Operation, now: Timestamp, leader: NodeID
+) -> Iterator[Change]:
+    """Yield the changes of the operation's next step.
+
+    Raises WaitError while it cannot go on, and another SwarmError if it never will.
+    """
     if (
         view.cluster
         and operation.queued_at < view.cluster.restored_at
@@ -155,48 +160,49 @@ def _step(view: View, operation: Operation, now: Timestamp, leader: NodeID) -> I
     ):
         raise _InterruptedError("the swarm was restored or recovered meanwhile")
     if operation.phase is Phase.QUEUED:
-        yield from _next(view, _begun(view, operation, leader, now), now)
+        yield from _enter_next_phase(view, _begin(view, operation, leader, now), now)
         return
-    _check(view, operation, now)
+    _check_preconditions(view, operation, now)
     if operation.phase is Phase.LOADING and not operation.container_id:
         yield PutOperation(record=_with_scratch_task(view, operation, now))
     elif operation.is_reported or (not operation.awaits_node and _has_stopped(view, operation)):
-        yield from _next(view, operation, now)
+        yield from _enter_next_phase(view, operation, now)
 
 
-def _begun(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> Operation:
-    """The operation with its nodes and phases.  A service, and its repository, has one at a time."""
-    running = [one for one in view.open_operations().values() if one.is_under_way]
+def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> Operation:
+    """Assign the operation's nodes and phases.  A service and its repository run one at a time."""
+    running = [other for other in view.open_operations().values() if other.is_under_way]
     for other in running:
         if other.service == operation.service or other.action is operation.action is Action.PRUNE:
-            raise _wait_behind(operation, other)
+            raise _make_wait_error(operation, other)
     if not operation.service:
         return replace(operation, node_id=leader, mode=Mode.DUMP, ahead=(Phase.ONLINE,))
     operation = _plan(view, operation, now)
     if operation.mode is Mode.STOPPED and not operation.is_unmounted:
         service, _ = find_slot(view, operation.subject)
-        if why := _shortage(view, operation, service):
-            raise WaitError(why)
+        if problem := _find_stop_obstacle(view, operation, service):
+            raise WaitError(problem)
     for other in running:
-        is_alike = other.is_requested and other.action is operation.action
-        is_near = {other.node_id, other.source} & {operation.node_id, operation.source} - {""}
+        is_same_kind = other.is_requested and other.action is operation.action
+        shares_node = {other.node_id, other.source} & {operation.node_id, operation.source} - {""}
         # A client sets the pace of an archive, so no other service waits for one.
         # A mirror's copy is restored within a second, while clients wait.
         if other.has_archive or operation.reads_mirror:
             continue
         runs_command = other.mode is Mode.DUMP or other.phase is Phase.LOADING
-        if runs_command and now - other.since >= _COMMAND_WAIT_LIMIT:
+        if runs_command and now - other.since >= _MAX_COMMAND_WAIT:
             continue
-        if is_near and other.service and (is_alike or not operation.is_requested):
-            raise _wait_behind(operation, other)
-    return replace(operation, ahead=_phases(operation))
+        if shares_node and other.service and (is_same_kind or not operation.is_requested):
+            raise _make_wait_error(operation, other)
+    return replace(operation, ahead=_list_phases(operation))
 
 
 def _plan(view: View, operation: Operation, now: Timestamp) -> Operation:
+    """Plan the operation, and give up if a supposedly lost home keeps serving."""
     try:
         return planned(view, operation)
     except HomeServingError as error:
-        if now - operation.queued_at < _SILENCE_WAIT_LIMIT:
+        if now - operation.queued_at < _MAX_SILENCE_WAIT:
             raise
         raise PreconditionError(
             f"{error}: bring its swarmd and engine back, which keeps all data. If that host is "
@@ -204,13 +210,16 @@ def _plan(view: View, operation: Operation, now: Timestamp) -> Operation:
         ) from error
 
 
-def _wait_behind(operation: Operation, other: Operation) -> WaitError:
-    """Name no other service: callers and receivers that are limited to a stack read this."""
+def _make_wait_error(operation: Operation, other: Operation) -> WaitError:
+    """Build the error with which an operation waits for `other`.
+
+    It names no other service, because callers and receivers limited to a stack read it.
+    """
     title = f"the {other.title}" if other.service == operation.service else "another operation"
     return WaitError(f"{title} comes first")
 
 
-def _phases(operation: Operation) -> tuple[Phase, ...]:
+def _list_phases(operation: Operation) -> tuple[Phase, ...]:
     loads = (Phase.LOADING, Phase.UNLOADING) if operation.reads_dump and operation.volumes else ()
     copies = (Phase.STOPPING, Phase.OFFLINE)
     rest = {
@@ -226,20 +235,22 @@ def _phases(operation: Operation) -> tuple[Phase, ...]:
     return (Phase.ONLINE, *(phase for phase in rest[operation.action] if phase is not skipped))
 
 
-def _check(view: View, operation: Operation, now: Timestamp) -> None:
+def _check_preconditions(view: View, operation: Operation, now: Timestamp) -> None:
     """Raise if what the operation began with no longer holds."""
     node = view.node(operation.node_id)
     if node is None:
         raise PreconditionError("its node was removed from the swarm")
     if operation.must_finish:
-        if not operation.is_reported and (why := absence(node)):
-            raise WaitError(f"{name_of(node)} {why}, and may have switched some of the volumes")
+        if not operation.is_reported and (problem := absence(node)):
+            raise WaitError(f"{name_of(node)} {problem}, and may have switched some of the volumes")
         return
     needed = (node, view.node(operation.source) if operation.action is Action.MOVE else None)
-    for one in filter(None, needed):
-        if one.status.state is NodeState.DOWN:
-            raise _InterruptedError(f"{name_of(one)} went down")
-    limit = HOLD_LIMIT if operation.holds_slot else None if operation.is_requested else _PHASE_LIMIT
+    for participant in filter(None, needed):
+        if participant.status.state is NodeState.DOWN:
+            raise _InterruptedError(f"{name_of(participant)} went down")
+    limit = (
+        HOLD_LIMIT if operation.holds_slot else None if operation.is_requested else _PHASE_TIMEOUT
+    )
     if limit and now - operation.since > limit:
         is_copy = operation.holds_slot and operation.action is Action.BACKUP
         advice = ": use --backup-command, or --backup-mode live" if is_copy else ""
@@ -251,6 +262,7 @@ def _check(view: View, operation: Operation, now: Timestamp) -> None:
 
 
 def _check_home(view: View, operation: Operation) -> None:
+    """Raise if the slot's home has changed, or a lost home is back."""
     homes = homes_of(view, operation.service, operation.slot)
     may_lack_home = operation.action is Action.RESTORE or operation.has_archive
     is_source_gone = may_lack_home and view.node(operation.source) is None
@@ -261,6 +273,7 @@ def _check_home(view: View, operation: Operation) -> None:
 
 
 def _check_slot(view: View, operation: Operation) -> None:
+    """Raise if the slot's service, home, sharers or volumes no longer fit the operation."""
     if operation.is_unmounted:
         _check_home(view, operation)
         if operation.phase is Phase.ONLINE:  # later, a new task waits for the operation
@@ -275,27 +288,27 @@ def _check_slot(view: View, operation: Operation) -> None:
             f"another service shares the home of {operation.subject} now: try again"
         )
     if operation.volumes and not operation.has_archive:
-        names = {one.name for one in volumes_for(view, operation, service)}
-        if not names <= {one.name for one in operation.volumes}:
+        names = {volume.name for volume in volumes_for(view, operation, service)}
+        if not names <= {volume.name for volume in operation.volumes}:
             raise _InterruptedError(f"{operation.subject} got another volume meanwhile: try again")
 
 
 def _with_scratch_task(view: View, operation: Operation, now: Timestamp) -> Operation:
     """The operation with the container of its scratch service, once that is healthy."""
-    identity, why = scratch.scratch_id(operation), ""
-    if view.service(identity) is None:
+    service_id, problem = scratch.scratch_id(operation), ""
+    if view.service(service_id) is None:
         raise PreconditionError(f"its service {operation.scratch_name} was removed")
-    for task in view.tasks_of(identity).values():
+    for task in view.tasks_of(service_id).values():
         if task.is_terminal:
             raise PreconditionError(f"a task on the new, empty volumes {ending(task)}")
         if task.is_running and task.status.container:
             return replace(operation, container_id=task.status.container.container_id, problem="")
         if not task.node_id and (obstacle := scratch.obstacle(view.nodes()[operation.node_id])):
             raise PreconditionError(obstacle)
-        why = f" ({task.status.full_error})" if task.status.full_error else ""
-    if now - operation.since > _START_LIMIT:
-        raise PreconditionError(f"a task on the new, empty volumes did not become healthy{why}")
-    raise WaitError(f"service {operation.scratch_name} is starting{why}")
+        problem = f" ({task.status.full_error})" if task.status.full_error else ""
+    if now - operation.since > _START_TIMEOUT:
+        raise PreconditionError(f"a task on the new, empty volumes did not become healthy{problem}")
+    raise WaitError(f"service {operation.scratch_name} is starting{problem}")
 
 
 def _has_stopped(view: View, operation: Operation) -> bool:
@@ -313,15 +326,15 @@ def _has_stopped(view: View, operation: Operation) -> bool:
     )
 
 
-def _next(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
-    """Begin the next phase."""
+def _enter_next_phase(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
+    """Yield the changes that end the current phase and begin the next."""
     phase, *ahead = operation.ahead or (Phase.DONE,)
     if phase is Phase.LOADING:
         yield from scratch.created(view, operation, find_slot(view, operation.subject)[0])
     elif phase is Phase.UNLOADING:
-        yield from _without_scratch(view, operation)
+        yield from _delete_scratch(view, operation)
     elif phase is Phase.STOPPING:
-        yield from _stop(view, operation, find_slot(view, operation.subject)[0], now)
+        yield from _stop_home_tasks(view, operation, find_slot(view, operation.subject)[0], now)
     elif operation.phase is Phase.SWITCHING:
         yield from record_lost_writes(view, operation)
         yield from restart_mirror(view, operation, now)
@@ -344,23 +357,25 @@ def _next(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
     )
 
 
-def _stop(view: View, operation: Operation, service: Service, now: Timestamp) -> Iterator[Change]:
+def _stop_home_tasks(
+    view: View, operation: Operation, service: Service, now: Timestamp
+) -> Iterator[Change]:
     """Stop the tasks at the slot's home, and create the next ones, which wait for the operation's end."""
     node, slots = view.nodes()[operation.node_id], slots_at_home(view, service, operation.slot)
-    is_running = any(_placed(tasks_in(view, one, number)) for one, number in slots)
+    is_running = any(_filter_placed(tasks_in(view, member, slot)) for member, slot in slots)
     is_needed = is_running or operation.source != node.id
-    if is_needed and (why := refusal(view, service, operation.slot, node)):
+    if is_needed and (problem := refusal(view, service, operation.slot, node)):
         raise PreconditionError(
-            f"{operation.subject} could not start on {name_of(node)}, which {why}"
+            f"{operation.subject} could not start on {name_of(node)}, which {problem}"
         )
-    if why := _shortage(view, operation, service):
-        # While it waited here, nobody could restore the slot that it waits for.
-        raise WaitError(why) if operation.is_requested else PreconditionError(why)
-    for one, number in slots:
-        yield from _stop_slot(view, operation, one, number, now)
+    if problem := _find_stop_obstacle(view, operation, service):
+        # If a scheduled operation waited here, nobody could restore the slot that it waits for.
+        raise WaitError(problem) if operation.is_requested else PreconditionError(problem)
+    for member, slot in slots:
+        yield from _stop_slot(view, operation, member, slot, now)
 
 
-def _placed(tasks: Sequence[Task]) -> list[Task]:
+def _filter_placed(tasks: Sequence[Task]) -> list[Task]:
     return [task for task in tasks if task.is_wanted and task.node_id and not task.is_terminal]
 
 
@@ -368,7 +383,7 @@ def _stop_slot(
     view: View, operation: Operation, service: Service, slot: int, now: Timestamp
 ) -> Iterator[Change]:
     wanted = [task for task in tasks_in(view, service, slot) if task.is_wanted]
-    placed, reason = _placed(wanted), Reason(Cause.OPERATION, operation.title)
+    placed, reason = _filter_placed(wanted), Reason(Cause.OPERATION, operation.title)
     is_restored = operation.action is Action.RESTORE and service.name == operation.service
     for task in placed:
         yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason)
@@ -382,7 +397,7 @@ def _stop_slot(
         yield PutTask(record=new_task(view, service, now, slot=slot), reason=reason)
 
 
-def _shortage(view: View, operation: Operation, service: Service) -> str:
+def _find_stop_obstacle(view: View, operation: Operation, service: Service) -> str:
     """Why the service cannot spare the slot's task now; empty if it can.
 
     Without `swarmd.min-running`, the last running task waits for others that are starting.
@@ -392,17 +407,17 @@ def _shortage(view: View, operation: Operation, service: Service) -> str:
     spec = view.scaled_spec(service)
     wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
     others = [task for task in wanted if task.slot != operation.slot]
-    least = min_running(spec.labels, spec.replicas)
-    if least is None:
-        least = int(any(task.node_id or not task.status.err for task in others))
+    minimum = min_running(spec.labels, spec.replicas)
+    if minimum is None:
+        minimum = int(any(task.node_id or not task.status.err for task in others))
     is_running = any(task.is_ready for task in wanted if task.slot == operation.slot)
-    if is_running and sum(task.is_ready for task in others) < least:
+    if is_running and sum(task.is_ready for task in others) < minimum:
         return f"too few other tasks of {service.name} run to stop this one (--min-running)"
     return ""
 
 
 def _describe_one_off(view: View, services: Sequence[Service]) -> str:
-    """A command of `swarmd run` may be a migration, and nothing would take it up again."""
+    """Name a running `swarmd run` command, if any: it may be a migration that nothing resumes."""
     for service in services:
         if is_one_off(view.spec(service).labels) and any(
             task.desired_state is TaskState.RUNNING and may_run(view, task)
@@ -423,13 +438,13 @@ def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change
     moved |= former.intersection(source.spec.labels if source else ())
     # An older leader would remove these labels only for a shared home.
     may_mark = operation.sharers or level_of(view.cluster) >= LOSSES_LEVEL
-    left = {old_copy_label(volume.name) for volume in operation.volumes if may_mark}
+    marks = {old_copy_label(volume.name) for volume in operation.volumes if may_mark}
     if operation.action is Action.IMPORT:
-        left = {old_copy_label(operation.volumes[0].name)}
+        marks = {old_copy_label(operation.volumes[0].name)}
         yield from record_new_home(
             view, view.nodes()[operation.node_id], home_label(operation.service, operation.slot)
         )
     for node in filter(None, (source, view.node(operation.node_id))):
-        labels = {key: text for key, text in node.spec.labels.items() if key not in moved | left}
-        labels |= dict.fromkeys(sorted(moved if node.id == operation.node_id else left), "yes")
+        labels = {key: text for key, text in node.spec.labels.items() if key not in moved | marks}
+        labels |= dict.fromkeys(sorted(moved if node.id == operation.node_id else marks), "yes")
         yield PutNode(record=relabelled(view, node, labels, now), reason=reason)

@@ -37,10 +37,10 @@ from swarmd.wire.packed import pack, unpack
 #: The engine reads every directory to measure a volume.  After this time, sizes are left out.
 MEASURE_S: Seconds = 15.0
 #: The longest wait for one node, and for all of them.
-_ANSWER_S: Seconds = MEASURE_S + 10
-_COLLECT_S: Seconds = 60.0
+_NODE_TIMEOUT_S: Seconds = MEASURE_S + 10
+_COLLECT_TIMEOUT_S: Seconds = 60.0
 #: The engine deletes each file before it answers.
-_REMOVE_S: Seconds = 600.0
+_REMOVE_TIMEOUT_S: Seconds = 600.0
 #: The node reads each file in question.
 _FOLDER_TIMEOUT_S: Seconds = 600.0
 #: `status` waits for the nodes' writers.
@@ -48,7 +48,7 @@ _WRITERS_TIMEOUT_S: Seconds = 3.0
 
 
 class VolumeReports:
-    """Answers a manager's question for volumes, and asks it of all nodes."""
+    """Serves managers' requests about this node's volumes, and sends them to other nodes."""
 
     def __init__(
         self,
@@ -63,7 +63,7 @@ class VolumeReports:
         self._measuring = asyncio.Lock()
 
     def answers(self) -> Mapping[str, Callable[[Peer, bytes], Awaitable[bytes]]]:
-        """By method."""
+        """Return the RPC handlers, by method name."""
         return {
             methods.VOLUMES: self.answer,
             methods.REMOVE_VOLUME: self._answer_removal,
@@ -74,23 +74,25 @@ class VolumeReports:
         }
 
     async def connect_archive(self, node: Node, run: str) -> Connection:
-        """The connection for the archive of a node's import or export.  Raises SwarmError."""
+        """Open the connection for the archive of a node's import or export.  Raises SwarmError."""
         return await archives.connect(self._peers, self._identity().advertise_address, node, run)
 
     async def name_volume(self, node: Node, order: NameOrder) -> str:
         """Have a node name a task's anonymous volume, and return the name.  Raises SwarmError."""
-        own = self._identity()
-        if node.id == own.node_id:
-            return await self._name_own(order)
+        identity = self._identity()
+        if node.id == identity.node_id:
+            return await self._name_local_volume(order)
         if node.feature_level < IMAGE_VOLUMES_LEVEL:
             raise UnavailableError(f"the swarmd of {node.hostname} is too old: upgrade it")
-        link = await self._peers.to_node(node, own.advertise_address)
-        return unpack(await link.call(methods.NAME_VOLUME, pack(order), timeout_s=_ANSWER_S), str)
+        link = await self._peers.to_node(node, identity.advertise_address)
+        return unpack(
+            await link.call(methods.NAME_VOLUME, pack(order), timeout_s=_NODE_TIMEOUT_S), str
+        )
 
     async def _answer_naming(self, _peer: Peer, payload: bytes) -> bytes:
-        return pack(await self._name_own(unpack(payload, NameOrder)))
+        return pack(await self._name_local_volume(unpack(payload, NameOrder)))
 
-    async def _name_own(self, order: NameOrder) -> str:
+    async def _name_local_volume(self, order: NameOrder) -> str:
         assert self._files is not None
         try:
             return await name_volume(self._engine, self._files, order)
@@ -100,37 +102,41 @@ class VolumeReports:
             ) from error
 
     async def inspect_folder(self, node: Node, name: str, query: FolderQuery) -> object:
-        """`LocalFolders.inspect` on a node.  Raises SwarmError."""
-        own = self._identity()
-        if node.id == own.node_id:
-            return await self._inspect_own_folder(name, query)
+        """Run `LocalFolders.inspect` on a node.  Raises SwarmError."""
+        identity = self._identity()
+        if node.id == identity.node_id:
+            return await self._inspect_local_folder(name, query)
         if node.feature_level < FOLDERS_LEVEL:
             raise UnavailableError(f"the swarmd of {node.hostname} is too old: upgrade it")
-        link, asked = await self._peers.to_node(node, own.advertise_address), pack((name, query))
-        answer = await link.call(methods.INSPECT_FOLDER, asked, timeout_s=_FOLDER_TIMEOUT_S)
+        link, payload = (
+            await self._peers.to_node(node, identity.advertise_address),
+            pack((name, query)),
+        )
+        answer = await link.call(methods.INSPECT_FOLDER, payload, timeout_s=_FOLDER_TIMEOUT_S)
         return unpack(answer, dict[str, Entry]) if query.paths else unpack(answer, FolderState)
 
     async def _answer_folder(self, _peer: Peer, payload: bytes) -> bytes:
-        return pack(await self._inspect_own_folder(*unpack(payload, tuple[str, FolderQuery])))
+        return pack(await self._inspect_local_folder(*unpack(payload, tuple[str, FolderQuery])))
 
-    async def _inspect_own_folder(self, name: str, query: FolderQuery) -> object:
+    async def _inspect_local_folder(self, name: str, query: FolderQuery) -> object:
         assert self._files is not None
         return await LocalFolders(self._engine, self._files).inspect(name, query)
 
     async def release(self, node: Node, name: str) -> None:
         """Remove the containers of ended tasks that have a node's volume.  An older node keeps them."""
-        own = self._identity()
-        if node.id == own.node_id:
-            await self._release_own(name)
+        identity = self._identity()
+        if node.id == identity.node_id:
+            await self._release_local_volume(name)
         elif node.feature_level >= RELEASE_VOLUME_LEVEL:
-            link = await self._peers.to_node(node, own.advertise_address)
-            await link.call(methods.RELEASE_VOLUME, pack(name), timeout_s=_REMOVE_S)
+            link = await self._peers.to_node(node, identity.advertise_address)
+            await link.call(methods.RELEASE_VOLUME, pack(name), timeout_s=_REMOVE_TIMEOUT_S)
 
     async def _answer_release(self, _peer: Peer, payload: bytes) -> bytes:
-        await self._release_own(unpack(payload, str))
+        await self._release_local_volume(unpack(payload, str))
         return b""
 
-    async def _release_own(self, name: str) -> None:
+    async def _release_local_volume(self, name: str) -> None:
+        """Remove the stopped task containers that mount the volume."""
         for volume in await self._engine.list_volumes():
             for user in volume.stopped if volume.name == name else ():
                 container = await self._engine.inspect_container(user)
@@ -143,10 +149,10 @@ class VolumeReports:
                     await self._engine.remove_container(container.id)
 
     async def _answer_removal(self, _peer: Peer, payload: bytes) -> bytes:
-        return pack(await self._remove_own(unpack(payload, str)))
+        return pack(await self._remove_local_volume(unpack(payload, str)))
 
-    async def _remove_own(self, name: str) -> bool:
-        """Whether it is gone; it is not while a container has it."""
+    async def _remove_local_volume(self, name: str) -> bool:
+        """Remove a volume, and return False if a container still uses it."""
         try:
             await self._engine.remove_volume(name)
         except EngineError as error:
@@ -157,14 +163,14 @@ class VolumeReports:
 
     async def remove(self, node: Node, name: str) -> None:
         """Remove a node's volume, if it exists.  Raises ConflictError while a container has it."""
-        own = self._identity()
-        if node.id == own.node_id:
-            is_gone = await self._remove_own(name)
+        identity = self._identity()
+        if node.id == identity.node_id:
+            is_gone = await self._remove_local_volume(name)
         elif node.feature_level < VOLUME_LISTS_LEVEL:
             raise UnavailableError("its swarmd is too old: upgrade it")
         else:
-            link = await self._peers.to_node(node, own.advertise_address)
-            answer = await link.call(methods.REMOVE_VOLUME, pack(name), timeout_s=_REMOVE_S)
+            link = await self._peers.to_node(node, identity.advertise_address)
+            answer = await link.call(methods.REMOVE_VOLUME, pack(name), timeout_s=_REMOVE_TIMEOUT_S)
             is_gone = unpack(answer, bool)
         if not is_gone:
             raise ConflictError(
@@ -173,10 +179,10 @@ class VolumeReports:
             ).with_code(ErrorCode.VOLUME_IN_USE)
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
-        """Whether to measure → this node's volumes."""
-        return pack(await self._own(with_sizes=unpack(payload, bool)))
+        """Answer a request for this node's volumes.  The payload says whether to measure them."""
+        return pack(await self._list_local_volumes(with_sizes=unpack(payload, bool)))
 
-    async def _own(self, *, with_sizes: bool) -> Sequence[Volume]:
+    async def _list_local_volumes(self, *, with_sizes: bool) -> Sequence[Volume]:
         volumes = [
             volume
             for volume in await self._engine.list_volumes()
@@ -184,7 +190,7 @@ class VolumeReports:
         ]
         sizes: dict[str, int] = {}
         if with_sizes and volumes:
-            with contextlib.suppress(SwarmError, OSError):  # the list shows that they lack
+            with contextlib.suppress(SwarmError, OSError):  # the list shows missing sizes
                 async with asyncio.timeout(MEASURE_S), self._measuring:
                     sizes = dict(await self._engine.volume_sizes())
                     for volume in volumes:  # the engine measures only the link
@@ -192,40 +198,40 @@ class VolumeReports:
                             sizes.pop(volume.name, None)
                             sizes[volume.name] = await self._files.size(volume.path)
         return [
-            msgspec.structs.replace(one, labels={}, size_bytes=sizes.get(one.name))
-            for one in volumes
+            msgspec.structs.replace(volume, labels={}, size_bytes=sizes.get(volume.name))
+            for volume in volumes
         ]
 
     async def collect(
         self, view: View, *, with_sizes: bool
     ) -> tuple[Mapping[NodeID, Sequence[Volume]], Mapping[NodeID, str]]:
-        """The volumes of the nodes that answered, and the errors of those that refused."""
-        found: dict[NodeID, Sequence[Volume]] = {}
+        """Query all ready nodes, and return their volumes and the errors of those that refused."""
+        by_node: dict[NodeID, Sequence[Volume]] = {}
         errors: dict[NodeID, str] = {}
 
-        async def ask(node: Node) -> None:
+        async def query_node(node: Node) -> None:
             try:
-                found[node.id] = await self._of(node, with_sizes=with_sizes)
+                by_node[node.id] = await self._list_node_volumes(node, with_sizes=with_sizes)
             except SwarmError as error:
                 errors[node.id] = str(error)
 
-        await for_ready_nodes(view, ask, each_s=_ANSWER_S, all_s=_COLLECT_S)
-        return found, errors
+        await for_ready_nodes(view, query_node, each_s=_NODE_TIMEOUT_S, all_s=_COLLECT_TIMEOUT_S)
+        return by_node, errors
 
-    async def _of(self, node: Node, *, with_sizes: bool) -> Sequence[Volume]:
-        own = self._identity()
-        if node.id == own.node_id:
-            return await self._own(with_sizes=with_sizes)
+    async def _list_node_volumes(self, node: Node, *, with_sizes: bool) -> Sequence[Volume]:
+        identity = self._identity()
+        if node.id == identity.node_id:
+            return await self._list_local_volumes(with_sizes=with_sizes)
         if node.feature_level < VOLUME_LISTS_LEVEL:
             raise UnavailableError("its swarmd is too old: upgrade it")
-        link = await self._peers.to_node(node, own.advertise_address)
+        link = await self._peers.to_node(node, identity.advertise_address)
         answer = await link.call(methods.VOLUMES, pack(with_sizes), timeout_s=None)
         return unpack(answer, list[Volume])
 
     async def _answer_writers(self, _peer: Peer, payload: bytes) -> bytes:
-        return pack(await self._list_own_writers(with_stopped=unpack(payload, bool)))
+        return pack(await self._list_local_writers(with_stopped=unpack(payload, bool)))
 
-    async def _list_own_writers(self, *, with_stopped: bool) -> Sequence[Writer]:
+    async def _list_local_writers(self, *, with_stopped: bool) -> Sequence[Writer]:
         return await self._engine.list_writers(
             self._identity().cluster_id, with_stopped=with_stopped
         )
@@ -233,20 +239,20 @@ class VolumeReports:
     async def collect_writers(
         self, view: View, node_ids: Collection[NodeID], *, with_stopped: bool = False
     ) -> Mapping[NodeID, Sequence[Writer]]:
-        """`Engine.list_writers` of those of the nodes that answer.  Older ones are not asked."""
-        found: dict[NodeID, Sequence[Writer]] = {}
-        own = self._identity()
+        """Collect `Engine.list_writers` from the nodes that answer.  Older ones are skipped."""
+        by_node: dict[NodeID, Sequence[Writer]] = {}
+        identity = self._identity()
 
-        async def ask(node: Node) -> None:
+        async def query_node(node: Node) -> None:
             if node.id not in node_ids:
                 return
-            if node.id == own.node_id:
-                found[node.id] = await self._list_own_writers(with_stopped=with_stopped)
+            if node.id == identity.node_id:
+                by_node[node.id] = await self._list_local_writers(with_stopped=with_stopped)
             elif node.feature_level >= WRITERS_LEVEL:
-                link = await self._peers.to_node(node, own.advertise_address)
+                link = await self._peers.to_node(node, identity.advertise_address)
                 answer = await link.call(methods.WRITERS, pack(with_stopped), timeout_s=None)
-                found[node.id] = unpack(answer, list[Writer])
+                by_node[node.id] = unpack(answer, list[Writer])
 
-        each_s = _ANSWER_S if with_stopped else _WRITERS_TIMEOUT_S
-        await for_ready_nodes(view, ask, each_s=each_s, all_s=2 * each_s)
-        return found
+        timeout_s = _NODE_TIMEOUT_S if with_stopped else _WRITERS_TIMEOUT_S
+        await for_ready_nodes(view, query_node, each_s=timeout_s, all_s=2 * timeout_s)
+        return by_node

@@ -23,8 +23,8 @@ from swarmd.store.find import find_newest
 from swarmd.store.view import View
 
 _PASSWORD = "RESTIC_PASSWORD"  # noqa: S105  a name
-#: A worker can try passwords against the one that it gets.
-_SHORTEST = 20
+#: A worker could brute-force a short password from the derived one that it gets.
+_MIN_PASSWORD_CHARS = 20
 #: Any other variable could make restic run a program.
 _VARIABLES = (
     _PASSWORD,
@@ -32,13 +32,13 @@ _VARIABLES = (
 )
 _ASSIGNMENT = re.compile(r"(?:export\s+)?([A-Z][A-Z0-9]*_[A-Z0-9_]+)\s*=\s*(.*)")
 _QUOTED = re.compile(r"""(["'])(.*)\1""")
-_MODE = "mode="
+_MODE_TAG = "mode="
 #: The tag of a dump that has a second snapshot.
 WITH_FILES_TAG = "with-files"
 #: The tag of a live backup that has read a snapshot of its volumes.
 SNAPSHOT_TAG = "snapshot"
 #: Tags of a dump's second snapshot: the id of its dump, and each of its volumes.
-_DUMP, _VOLUME = "dump=", "volume="
+_DUMP_TAG, _VOLUME_TAG = "dump=", "volume="
 #: The `host` of the snapshots of the swarm's state.
 _STATE_HOST = "swarm"
 SNAPSHOT_ID = re.compile("[0-9a-f]{64}")
@@ -49,31 +49,31 @@ NO_REPOSITORY = (
 
 
 class SavedArtifacts(NamedTuple):
-    """What has become of the built images and the folders that the swarm's state names."""
+    """The result of saving the built images and the folders that the swarm's state names."""
 
-    #: for the state's snapshot
+    #: tags for the state's snapshot
     tags: tuple[str, ...] = ()
-    #: one that a service uses is not saved
+    #: set if an artifact that a service uses was not saved
     error: str = ""
     warnings: tuple[str, ...] = ()
 
 
 class ArtifactBackups(Protocol):
-    """Keeps those in the state's repository; see `swarmd.artifacts`.  Raises SwarmError, OSError."""
+    """Backs up `swarmd.artifacts` in the state's repository.  Raises SwarmError or OSError."""
 
     async def save(
         self, repository: Repository, make_progress: Callable[[], Progress]
     ) -> SavedArtifacts:
-        """Save those that it lacks.  One that fails does not keep the others from being saved."""
+        """Save the artifacts that the repository lacks.  One failure does not stop the others."""
         ...
 
     async def prune(self, repository: Repository, snapshots: Sequence[Snapshot]) -> None:
-        """Delete those that no state among its snapshots needs."""
+        """Delete the artifacts that no state among these snapshots needs."""
         ...
 
 
 def read_credentials(data: bytes, what: str) -> dict[str, str]:
-    """The variables in lines of `NAME=value`, or a password alone.  Raises InvalidArgumentError.
+    """Parse lines of `NAME=value`, or a bare password.  Raises InvalidArgumentError.
 
     Values are literal but for quotes around them.  No error quotes the text.
     """
@@ -84,27 +84,27 @@ def read_credentials(data: bytes, what: str) -> dict[str, str]:
     if "\0" in text:
         raise InvalidArgumentError(f"{what} is not text: write {_PASSWORD}=… into it")
     lines = [line.strip() for line in text.strip().split("\n")]
-    is_alone = len(lines) == 1 and not _ASSIGNMENT.fullmatch(lines[0])
-    found = {_PASSWORD: lines[0]} if is_alone else dict(_assignments(lines, what))
-    if len(found.get(_PASSWORD, "")) < _SHORTEST:
+    is_bare = len(lines) == 1 and not _ASSIGNMENT.fullmatch(lines[0])
+    variables = {_PASSWORD: lines[0]} if is_bare else dict(_parse_assignments(lines, what))
+    if len(variables.get(_PASSWORD, "")) < _MIN_PASSWORD_CHARS:
         raise InvalidArgumentError(
-            f"{what} needs a {_PASSWORD} of at least {_SHORTEST} characters: make one with "
+            f"{what} needs a {_PASSWORD} of at least {_MIN_PASSWORD_CHARS} characters: make one with "
             "`openssl rand -hex 32`, and keep a copy outside the swarm"
         )
-    return found
+    return variables
 
 
-def _assignments(lines: Sequence[str], what: str) -> Iterator[tuple[str, str]]:
+def _parse_assignments(lines: Sequence[str], source: str) -> Iterator[tuple[str, str]]:
     for number, line in enumerate(lines, 1):
         if not line or line.startswith("#"):
             continue
-        found = _ASSIGNMENT.fullmatch(line)
-        if found is None or found[1] not in _VARIABLES:
+        match = _ASSIGNMENT.fullmatch(line)
+        if match is None or match[1] not in _VARIABLES:
             raise InvalidArgumentError(
-                f"line {number} of {what}: write NAME=value, with one of {', '.join(_VARIABLES)}"
+                f"line {number} of {source}: write NAME=value, with one of {', '.join(_VARIABLES)}"
             )
-        quoted = _QUOTED.fullmatch(found[2])
-        yield found[1], quoted[2] if quoted else found[2]
+        quoted = _QUOTED.fullmatch(match[2])
+        yield match[1], quoted[2] if quoted else match[2]
 
 
 def state_repository(location: str, credentials: Mapping[str, str]) -> Repository:
@@ -162,32 +162,34 @@ def tags_of(mode: Mode, stack: str, disk_bytes: int) -> list[str]:
     """The tags of a new snapshot.  restic's own size counts the holes of sparse files."""
     is_plain = re.fullmatch(r"[\w.-]+", stack, re.ASCII)
     disk = [f"disk={disk_bytes}"] if disk_bytes else []
-    return [f"{_MODE}{mode}", *disk, *([f"stack={stack}"] if is_plain else [])]
+    return [f"{_MODE_TAG}{mode}", *disk, *([f"stack={stack}"] if is_plain else [])]
 
 
 def backups_among(snapshots: Sequence[Snapshot], service: str) -> Iterator[Backup]:
     """The complete backups that swarmd has made among a repository's snapshots."""
     files = index_files_by_dump(snapshots)
-    for one in snapshots:
-        if WITH_FILES_TAG in one.tags and one.id not in files:
+    for snapshot in snapshots:
+        if WITH_FILES_TAG in snapshot.tags and snapshot.id not in files:
             continue
-        number = re.search(r"\.([0-9]{1,9})$", one.host)
+        number = re.search(r"\.([0-9]{1,9})$", snapshot.host)
         slot = int(number[1]) if number else 0
-        mode = next((mode for mode in Mode if f"{_MODE}{mode}" in one.tags), None)
-        if mode and one.host == host_of(service, slot) and SNAPSHOT_ID.fullmatch(one.id):
-            size = _read_size(one) + (_read_size(files[one.id]) if one.id in files else 0)
+        mode = next((mode for mode in Mode if f"{_MODE_TAG}{mode}" in snapshot.tags), None)
+        if mode and snapshot.host == host_of(service, slot) and SNAPSHOT_ID.fullmatch(snapshot.id):
+            size = _read_size(snapshot) + (
+                _read_size(files[snapshot.id]) if snapshot.id in files else 0
+            )
             yield Backup(
-                id=one.id,
+                id=snapshot.id,
                 mode=mode,
                 slot=slot,
-                at=one.at,
+                at=snapshot.at,
                 size_bytes=size,
-                is_snapshot=SNAPSHOT_TAG in one.tags,
+                is_snapshot=SNAPSHOT_TAG in snapshot.tags,
             )
 
 
 def list_backups_until(snapshots: Sequence[Snapshot], service: str, last_id: str) -> list[Backup]:
-    """The backups of a service's first slot up to that one.  Later ones may be of other data."""
+    """The backups of a service's first slot up to `last_id`.  Later ones may be of other data."""
     backups = [backup for backup in backups_among(snapshots, service) if backup.slot == 1]
     ids = [backup.id for backup in backups]
     return backups[: ids.index(last_id) + 1] if last_id in ids else []
@@ -203,23 +205,25 @@ def _read_tags(snapshot: Snapshot, prefix: str) -> list[str]:
 
 
 def make_files_host(host: str) -> str:
-    """The host of the files beside a dump.  It is another one, so that retention counts only dumps."""
+    """The restic host of the files beside a dump.  It differs, so retention counts only dumps."""
     return f"{host}-files"
 
 
 def make_files_tags(dump_id: str, volumes: Sequence[str], disk_bytes: int) -> list[str]:
     """The tags of the files beside a dump."""
-    return [_DUMP + dump_id, f"disk={disk_bytes}", *(_VOLUME + name for name in volumes)]
+    return [_DUMP_TAG + dump_id, f"disk={disk_bytes}", *(_VOLUME_TAG + name for name in volumes)]
 
 
 def list_saved_volumes(files: Snapshot | None) -> list[str]:
     """The volumes that were saved beside a dump."""
-    return _read_tags(files, _VOLUME) if files else []
+    return _read_tags(files, _VOLUME_TAG) if files else []
 
 
 def index_files_by_dump(snapshots: Sequence[Snapshot]) -> dict[str, Snapshot]:
     """The snapshots of files that belong to a dump, by the id of that dump."""
-    return {dump_id: snapshot for snapshot in snapshots for dump_id in _read_tags(snapshot, _DUMP)}
+    return {
+        dump_id: snapshot for snapshot in snapshots for dump_id in _read_tags(snapshot, _DUMP_TAG)
+    }
 
 
 def find_files(snapshots: Sequence[Snapshot], backup: Backup) -> Snapshot | None:

@@ -78,7 +78,7 @@ class Request(
 def queued(
     view: View, action: Action, service: str, slot: int, run: str, now: Timestamp
 ) -> Operation:
-    """A new operation.  A backup inherits what is known of the slot's last good one."""
+    """Create a queued operation.  A backup inherits the record of the slot's last good one."""
     operation = Operation(
         action=action, service=service, slot=slot, run=run, queued_at=now, since=now
     )
@@ -95,7 +95,7 @@ def queued(
 
 
 def requested(view: View, request: Request, run: str, now: Timestamp) -> Operation:
-    """The operation to queue.  Raises SwarmError, with the remedy, if it could not work."""
+    """Validate a request and return its operation.  Raises SwarmError with the remedy."""
     if request.action in (Action.IMPORT, Action.EXPORT):
         return _request_archive(view, request, run, now)
     if request.volume or request.undeployed:
@@ -115,19 +115,19 @@ def requested(view: View, request: Request, run: str, now: Timestamp) -> Operati
             raise InvalidArgumentError("only a restore takes the mirror's copy, and then no backup")
         operation = msgspec.structs.replace(operation, uses_snapshots=True)
     elif request.backup or request.action is Action.RESTORE:
-        operation = msgspec.structs.replace(operation, backup=_backup(request, slot))
+        operation = msgspec.structs.replace(operation, backup=_parse_backup(request, slot))
     if request.node and request.action not in (Action.MOVE, Action.RESTORE):
         raise InvalidArgumentError(f"the {operation.title} runs on the slot's home: name no node")
-    _check_first(view, operation)
+    _check_no_conflict(view, operation)
     try:
         planned(view, operation)
     except WaitError:
-        if not request.if_lost:  # that one waits for a node to join, or briefly for a silent host
+        if not request.if_lost:  # such a restore waits for a new node, or briefly for a silent host
             raise
     return operation
 
 
-def _check_first(view: View, operation: Operation) -> None:
+def _check_no_conflict(view: View, operation: Operation) -> None:
     earlier = view.open_operations().get(operation.id)
     if earlier and (earlier.is_under_way or earlier.is_requested):
         raise ConflictError(
@@ -137,7 +137,7 @@ def _check_first(view: View, operation: Operation) -> None:
 
 
 def _request_archive(view: View, request: Request, run: str, now: Timestamp) -> Operation:
-    """An import or export has its node and volume from the start, for the check of the caller."""
+    """Create an import or export, with its node and volume, which the access check needs."""
     is_export = request.action is Action.EXPORT
     if request.backup or request.mode is Mode.DUMP:
         raise InvalidArgumentError(f"an {request.action} takes no backup and no dump: leave it out")
@@ -157,7 +157,7 @@ def _request_archive(view: View, request: Request, run: str, now: Timestamp) -> 
         total_bytes=request.size_bytes,
         is_unmounted=bool(unmounted),
     )
-    _check_first(view, operation)
+    _check_no_conflict(view, operation)
     node = archive_requests.select_node(view, operation, request.constraints)
     volume = (
         SlotVolume(name=unmounted)
@@ -186,11 +186,12 @@ def _plan_archive(view: View, operation: Operation) -> Operation:
 
 
 def _is_pooled(view: View, operation: Operation, service: Service) -> bool:
+    """Whether the operation's new volumes belong in the pool."""
     replaces_data = operation.action in (Action.MOVE, Action.RESTORE, Action.IMPORT)
     return replaces_data and mirror_interval(view.spec(service).labels) is not None
 
 
-def _backup(request: Request, slot: int) -> Backup:
+def _parse_backup(request: Request, slot: int) -> Backup:
     if request.action not in (Action.RESTORE, Action.TRIAL):
         raise InvalidArgumentError(f"a {request.action} takes no backup: leave it out")
     if request.mode is None or not SNAPSHOT_ID.fullmatch(request.backup):
@@ -207,7 +208,7 @@ class HomeServingError(WaitError):
 
 
 def planned(view: View, operation: Operation) -> Operation:
-    """An operation on a slot with its nodes and volumes, as it would begin now.
+    """Return the operation with the nodes and volumes that it would use if it began now.
 
     Raises WaitError, or PreconditionError if waiting would not help.
     """
@@ -218,8 +219,8 @@ def planned(view: View, operation: Operation) -> Operation:
         operation = _plan_mirror_restore(view, operation)
     elif operation.action is not Action.MOVE and not location_of(view):
         raise PreconditionError(NO_REPOSITORY)
-    home = _home(view, operation, service)
-    node = _node(view, operation, service, home)
+    home = _find_home(view, operation, service)
+    node = _choose_node(view, operation, service, home)
     mode = backup_mode(view, service) if operation.action is Action.BACKUP else None
     operation = msgspec.structs.replace(
         operation,
@@ -236,10 +237,10 @@ def planned(view: View, operation: Operation) -> Operation:
         container_id = running[0].status.container.container_id
         operation = msgspec.structs.replace(operation, container_id=container_id)
     volumes = volumes_for(view, operation, service)
-    if operation.reads_dump and volumes and (why := scratch.obstacle(node)):
-        raise WaitError(why)
-    if operation.reads_dump and (why := describe_outdated_node(view, operation, node)):
-        raise PreconditionError(why)
+    if operation.reads_dump and volumes and (reason := scratch.obstacle(node)):
+        raise WaitError(reason)
+    if operation.reads_dump and (reason := describe_outdated_node(view, operation, node)):
+        raise PreconditionError(reason)
     return _use_snapshots(view, msgspec.structs.replace(operation, volumes=volumes), service)
 
 
@@ -257,7 +258,7 @@ def _plan_mirror_restore(view: View, operation: Operation) -> Operation:
 
 
 def _use_snapshots(view: View, operation: Operation, service: Service) -> Operation:
-    """Where the mirror has shown that the home can take a snapshot of these volumes."""
+    """Enable snapshots if the mirror has shown that the home can take one of these volumes."""
     mirror = view.mirrors().get(home_label(operation.service, operation.slot))
     copied = mirror.copy.volumes if mirror and mirror.copy else ()
     missing = [volume.name for volume in operation.volumes if volume.name not in copied]
@@ -295,9 +296,9 @@ def describe_outdated_node(view: View, operation: Operation, node: Node) -> str:
 
 
 def sharer_names(view: View, service: Service, slot: int) -> tuple[str, ...]:
-    """What `Operation.sharers` holds."""
+    """The names of all services that share the slot's home; empty if it is not shared."""
     is_shared = view.spec(service).labels.get(SHARED_HOME)
-    return tuple(one.name for one in sharers(view, service, slot)) if is_shared else ()
+    return tuple(member.name for member in sharers(view, service, slot)) if is_shared else ()
 
 
 def backup_mode(view: View, service: Service) -> Mode:
@@ -306,7 +307,8 @@ def backup_mode(view: View, service: Service) -> Mode:
     return Mode.DUMP if value(labels, BACKUP_COMMAND) else Mode(value(labels, BACKUP_MODE))
 
 
-def _home(view: View, operation: Operation, service: Service) -> Node | None:
+def _find_home(view: View, operation: Operation, service: Service) -> Node | None:
+    """Return the slot's home, or raise if it is unusable.  Only a restore may have none."""
     homes, subject = homes_of(view, service.name, operation.slot), operation.subject
     if len(homes) > 1:
         names = " and ".join(map(name_of, homes))
@@ -320,14 +322,15 @@ def _home(view: View, operation: Operation, service: Service) -> Node | None:
         raise PreconditionError(describe_loss(view, loss, None))
     if not homes:
         raise PreconditionError(f"{subject} has never run, so it has no data")
-    if why := doubt(view, service, operation.slot):
-        raise WaitError(why)
-    if why := absence(homes[0]):
-        raise WaitError(f"{name_of(homes[0])}, which has the data of {subject}, {why}")
+    if reason := doubt(view, service, operation.slot):
+        raise WaitError(reason)
+    if reason := absence(homes[0]):
+        raise WaitError(f"{name_of(homes[0])}, which has the data of {subject}, {reason}")
     return homes[0]
 
 
 def _check_lost(view: View, restore: Operation, service: Service, home: Node) -> None:
+    """Raise if the home that the restore takes for lost is back, or still serves traffic."""
     name, subject = name_of(home), restore.subject
     if not absence(home):
         raise PreconditionError(f"{name} is back with the data of {subject}")
@@ -338,25 +341,25 @@ def _check_lost(view: View, restore: Operation, service: Service, home: Node) ->
         )
 
 
-def _node(view: View, operation: Operation, service: Service, home: Node | None) -> Node:
-    """The node that does the work."""
+def _choose_node(view: View, operation: Operation, service: Service, home: Node | None) -> Node:
+    """Choose the node that does the work."""
     subject, is_move = operation.subject, operation.action is Action.MOVE
     node = view.node(operation.node_id)
     if operation.node_id and node is None:
         raise PreconditionError("its node was removed from the swarm")
     if node is None and home and not is_move and home.status.state is not NodeState.DOWN:
-        if why := absence(home):
-            raise WaitError(f"{name_of(home)}, which has the data of {subject}, {why}")
+        if reason := absence(home):
+            raise WaitError(f"{name_of(home)}, which has the data of {subject}, {reason}")
         return home
     node = node or best_node(view, service, operation.slot, home)
     if node is None:
         raise WaitError(f"no other node can run {subject}: name one to see why")
     if node is home and is_move and not node.pool:
         raise PreconditionError(f"{subject} is on {name_of(node)} already")
-    if why := absence(node) or (
+    if reason := absence(node) or (
         "" if node is home else refusal(view, service, operation.slot, node)
     ):
-        raise PreconditionError(f"{subject} cannot run on {name_of(node)}, which {why}")
+        raise PreconditionError(f"{subject} cannot run on {name_of(node)}, which {reason}")
     return node
 
 
@@ -374,32 +377,34 @@ def volumes_for(view: View, operation: Operation, service: Service) -> tuple[Slo
     is_only_read = action is Action.TRIAL and is_dump and not value(labels, RESTORE_COMMAND)
     if action is Action.PRUNE or is_only_read:
         return ()
-    if is_dump and (why := describe_unloadable_dump(view.spec(service))):
-        raise PreconditionError(why)
+    if is_dump and (reason := describe_unloadable_dump(view.spec(service))):
+        raise PreconditionError(reason)
     nodes = filter(None, (view.node(operation.node_id), view.node(operation.source)))
     uses_backup = action is not Action.MOVE or operation.is_in_place
-    here, *there = (
+    volumes, *at_source = (
         slot_volumes(view, service, slot, node, writable_only=uses_backup, skip_binds=uses_backup)
         for node in nodes
     )
     if operation.mode is Mode.DUMP:
-        return here
-    if action is Action.MOVE and there != [here]:
+        return volumes
+    if action is Action.MOVE and at_source != [volumes]:
         raise PreconditionError(
             f"the volumes of {operation.subject} have other names on another node: remove .Node "
             "from their sources"
         )
-    if not here and (action is not Action.MOVE or any(left_behind(view, service))):
+    if not volumes and (action is not Action.MOVE or any(left_behind(view, service))):
         raise PreconditionError(
             f"{operation.subject} has no named local volume: swarmd leaves other mounts alone"
         )
-    return here
+    return volumes
 
 
 def left_behind(view: View, service: Service) -> Iterator[str]:
-    """The directories of the host that the service and its sharers write to."""
-    containers = (view.spec(one).task_template.container_spec for one in sharers(view, service, 1))
-    for mount in (mount for one in containers if one for mount in one.mounts):
+    """Yield the host directories that the service and its sharers write to, which never move."""
+    containers = (
+        view.spec(member).task_template.container_spec for member in sharers(view, service, 1)
+    )
+    for mount in (mount for container in containers if container for mount in container.mounts):
         if mount.type == "bind" and not mount.read_only and not mount.source.endswith(".sock"):
             yield mount.source
     for sharer in sharers(view, service, 1):

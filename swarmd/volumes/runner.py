@@ -35,10 +35,10 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
-#: Between two reports of progress, each of which is a commit.
-_PROGRESS_S: Seconds = 2.0
-_RETRY_S: Seconds = 0.5
-_TIDY_AGAIN_S: Seconds = 5.0
+#: The interval between two reports of progress, each of which is a commit.
+_PROGRESS_INTERVAL_S: Seconds = 2.0
+_RETRY_INTERVAL_S: Seconds = 0.5
+_LOCAL_RETRY_INTERVAL_S: Seconds = 5.0
 _RESTARTED = "swarmd restarted in the middle of it: try again"
 
 #: Calls a method of the leader.  Raises SwarmError.
@@ -46,7 +46,7 @@ AskLeader = Callable[[str, bytes], Awaitable[bytes]]
 
 
 class Runner:
-    """This node's part in operations.  `export` returns the swarm's state, on a manager."""
+    """Runs this node's part in operations.  `export` returns the swarm's state, on a manager."""
 
     def __init__(  # noqa: PLR0913 - released callers pass the first five one by one
         self,
@@ -63,8 +63,8 @@ class Runner:
         self._ports, self._node_id = ports, node_id
         self._ask_leader, self._export = ask_leader, export
         #: None before the first session
-        self._told: Sequence[Operation] | None = None
-        self.transfers = Transfers(ports, peers, lambda: self._told or ())
+        self._operations: Sequence[Operation] | None = None
+        self.transfers = Transfers(ports, peers, lambda: self._operations or ())
         self.mirrors = MirrorKeeper(ports, node_id, peers, ask_leader, pre_pull)
         #: by a connection's purpose: the permission that its peer needs, and what serves it
         self.streams = {
@@ -72,41 +72,41 @@ class Runner:
             methods.SNAPSHOT: (methods.COPY_VOLUME, self.mirrors.serve),
             methods.ARCHIVE: (methods.COPY_ARCHIVE, self.transfers.archives.serve),
         }
-        self._bell, self._untidy = Bell(), Bell()
+        self._bell, self._cleanup_bell = Bell(), Bell()
         #: the operations whose first phase this process has completed
         self._prepared: set[str] = set()
 
     def on_session(self, operations: Sequence[Operation]) -> None:
-        """Take the operations of the leader's newest message."""
-        if operations != self._told:
-            self._told = operations
+        """Store the operations from the leader's latest message."""
+        if operations != self._operations:
+            self._operations = operations
             self._bell.ring()
 
     async def run(self) -> None:
-        """Run until cancelled."""
-        working: dict[tuple[str, Phase], asyncio.Task[None]] = {}
+        """Keep one task running for each phase that awaits this node, until cancelled."""
+        tasks: dict[tuple[str, Phase], asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._tidy())
+            group.create_task(self._clean_up())
             while True:
-                own = [one for one in self._told or () if one.node_id == self._node_id]
-                wanted = {(one.run, one.phase): one for one in own if one.awaits_node}
-                if ended := [working.pop(key) for key in list(working) if key not in wanted]:
+                assigned = [op for op in self._operations or () if op.node_id == self._node_id]
+                wanted = {(op.run, op.phase): op for op in assigned if op.awaits_node}
+                if ended := [tasks.pop(key) for key in list(tasks) if key not in wanted]:
                     for task in ended:
                         task.cancel()
                     await asyncio.wait(ended)  # its programs may still write
                     continue
-                for key in (key for key in wanted if key not in working):
-                    working[key] = group.create_task(self._work(wanted[key]))
-                self._prepared &= {one.run for one in own}
-                self._untidy.ring()
+                for key in (key for key in wanted if key not in tasks):
+                    tasks[key] = group.create_task(self._run_and_report(wanted[key]))
+                self._prepared &= {op.run for op in assigned}
+                self._cleanup_bell.ring()
                 await self._bell.wait()
 
-    async def _tidy(self) -> None:
+    async def _clean_up(self) -> None:
         """Remove the new volumes of operations that have ended, also of an earlier process."""
         local, is_done = LocalVolumes(self._ports), True
         while True:
-            await self._untidy.wait(None if is_done else _TIDY_AGAIN_S)
-            if self._told is not None:
+            await self._cleanup_bell.wait(None if is_done else _LOCAL_RETRY_INTERVAL_S)
+            if self._operations is not None:
                 try:
                     is_done = not await local.tidy(self._is_open)
                 except EngineError as error:
@@ -114,19 +114,19 @@ class Runner:
                     log.debug("could not remove unused volumes", extra={"reason": str(error)})
 
     def _is_open(self, run: str) -> bool:
-        return any(one.run == run for one in self._told or ())
+        return any(op.run == run for op in self._operations or ())
 
-    async def _work(self, operation: Operation) -> None:
+    async def _run_and_report(self, operation: Operation) -> None:
         step = Step(operation, self._ports, self.transfers, self._export, self._artifacts)
-        about = {"operation": operation.title, "phase": operation.phase.value}
-        log.info("working on a slot's data", extra=about)
+        extra = {"operation": operation.title, "phase": operation.phase.value}
+        log.info("working on a slot's data", extra=extra)
         async with asyncio.TaskGroup() as group:
             reporting = group.create_task(self._report_progress(step))
-            error = await self._outcome(operation, step)
+            error = await self._run_phase(operation, step)
             reporting.cancel()
         if error:
             log.warning(
-                "could not finish the work on a slot's data", extra=about | {"reason": error}
+                "could not finish the work on a slot's data", extra=extra | {"reason": error}
             )
         else:
             self._prepared.add(operation.run)
@@ -135,10 +135,10 @@ class Runner:
             with contextlib.suppress(SwarmError):
                 await self._ask_leader(methods.REPORT_OPERATION, pack(step.report))
                 return
-            await asyncio.sleep(_RETRY_S)
+            await asyncio.sleep(_RETRY_INTERVAL_S)
 
-    async def _outcome(self, operation: Operation, step: Step) -> str:
-        """Do the work; returns why it failed."""
+    async def _run_phase(self, operation: Operation, step: Step) -> str:
+        """Run the phase, retrying if it must finish.  Returns its error, or ""."""
         is_final_copy = operation.action is Action.MOVE and operation.phase is Phase.OFFLINE
         if (
             is_final_copy or operation.phase is Phase.LOADING
@@ -149,16 +149,17 @@ class Runner:
             try:
                 await convert_bugs(self._attempt(operation, step), SwarmError, SwarmError, OSError)
             except (SwarmError, OSError) as error:
-                why = str(error) or type(error).__name__
+                reason = str(error) or type(error).__name__
             else:
                 return ""
             if not operation.must_finish:
-                return why
-            step.update(error=why)  # the leader shows it, and keeps holding the slot
-            await asyncio.sleep(_TIDY_AGAIN_S)
+                return reason
+            step.update(error=reason)  # the leader shows it, and keeps holding the slot
+            await asyncio.sleep(_LOCAL_RETRY_INTERVAL_S)
 
     async def _attempt(self, operation: Operation, step: Step) -> None:
-        order = await self._order(step)
+        """Fetch the phase's order and images, and do its work once."""
+        order = await self._fetch_order(step)
         if problem := await fetch_images(self._pre_pull, order.images):
             raise PreconditionError(
                 f"{problem}, so no task was stopped. Pull or load it there, and try again"
@@ -173,17 +174,20 @@ class Runner:
         else:
             await step.run(order)
 
-    async def _order(self, step: Step) -> Order:
-        """A refusal means that the phase is over, which the session is about to say."""
+    async def _fetch_order(self, step: Step) -> Order:
+        """Fetch the phase's order from the leader, retrying until cancelled.
+
+        A refusal means that the phase is over, which the session is about to say.
+        """
         while True:
             with contextlib.suppress(UnavailableError, NotPermittedError):
                 return unpack(await self._ask_leader(methods.ORDER, pack(step.report)), Order)
-            await asyncio.sleep(_RETRY_S)
+            await asyncio.sleep(_RETRY_INTERVAL_S)
 
     async def _report_progress(self, step: Step) -> None:
-        told = step.report
+        last_sent = step.report
         while True:
-            await asyncio.sleep(_PROGRESS_S)
-            if step.report != told:
+            await asyncio.sleep(_PROGRESS_INTERVAL_S)
+            if step.report != last_sent:
                 with contextlib.suppress(SwarmError):
-                    await self._ask_leader(methods.REPORT_OPERATION, pack(told := step.report))
+                    await self._ask_leader(methods.REPORT_OPERATION, pack(last_sent := step.report))

@@ -22,9 +22,9 @@ from swarmd.volumes.repository import last_good, location_of
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import bound_slots, follows_schedule
 
-#: After a failure.  A stale lock has cleared by then.
+#: The retry interval after a failure.  A stale lock has cleared by then.
 RETRY = HOUR * 31 // 60
-#: The least time between two prunes of a slot, and the most between two backups of the state.
+#: The minimum interval between prunes of a slot, and the maximum between backups of the state.
 _DAY = 23 * HOUR
 
 
@@ -40,19 +40,19 @@ def due(view: View, now: Timestamp) -> list[Change]:
     wanted = [
         (action, name, slot)
         for (name, slot), service in slots.items()
-        for action in _of_slot(view, service, slot, now)
+        for action in _list_due_for_slot(view, service, slot, now)
     ]
-    wanted += [(action, "", 0) for action in _of_state(view, now)]
-    new = (queued(view, *one, id_from("operation", *one, now), now) for one in wanted)
-    gone = (
-        one
-        for one in view.operations().values()
-        if one.has_ended and one.service and view.service_named(one.service) is None
-        if not _is_still_needed(view, one)
+    wanted += [(action, "", 0) for action in _list_due_for_state(view, now)]
+    new = (queued(view, *key, id_from("operation", *key, now), now) for key in wanted)
+    obsolete = (
+        op
+        for op in view.operations().values()
+        if op.has_ended and op.service and view.service_named(op.service) is None
+        if not _is_still_needed(view, op)
     )
     return [
-        *(PutOperation(record=one) for one in new if one.id not in view.open_operations()),
-        *(Delete(kind=Kind.OPERATION, id=one.id) for one in gone if now - one.since > HOUR),
+        *(PutOperation(record=op) for op in new if op.id not in view.open_operations()),
+        *(Delete(kind=Kind.OPERATION, id=op.id) for op in obsolete if now - op.since > HOUR),
         *(
             Delete(kind=Kind.LOSS, id=loss.id)
             for loss in view.losses().values()
@@ -62,7 +62,7 @@ def due(view: View, now: Timestamp) -> list[Change]:
 
 
 def _is_still_needed(view: View, operation: Operation) -> bool:
-    """A service that is created again must know of its backup, as it knows of its home."""
+    """Whether to keep a removed service's record: if recreated, it needs its backup and home."""
     label = home_label(operation.service, operation.slot)
     has_backup = operation.action is Action.BACKUP and operation.backup is not None
     return has_backup and bool(homes_of(view, label) or label in view.losses())
@@ -74,17 +74,19 @@ def _is_obsolete(view: View, loss: Loss) -> bool:
     return not (view.service_named(loss.service) or loss.awaits_restore or has_copies)
 
 
-def _last(view: View, service: str, slot: int, action: Action) -> Operation | None:
+def _find_latest(view: View, service: str, slot: int, action: Action) -> Operation | None:
     return view.operations().get(operation_id(service, slot, action))
 
 
-def _of_slot(view: View, service: Service, slot: int, now: Timestamp) -> Iterator[Action]:
+def _list_due_for_slot(view: View, service: Service, slot: int, now: Timestamp) -> Iterator[Action]:
     labels = view.spec(service).labels
     if (schedule := backup_schedule(labels, BACKUP)) is None:
         return
-    backup, trial = (_last(view, service.name, slot, one) for one in (Action.BACKUP, Action.TRIAL))
+    backup, trial = (
+        _find_latest(view, service.name, slot, action) for action in (Action.BACKUP, Action.TRIAL)
+    )
     since = backup.queued_at if backup else service.meta.updated_at
-    if schedule.last_due(now) > since or _is_retried(view, backup, now):
+    if schedule.last_due(now) > since or _is_retry_due(view, backup, now):
         yield Action.BACKUP
     elif backup and backup.phase is Phase.DONE and last_good(view, backup):
         trials = backup_schedule(labels, BACKUP_TRIAL)
@@ -99,33 +101,42 @@ def _of_slot(view: View, service: Service, slot: int, now: Timestamp) -> Iterato
             yield Action.PRUNE
 
 
-def _of_state(view: View, now: Timestamp) -> Iterator[Action]:
-    """The state is saved after each round of the services' backups, and at least daily."""
+def _list_due_for_state(view: View, now: Timestamp) -> Iterator[Action]:
+    """Yield the state's due actions.  It is saved after each round of backups, and daily."""
     if not location_of(view):
         return
-    state = _last(view, "", 0, Action.BACKUP)
-    if state is None or now - state.queued_at > _DAY or _is_retried(view, state, now):
+    state = _find_latest(view, "", 0, Action.BACKUP)
+    if state is None or now - state.queued_at > _DAY or _is_retry_due(view, state, now):
         yield Action.BACKUP
         return
     backups = [
-        one for one in view.operations().values() if one.service and one.action is Action.BACKUP
+        backup
+        for backup in view.operations().values()
+        if backup.service and backup.action is Action.BACKUP
     ]
-    has_news = any(one.phase is Phase.DONE and one.since > state.queued_at for one in backups)
-    is_round_over = not any(one.is_under_way for one in backups) or now - state.since > HOUR
-    if (has_news and is_round_over) or (state.phase is Phase.DONE and not last_good(view, state)):
+    has_new_backups = any(
+        backup.phase is Phase.DONE and backup.since > state.queued_at for backup in backups
+    )
+    is_round_over = not any(backup.is_under_way for backup in backups) or now - state.since > HOUR
+    if (has_new_backups and is_round_over) or (
+        state.phase is Phase.DONE and not last_good(view, state)
+    ):
         yield Action.BACKUP
     elif _has_saved(state) and _needs_prune(view, state, now):
         yield Action.PRUNE
 
 
 def _has_saved(state: Operation) -> bool:
-    """One that has failed for lack of an image has added a snapshot too."""
+    """Whether a state backup added a snapshot.  One that failed for lack of an image did too."""
     is_new = state.backup is not None and state.backup.at >= state.queued_at
     return state.phase is Phase.DONE or (state.phase is Phase.FAILED and is_new)
 
 
-def _is_retried(view: View, backup: Operation | None, now: Timestamp) -> bool:
-    """One that stopped its slot waits for the schedule: each attempt is an outage."""
+def _is_retry_due(view: View, backup: Operation | None, now: Timestamp) -> bool:
+    """Whether to retry a failed backup now.
+
+    One that stopped its slot waits for the schedule, because each attempt is an outage.
+    """
     if backup is None or backup.phase is not Phase.FAILED or backup.has_stopped:
         return False
     is_of_earlier_epoch = view.cluster is not None and backup.queued_at < view.cluster.restored_at
@@ -133,5 +144,5 @@ def _is_retried(view: View, backup: Operation | None, now: Timestamp) -> bool:
 
 
 def _needs_prune(view: View, backup: Operation, now: Timestamp) -> bool:
-    prune = _last(view, backup.service, backup.slot, Action.PRUNE)
+    prune = _find_latest(view, backup.service, backup.slot, Action.PRUNE)
     return prune is None or (prune.queued_at < backup.since and now - prune.queued_at > _DAY)

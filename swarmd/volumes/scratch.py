@@ -30,7 +30,7 @@ from swarmd.store.entry import Change, PutService, PutSpec
 from swarmd.store.view import View
 from swarmd.volumes.slots import expanded, name_of
 
-_DROPPED = (*PARTNER_LABELS, DEVICES, PRIVILEGED, POST_START, PRE_STOP)
+_DROPPED_LABELS = (*PARTNER_LABELS, DEVICES, PRIVILEGED, POST_START, PRE_STOP)
 _VERSION = Version(1)
 replace = msgspec.structs.replace
 
@@ -51,15 +51,15 @@ def obstacle(node: Node) -> str:
 
 
 def created(view: View, operation: Operation, service: Service) -> list[Change]:
-    """The changes that create it."""
+    """Return the changes that create the operation's scratch service."""
     current = view.current(service)
     template = current.spec.task_template
     container = template.container_spec or ContainerSpec()
-    labels = {k: v for k, v in container.labels.items() if k not in _DROPPED}
+    labels = {k: v for k, v in container.labels.items() if k not in _DROPPED_LABELS}
     template = replace(
         template,
         container_spec=replace(
-            container, labels=labels, mounts=tuple(_mounts(view, operation, service))
+            container, labels=labels, mounts=tuple(_build_mounts(view, operation, service))
         ),
         resources=template.resources and replace(template.resources, reservations=None),
         restart_policy=RestartPolicy(condition=RestartCondition.NONE, max_attempts=0),
@@ -73,10 +73,10 @@ def created(view: View, operation: Operation, service: Service) -> list[Change]:
         task_template=template,
         mode=ServiceMode(replicated=Replicated(replicas=1)),
     )
-    identity = scratch_id(operation)
-    stored = untried(view, identity, _VERSION, spec)
+    service_id = scratch_id(operation)
+    stored = untried(view, service_id, _VERSION, spec)
     record = Service(
-        id=identity,
+        id=service_id,
         name=spec.name,
         spec_version=_VERSION,
         registry_auth=service.registry_auth,
@@ -87,12 +87,12 @@ def created(view: View, operation: Operation, service: Service) -> list[Change]:
     return [PutSpec(record=stored), PutService(record=record)]
 
 
-def _mounts(view: View, operation: Operation, service: Service) -> Iterator[Mount]:
+def _build_mounts(view: View, operation: Operation, service: Service) -> Iterator[Mount]:
     spec, node = view.spec(service), view.nodes()[operation.node_id]
     container = spec.task_template.container_spec
     for mount in container.mounts if container else ():
         source = expanded(mount.source, spec, service, operation.slot, node)
-        if mount.type == "volume" and any(one.name == source for one in operation.volumes):
+        if mount.type == "volume" and any(volume.name == source for volume in operation.volumes):
             yield replace(mount, source=operation.incoming(source))
         elif not source or (mount.read_only and not source.endswith(".sock")):
             yield replace(mount, source=source)

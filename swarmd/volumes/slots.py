@@ -31,19 +31,19 @@ from swarmd.store.view import View
 from swarmd.wire.container import volume_name
 
 _SLOT = re.compile(r"(.+)\.([1-9][0-9]{0,8})")
-#: What the engine takes for a local volume.
+#: The names that the engine accepts for a local volume.
 VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,200}")
 
 
 def name_of(node: Node) -> str:
-    """What users call the node."""
+    """The node's display name: its hostname, or else its id."""
     return node.hostname or node.id
 
 
 def split_slot(reference: str) -> tuple[str, int]:
-    """`db.1` as its parts; the slot is 0 if there is none."""
-    found = _SLOT.fullmatch(reference)
-    return (found[1], int(found[2])) if found else (reference, 0)
+    """Split `db.1` into service name and slot; the slot is 0 if there is none."""
+    match = _SLOT.fullmatch(reference)
+    return (match[1], int(match[2])) if match else (reference, 0)
 
 
 def homes_of(view: View, service: str, slot: int) -> list[Node]:
@@ -64,7 +64,7 @@ def bound_slots(view: View, nodes: Sequence[Node] = ()) -> Iterator[tuple[Servic
 
 
 def find_slot(view: View, reference: str) -> tuple[Service, int]:
-    """A slot by its name, by its service's if it is the only one, or by one of its volumes.
+    """Find a slot by its name, its service's name if it is the only slot, or a volume's name.
 
     Raises SwarmError.
     """
@@ -76,26 +76,26 @@ def find_slot(view: View, reference: str) -> tuple[Service, int]:
             f"`swarmd service update --sticky {service.name}`"
         )
     if service and (owner := view.spec(service).labels.get(SHARED_HOME)):
-        return _owner(view, service, owner), 1
+        return _find_home_owner(view, service, owner), 1
     if service and slot:
         return service, slot
-    found = {
-        f"{one.name}.{number}": (one, number)
-        for one, number, node in bound_slots(view)
-        for sharer in sharers(view, one, number)
-        if one is service or reference in _names(view.spec(sharer), sharer, number, node)
+    matches = {
+        f"{holder.name}.{number}": (holder, number)
+        for holder, number, node in bound_slots(view)
+        for sharer in sharers(view, holder, number)
+        if holder is service or reference in _volume_names(view.spec(sharer), sharer, number, node)
     }
-    if len(found) > 1:
+    if len(matches) > 1:
         raise InvalidArgumentError(
-            f"{reference} fits {len(found)} slots ({', '.join(sorted(found)[:5])}): name one of them"
+            f"{reference} fits {len(matches)} slots ({', '.join(sorted(matches)[:5])}): name one of them"
         )
-    if not (found or service):
+    if not (matches or service):
         hint = "name a slot of a sticky service, such as db.1. If it was removed, deploy it first"
         raise NotFoundError("slot", reference, hint=hint)
-    return (service, 1) if service and not found else found.popitem()[1]
+    return (service, 1) if service and not matches else matches.popitem()[1]
 
 
-def _owner(view: View, service: Service, name: str) -> Service:
+def _find_home_owner(view: View, service: Service, name: str) -> Service:
     owner = view.service_named(name)
     if owner is None or view.spec(owner).labels.get(SHARED_HOME) != name:
         raise PreconditionError(
@@ -109,9 +109,11 @@ def sharers(view: View, service: Service, slot: int) -> list[Service]:
     """The service, and then the others that share the home of this slot."""
     if (view.spec(service).labels.get(SHARED_HOME), slot) != (service.name, 1):
         return [service]
-    others = (one for one in view.services().values() if one.id != service.id)
-    found = (one for one in others if view.spec(one).labels.get(SHARED_HOME) == service.name)
-    return [service, *sorted(found, key=lambda one: one.name)]
+    others = (other for other in view.services().values() if other.id != service.id)
+    members = (
+        other for other in others if view.spec(other).labels.get(SHARED_HOME) == service.name
+    )
+    return [service, *sorted(members, key=lambda other: other.name)]
 
 
 def follows_schedule(view: View, service: Service, slot: int) -> bool:
@@ -131,11 +133,13 @@ def follows_schedule(view: View, service: Service, slot: int) -> bool:
 
 def slots_at_home(view: View, service: Service, slot: int) -> list[tuple[Service, int]]:
     """The slot, and the others with tasks that have its home."""
-    found = [(service, slot)]
-    for one in sharers(view, service, slot) if view.spec(service).labels.get(SHARED_HOME) else ():
-        numbers = {task.slot for task in view.tasks_of(one.id).values()} | {1}
-        found += [(one, n) for n in sorted(numbers) if (one.id, n) != (service.id, slot)]
-    return found
+    slots = [(service, slot)]
+    for member in (
+        sharers(view, service, slot) if view.spec(service).labels.get(SHARED_HOME) else ()
+    ):
+        numbers = {task.slot for task in view.tasks_of(member.id).values()} | {1}
+        slots += [(member, n) for n in sorted(numbers) if (member.id, n) != (service.id, slot)]
+    return slots
 
 
 def list_replicas(view: View, service: Service, slot: int) -> list[int]:
@@ -144,8 +148,8 @@ def list_replicas(view: View, service: Service, slot: int) -> list[int]:
     A replica that has never had a container, while others run, has no volumes yet.
     """
     spec = scaled(service, view.spec(service))
-    has_own = any(volume.name.endswith(REPLICA_SUFFIX) for volume in volumes_of(spec))
-    if not (has_own and spec.labels.get(SHARED_HOME)):
+    has_replica_volumes = any(volume.name.endswith(REPLICA_SUFFIX) for volume in volumes_of(spec))
+    if not (has_replica_volumes and spec.labels.get(SHARED_HOME)):
         return [slot]
     tasks = view.tasks_of(service.id).values()
     wanted = {task.slot for task in tasks if task.is_wanted} or set(range(1, spec.replicas + 1))
@@ -171,12 +175,12 @@ def is_home_serving(view: View, service: Service, slot: int) -> bool:
 def volume_mounts(spec: ServiceSpec) -> Iterator[tuple[Mount, Volume]]:
     """The spec's mounts of volumes, each with what is known of its volume."""
     container = spec.task_template.container_spec
-    mounts = (one for one in (container.mounts if container else ()) if one.type == "volume")
+    mounts = (mount for mount in (container.mounts if container else ()) if mount.type == "volume")
     return zip(mounts, volumes_of(spec), strict=True)
 
 
 def expanded(source: str, spec: ServiceSpec, service: Service, slot: int, node: Node) -> str:
-    """The volume that a mount's source names for the slot on that node."""
+    """Expand the templates in a mount's source to the slot's volume name on that node."""
     task = Task(
         id=TaskID(""),
         service_id=service.id,
@@ -187,9 +191,13 @@ def expanded(source: str, spec: ServiceSpec, service: Service, slot: int, node: 
     return volume_name(source, task, spec, node)
 
 
-def _names(spec: ServiceSpec, service: Service, slot: int, node: Node) -> list[str]:
-    local = (one for one in volumes_of(spec) if one.name and one.is_local and not one.device)
-    return [expanded(one.name, spec, service, slot, node) for one in local]
+def _volume_names(spec: ServiceSpec, service: Service, slot: int, node: Node) -> list[str]:
+    local = (
+        volume
+        for volume in volumes_of(spec)
+        if volume.name and volume.is_local and not volume.device
+    )
+    return [expanded(volume.name, spec, service, slot, node) for volume in local]
 
 
 def slot_volumes(
@@ -206,17 +214,17 @@ def slot_volumes(
     A task of another version counts too: an update may be rolled back.  So do the slot's sharers.
     A writable volume that binds a directory of the host is an error, unless `skip_binds`.
     """
-    found: dict[str, SlotVolume] = {}
+    volumes: dict[str, SlotVolume] = {}
     replicas = {
         other.id: list_replicas(view, other, slot) for other in sharers(view, service, slot)
     }
-    for one, spec in {id(pair[1]): pair for pair in _specs(view, service, slot)}.values():
-        for (mount, volume), number in product(volume_mounts(spec), replicas[one.id]):
-            is_lasting = volume._replace(is_writable=True).keeps_data
+    for member, spec in {id(pair[1]): pair for pair in _list_specs(view, service, slot)}.values():
+        for (mount, volume), number in product(volume_mounts(spec), replicas[member.id]):
+            is_persistent = volume._replace(is_writable=True).keeps_data
             is_written = volume.is_writable or is_folder_volume(volume.name)  # by its node
-            if not (is_lasting and volume.is_local and (is_written or not writable_only)):
+            if not (is_persistent and volume.is_local and (is_written or not writable_only)):
                 continue
-            name = expanded(volume.name, spec, one, number, node)
+            name = expanded(volume.name, spec, member, number, node)
             if volume.device and (skip_binds or not volume.is_writable):
                 continue  # like a bind mount
             if volume.device or not VOLUME_NAME.fullmatch(name):
@@ -226,8 +234,8 @@ def slot_volumes(
                 )
             labels = mount.volume_options.labels if mount.volume_options else {}
             plain = {key: text for key, text in labels.items() if "{{" not in text}
-            found[name] = SlotVolume(name=name, labels=plain)
-    return tuple(found[name] for name in sorted(found))
+            volumes[name] = SlotVolume(name=name, labels=plain)
+    return tuple(volumes[name] for name in sorted(volumes))
 
 
 def list_dumped_volumes(
@@ -259,14 +267,14 @@ def list_read_only_volumes(view: View, service: Service) -> list[str]:
     return sorted(named - {volume.name for volume in local if volume.is_writable})
 
 
-def _specs(view: View, service: Service, slot: int) -> Iterator[tuple[Service, ServiceSpec]]:
-    for one, number in slots_at_home(view, service, slot):
-        wanted = (task for task in tasks_in(view, one, number) if task.is_wanted)
-        yield from ((one, spec) for spec in (*map(view.spec_of, wanted), view.spec(one)))
+def _list_specs(view: View, service: Service, slot: int) -> Iterator[tuple[Service, ServiceSpec]]:
+    for member, number in slots_at_home(view, service, slot):
+        wanted = (task for task in tasks_in(view, member, number) if task.is_wanted)
+        yield from ((member, spec) for spec in (*map(view.spec_of, wanted), view.spec(member)))
 
 
 def absence(node: Node) -> str:
-    """Why the node cannot work on volumes now, to follow its name; empty if it can."""
+    """Why the node cannot work on volumes now, as a phrase like "is down"; empty if it can."""
     if node.status.state is not NodeState.READY:
         return f"is {node.status.state}"
     if node.feature_level < OPERATIONS_LEVEL:
@@ -276,11 +284,11 @@ def absence(node: Node) -> str:
 
 def refusal(view: View, service: Service, slot: int, node: Node) -> str:
     """Why the slot could not start on the node if that were its home; empty if it could."""
-    return _refusals(view, service, slot, node)(node)
+    return _make_placement_check(view, service, slot, node)(node)
 
 
 def best_node(view: View, service: Service, slot: int, home: Node | None) -> Node | None:
-    """The first of `list_new_homes`."""
+    """The best new home for the slot, or None; see `list_new_homes`."""
     return next(list_new_homes(view, service, slot, home), None)
 
 
@@ -291,13 +299,13 @@ def list_new_homes(view: View, service: Service, slot: int, home: Node | None) -
     """
     mirror = view.mirrors().get(home_label(service.name, slot))
     targets = [other.target for other in view.mirrors().values()]
-    refuses = _refusals(view, service, slot, None)
-    coming = [one.node_id for one in view.open_operations().values()]
+    find_refusal = _make_placement_check(view, service, slot, None)
+    incoming = [operation.node_id for operation in view.open_operations().values()]
     lost_name = home.hostname if home and home.status.state is NodeState.DOWN else None
     project = find_project_homes(view, service) if lost_name is None and home else set()
 
     def rank(node: Node) -> tuple[bool, bool, bool, int, int, str]:
-        slots = sum(map(bool, map(home_service, node.spec.labels))) + coming.count(node.id)
+        slots = sum(map(bool, map(home_service, node.spec.labels))) + incoming.count(node.id)
         is_preferred = node.hostname == lost_name or node.id in project
         has_copy = bool(mirror and mirror.copy and mirror.copy.node_id == node.id)
         lacks_pool = mirror is not None and node.pool is not PoolState.READY
@@ -305,11 +313,11 @@ def list_new_homes(view: View, service: Service, slot: int, home: Node | None) -
         return not has_copy, lacks_pool, not is_preferred, load, view.usage(node.id).active, node.id
 
     others = (node for node in view.nodes().values() if node is not home and not absence(node))
-    return (node for node in sorted(others, key=rank) if not refuses(node))
+    return (node for node in sorted(others, key=rank) if not find_refusal(node))
 
 
 def assume_moved(view: View, targets: Mapping[str, str]) -> View:
-    """A copy in which these slots have their homes and tasks on those nodes.  Raises SwarmError."""
+    """Fork the view, with each slot's home and tasks on its target node.  Raises SwarmError."""
     if not targets:
         return view
     fork, running = Tables.of(view), TaskStatus(state=TaskState.RUNNING)
@@ -333,49 +341,62 @@ def _set_home(fork: Tables, service: Service, slot: int, home: Node | None) -> N
         fork.put_node(msgspec.structs.replace(node, spec=spec))
 
 
-def _refusals(view: View, service: Service, slot: int, home: Node | None) -> Callable[[Node], str]:
-    """Asks the scheduler's filters in a copy, in which the slot has stopped and has that home."""
+def _make_placement_check(
+    view: View, service: Service, slot: int, home: Node | None
+) -> Callable[[Node], str]:
+    """Return a function that says why a node could not run the slot.
+
+    It runs the scheduler's filters on a fork in which the slot has stopped and has that home.
+    """
     fork = Tables.of(view)
     slots = slots_at_home(view, service, slot)
-    for task in (task for one, number in slots for task in tasks_in(view, one, number)):
+    for task in (task for member, number in slots for task in tasks_in(view, member, number)):
         if not task.is_terminal:
             ended = task.observed(TaskStatus(state=TaskState.SHUTDOWN), view.time)
             fork.put_task(ended.asked_to(TaskState.REMOVE))
     _set_home(fork, service, slot, home)
-    # One that follows a partner has no node while that is stopped.
-    asked = [
+    # A sidecar is skipped, because it has no node while its partner is stopped.
+    pipelines = [
         (
-            pipeline(fork, new_task(fork, one, view.time, slot=slot), brings_data=True),
-            one,
-            own_counts(fork, one.id),
+            pipeline(fork, new_task(fork, member, view.time, slot=slot), brings_data=True),
+            member,
+            own_counts(fork, member.id),
         )
-        for one in sharers(view, service, slot)
-        if one is service or not options_of(view.spec(one)).shared
+        for member in sharers(view, service, slot)
+        if member is service or not options_of(view.spec(member)).shared
     ]
 
-    def refuses(node: Node) -> str:
-        for filters, member, own in asked:
+    def find_refusal(node: Node) -> str:
+        for filters, member, counts in pipelines:
             needs = Needs.of(view.spec(member))
-            one = candidate(fork, fork.nodes()[node.id], needs, own=own.get(node.id, 0))
-            if (first := first_no(filters, one)) is not None:
-                return filters[first].tell(one).text + f" ({member.name})" * (member is not service)
-        return _other_user(view, service, slot, node)
+            option = candidate(fork, fork.nodes()[node.id], needs, own=counts.get(node.id, 0))
+            if (first := first_no(filters, option)) is not None:
+                return filters[first].tell(option).text + f" ({member.name})" * (
+                    member is not service
+                )
+        return _find_name_conflict(view, service, slot, node)
 
-    return refuses
+    return find_refusal
 
 
-def _other_user(view: View, service: Service, slot: int, node: Node) -> str:
-    """Why the slot's volumes must not take their names on a node that is not its home yet."""
+def _find_name_conflict(view: View, service: Service, slot: int, node: Node) -> str:
+    """Describe another slot's use of the same volume name on a new home; empty if none."""
     if home_label(service.name, slot) in node.spec.labels:
         return ""
     members = sharers(view, service, slot)
-    own = {name for one in members for name in _names(view.spec(one), one, slot, node)}
+    names = {
+        name for member in members for name in _volume_names(view.spec(member), member, slot, node)
+    }
     tasks = (task for task in view.tasks_on(node.id).values() if task.is_wanted)
     others = [(view.service(task.service_id), task.slot) for task in tasks]
     bound = bound_slots(view, [node])
-    others += [(one, number) for owner, number, _ in bound for one in sharers(view, owner, number)]
+    others += [
+        (member, number) for owner, number, _ in bound for member in sharers(view, owner, number)
+    ]
     for other, number in others:
         if other and home_slot(view.spec(other).labels, other.name, number) != (service.name, slot):
-            for name in sorted(own.intersection(_names(view.spec(other), other, number, node))):
+            for name in sorted(
+                names.intersection(_volume_names(view.spec(other), other, number, node))
+            ):
                 return f"has a volume {name} that {other.name}{f'.{number}' if number else ''} uses"
     return ""

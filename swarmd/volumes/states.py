@@ -28,8 +28,8 @@ _TASK_CONTAINER = re.compile(r".+\.[0-9a-z]{25}")
 _ANONYMOUS = re.compile("[0-9a-f]{64}")
 #: What operations add to the names of their new volumes.
 _INCOMING = re.compile("-incoming-[0-9a-z]{8}$")
-#: A name is tried for so many of its numbers, as slots.
-_NUMBERS = 4
+#: At most this many of the numbers in a volume's name are tried as slots.
+_MAX_SLOT_GUESSES = 4
 
 
 class State(StrEnum):
@@ -71,7 +71,7 @@ class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     has_lost_writes: bool = False
 
 
-class _Namer(NamedTuple):
+class _Reference(NamedTuple):
     """A service, or one slot of it, whose spec names a volume."""
 
     title: str
@@ -88,16 +88,18 @@ def node_volumes(
 
     Unlike other ended tasks, `exited_servers` still have their anonymous volumes.
     """
-    specs = _Specs(view)
-    saved = _last_backups(view)
+    index = _VolumeIndex(view)
+    saved = _index_backup_times(view)
     for node_id, volumes in found.items():
         node = view.nodes()[node_id]
         for volume in volumes:
-            namers = list(specs.naming(node, volume))
-            state, used_by = _state(view, node, volume, namers, exited_servers)
+            references = list(index.find_references(node, volume))
+            state, used_by = _classify(view, node, volume, references, exited_servers)
             containers = sorted((*volume.running, *volume.stopped))
             if (name := KEPT_SUFFIX.sub("", volume.name)) != volume.name:
-                namers += specs.naming(node, msgspec.structs.replace(volume, name=name))
+                references += index.find_references(
+                    node, msgspec.structs.replace(volume, name=name)
+                )
             has_lost_writes = state is State.OLD_COPY and _has_lost_writes(view, node, volume.name)
             yield NodeVolume(
                 name=volume.name,
@@ -110,7 +112,7 @@ def node_volumes(
                 is_anonymous=bool(_ANONYMOUS.fullmatch(volume.name)),
                 last_backup=saved.get((node_id, volume.name)),
                 foreign_containers=tuple(filterfalse(_TASK_CONTAINER.fullmatch, containers)),
-                has_loss=has_lost_writes or any(namer.has_loss for namer in namers),
+                has_loss=has_lost_writes or any(reference.has_loss for reference in references),
                 has_lost_writes=has_lost_writes,
                 target=volume.target,
                 tasks=dict(_find_last_tasks(view, volume)),
@@ -118,7 +120,10 @@ def node_volumes(
 
 
 def _has_lost_writes(view: View, node: Node, name: str) -> bool:
-    """If the slot has returned to the node since, they were set aside under another name."""
+    """Whether the volume has writes that a fail-over left behind.
+
+    If the slot has returned to the node since, they were set aside under another name.
+    """
     original = KEPT_SUFFIX.sub("", name)
     return any(
         name == original or name >= name_kept_copy(original, writes.down_at)
@@ -129,6 +134,7 @@ def _has_lost_writes(view: View, node: Node, name: str) -> bool:
 
 
 def _find_last_tasks(view: View, volume: Volume) -> Iterator[tuple[str, TaskID]]:
+    """Yield the name and id of each task of an anonymous volume that ran last in its slot."""
     for container in (
         (*volume.running, *volume.stopped) if _ANONYMOUS.fullmatch(volume.name) else ()
     ):
@@ -145,20 +151,23 @@ def _find_last_tasks(view: View, volume: Volume) -> Iterator[tuple[str, TaskID]]
 
 def is_mounted(view: View, node: Node, name: str) -> bool:
     """Whether a task of any service would mount this volume on the node."""
-    return any(_Specs(view).naming(node, Volume(name=name, driver="local")))
+    return any(_VolumeIndex(view).find_references(node, Volume(name=name, driver="local")))
 
 
-def _last_backups(view: View) -> dict[tuple[NodeID, str], str]:
-    """By node and volume.  A dump stands for a volume only if its slot writes to no other."""
-    found = {}
+def _index_backup_times(view: View) -> dict[tuple[NodeID, str], str]:
+    """Map (node, volume) to the time of its last good backup.
+
+    A dump counts for a volume only if its slot writes to no other.
+    """
+    times = {}
     for service, slot, node in bound_slots(view):
         last = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
         saved = {
-            expanded(one.name, view.spec(sharer), sharer, number, node)
+            expanded(volume.name, view.spec(sharer), sharer, number, node)
             for sharer in sharers(view, service, slot)
             for number in list_replicas(view, sharer, slot)
-            for one in volumes_of(view.spec(sharer))
-            if one.keeps_data and one.is_local and not one.device
+            for volume in volumes_of(view.spec(sharer))
+            if volume.keeps_data and volume.is_local and not volume.device
         }
         if (
             last
@@ -166,22 +175,23 @@ def _last_backups(view: View) -> dict[tuple[NodeID, str], str]:
             and (backup.mode is not Mode.DUMP or len(saved) == 1)
         ):
             for name in saved:
-                found[node.id, name] = rfc3339(backup.at)
-    return found
+                times[node.id, name] = rfc3339(backup.at)
+    return times
 
 
-def _state(
+def _classify(
     view: View,
     node: Node,
     volume: Volume,
-    namers: Sequence[_Namer],
+    references: Sequence[_Reference],
     exited_servers: Collection[TaskID],
 ) -> tuple[State, Sequence[str]]:
+    """Return the volume's state and the names of its users."""
     if volume.running:
         return State.IN_USE, [_task_name(view, name) or name for name in volume.running]
     # The containers of ended tasks are kept only for their logs.
     stopped = [name for name in volume.stopped if not _task_name(view, name)]
-    waiting = [namer.title for namer in namers if not namer.has_moved]
+    waiting = [reference.title for reference in references if not reference.has_moved]
     if _ANONYMOUS.fullmatch(volume.name):
         exited = (name for name in volume.stopped if name.rpartition(".")[2] in exited_servers)
         waiting += [_task_name(view, name) for name in exited]
@@ -190,13 +200,13 @@ def _state(
         return State.IDLE, [*stopped, *waiting]
     if _INCOMING.search(volume.name) or _is_being_switched(view, node, volume.name):
         return State.IN_USE, ["a move or restore"]
-    is_old = namers or is_marked or KEPT_SUFFIX.search(volume.name)
-    users = [*stopped, *(namer.title for namer in namers)]
+    is_old = references or is_marked or KEPT_SUFFIX.search(volume.name)
+    users = [*stopped, *(reference.title for reference in references)]
     return State.OLD_COPY if is_old else State.ORPHAN, users
 
 
 def _is_being_switched(view: View, node: Node, name: str) -> bool:
-    """A new home's volume gets the data before the node becomes the home."""
+    """Whether an operation is switching the volume, which precedes the change of home."""
     return any(
         volume.name == KEPT_SUFFIX.sub("", name)
         for operation in view.open_operations().values()
@@ -211,7 +221,7 @@ def _task_name(view: View, container: str) -> str:
     return task.short_name(view.spec_of(task).name) if task else ""
 
 
-class _Specs:
+class _VolumeIndex:
     """Finds the services that name a volume; lives for one call."""
 
     def __init__(self, view: View) -> None:
@@ -219,7 +229,7 @@ class _Specs:
         self._plain: dict[str, list[Service]] = {}
         self._templated: list[tuple[str, Service]] = []
         for service in view.services().values():
-            for source in filter(None, (one.name for one in volumes_of(view.spec(service)))):
+            for source in filter(None, (volume.name for volume in volumes_of(view.spec(service)))):
                 # The longer its fixed beginning, the fewer volumes a template is expanded for.
                 name = source.replace("{{.Service.Name}}", service.name)
                 if "{{" in name:
@@ -231,45 +241,54 @@ class _Specs:
         self._lost = {loss.id for loss in view.losses().values() if not loss.is_accepted}
         self._with_homes = set(map(home_service, self._labels))
 
-    def naming(self, node: Node, volume: Volume) -> Iterator[_Namer]:
+    def find_references(self, node: Node, volume: Volume) -> Iterator[_Reference]:
         """The services and slots whose tasks would mount this volume on this node."""
         for service in self._plain.get(volume.name, ()):
-            yield self._whole(node, volume, service)
+            yield self._make_service_reference(node, volume, service)
         for template, service in () if _ANONYMOUS.fullmatch(volume.name) else self._templated:
             if volume.name.startswith(template.partition("{{")[0]):
-                yield from self._slot(node, volume, template, service)
+                yield from self._match_template(node, volume, template, service)
 
-    def _slot(self, node: Node, volume: Volume, template: str, service: Service) -> list[_Namer]:
-        """The slot is one of the numbers in the name, or follows one: ordinals count from 0."""
+    def _match_template(
+        self, node: Node, volume: Volume, template: str, service: Service
+    ) -> list[_Reference]:
+        """Find the slot for which the template expands to the volume's name.
+
+        The slot is one of the numbers in the name, or follows one: ordinals count from 0.
+        """
         spec = self._view.spec(service)
-        numbers = [int(n) for n in re.findall("[0-9]{1,9}", volume.name)[-_NUMBERS:]]
+        numbers = [int(n) for n in re.findall("[0-9]{1,9}", volume.name)[-_MAX_SLOT_GUESSES:]]
         slots = {1, *numbers, *(n + 1 for n in numbers)} - {0} if spec.slots is not None else {0}
         for slot in sorted(slots):
             if expanded(template, spec, service, slot, node) != volume.name:
                 continue
             if not slot or ".Slot" not in template:
-                return [self._whole(node, volume, service)]
+                return [self._make_service_reference(node, volume, service)]
             label = home_label(*home_slot(spec.labels, service.name, slot))
-            is_elsewhere = label in self._labels and label not in _own(self._view, node)
-            has_moved = is_elsewhere and self._ties(service, volume)
-            return [_Namer(f"{service.name}.{slot}", has_moved, label in self._lost)]
+            is_elsewhere = label in self._labels and label not in _list_home_claims(
+                self._view, node
+            )
+            has_moved = is_elsewhere and self._is_bound_to_home(service, volume)
+            return [_Reference(f"{service.name}.{slot}", has_moved, label in self._lost)]
         return []
 
-    def _whole(self, node: Node, volume: Volume, service: Service) -> _Namer:
-        """For a name that all slots have."""
+    def _make_service_reference(self, node: Node, volume: Volume, service: Service) -> _Reference:
+        """Build the reference for a volume name that all slots of the service share."""
         owner, _ = home_slot(self._view.spec(service).labels, service.name, 1)
-        is_here = owner in map(home_service, _own(self._view, node))
+        is_here = owner in map(home_service, _list_home_claims(self._view, node))
         is_elsewhere = owner in self._with_homes and not is_here
         has_loss = owner in map(home_service, self._lost)
-        return _Namer(service.name, is_elsewhere and self._ties(service, volume), has_loss)
+        return _Reference(
+            service.name, is_elsewhere and self._is_bound_to_home(service, volume), has_loss
+        )
 
-    def _ties(self, service: Service, volume: Volume) -> bool:
+    def _is_bound_to_home(self, service: Service, volume: Volume) -> bool:
         """Whether only the copy at home counts."""
         is_local = volume.driver == "local" and not volume.options
         return is_local and is_sticky(self._view.spec(service).labels)
 
 
-def _own(view: View, node: Node) -> set[str]:
+def _list_home_claims(view: View, node: Node) -> set[str]:
     """The node's labels, and the homes that it claims or had last: its copy may be the newest."""
     losses = (loss for loss in view.losses().values() if loss.node_id == node.id)
     return {*node.spec.labels, *claims(node), *(loss.id for loss in losses)}

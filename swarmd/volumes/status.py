@@ -24,8 +24,8 @@ from swarmd.wire.times import rfc3339
 #: A backup is overdue this long after it was due.
 GRACE = 2 * HOUR
 _MINUTE = 60 * SECOND
-_SCHEDULED = (Action.BACKUP, Action.TRIAL, Action.PRUNE)
-_DOING = {
+_SCHEDULED_ACTIONS = (Action.BACKUP, Action.TRIAL, Action.PRUNE)
+_ACTION_TEXTS = {
     (Action.MOVE, Phase.ONLINE): "copying while the task runs",
     (Action.MOVE, Phase.OFFLINE): "copying the last changes",
     (Action.BACKUP, Phase.ONLINE): "saving",
@@ -35,7 +35,7 @@ _DOING = {
     (Action.EXPORT, Phase.OFFLINE): "reading the volume while no task runs",
     (Action.PRUNE, Phase.ONLINE): "deleting old backups",
 }
-_PHASES = {
+_PHASE_TEXTS = {
     Phase.ONLINE: "reading the backup",
     Phase.LOADING: "loading the dump into new volumes",
     Phase.UNLOADING: "stopping the service that loaded the dump",
@@ -53,7 +53,7 @@ class ShownBackup(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
     time: str
     mode: Mode
     size_bytes: int
-    #: present only for a live one that has read a snapshot
+    #: present only for a live backup that has read a snapshot
     is_snapshot: bool | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -63,7 +63,7 @@ class ShownMirror(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
     slot: str
     #: the hostname of the node with the copy, or else of the one that is to get it
     node: str
-    #: of the copy; empty if there is none
+    #: the time of the copy; empty if there is none
     time: str
     #: no backup is newer, and its node still has a pool
     is_newest: bool
@@ -101,7 +101,7 @@ class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_na
 
 
 def shown_backup(service: str, backup: Backup) -> ShownBackup:
-    """Describe a backup of that service."""
+    """Convert a service's backup to its API form."""
     return ShownBackup(
         id=backup.id,
         slot=f"{service}.{backup.slot}" if service else "",
@@ -113,7 +113,7 @@ def shown_backup(service: str, backup: Backup) -> ShownBackup:
 
 
 def shown_mirror(view: View, mirror: Mirror, now: Timestamp) -> ShownMirror:
-    """Describe a mirror."""
+    """Convert a mirror to its API form."""
     copy, newest = mirror.copy, find_newest_copy(view, (mirror.service, mirror.slot))
     node = view.node(copy.node_id if copy else mirror.target)
     state = "late" if copy else "no copy yet"
@@ -129,7 +129,7 @@ def shown_mirror(view: View, mirror: Mirror, now: Timestamp) -> ShownMirror:
 
 
 def shown(view: View, operation: Operation) -> ShownOperation:
-    """Describe an operation."""
+    """Convert an operation to its API form."""
     source, node = view.node(operation.source), view.node(operation.node_id)
     return ShownOperation(
         id=operation.run,
@@ -141,7 +141,7 @@ def shown(view: View, operation: Operation) -> ShownOperation:
         text=status_text(operation),
         source=source.hostname if source else "",
         node=node.hostname if node else "",
-        volumes=tuple(one.name for one in operation.volumes),
+        volumes=tuple(volume.name for volume in operation.volumes),
         kept=operation.kept,
         sharers=operation.sharers,
         backup=shown_backup(operation.service, operation.backup) if operation.backup else None,
@@ -156,11 +156,11 @@ def shown(view: View, operation: Operation) -> ShownOperation:
 
 
 def status_text(operation: Operation) -> str:
-    """`copying while the task runs (1.2GiB of 2GiB)`."""
+    """Describe the progress, as in `copying while the task runs (1.2GiB of 2GiB)`."""
     phase, done, total = operation.phase, operation.done_bytes, operation.total_bytes
     if operation.problem:
         return f"{'failed' if phase is Phase.FAILED else 'waiting'}: {operation.problem}"
-    text = _DOING.get((operation.action, phase)) or _PHASES.get(phase) or phase.value
+    text = _ACTION_TEXTS.get((operation.action, phase)) or _PHASE_TEXTS.get(phase) or phase.value
     if phase is Phase.ONLINE and operation.reads_mirror:
         return "taking the mirror's copy"
     if phase is Phase.ONLINE and operation.mode is Mode.STOPPED and not operation.has_archive:
@@ -168,21 +168,21 @@ def status_text(operation: Operation) -> str:
     if not (done and operation.is_under_way):
         return text
     is_whole = phase is Phase.ONLINE or operation.has_archive
-    whole = f" of {size_text(total)}" if is_whole and done <= total else ""
-    return f"{text} ({size_text(done)}{whole})"
+    of_total = f" of {size_text(total)}" if is_whole and done <= total else ""
+    return f"{text} ({size_text(done)}{of_total})"
 
 
 def scheduled(view: View) -> Iterator[Operation]:
     """The latest backups, trials and prunes of all that is still to be backed up."""
-    for one in view.operations().values():
-        service = view.service_named(one.service)
+    for op in view.operations().values():
+        service = view.service_named(op.service)
         is_wanted = (
-            view.spec(service).labels.get(BACKUP) and follows_schedule(view, service, one.slot)
+            view.spec(service).labels.get(BACKUP) and follows_schedule(view, service, op.slot)
             if service
-            else not one.service and location_of(view)
+            else not op.service and location_of(view)
         )
-        if is_wanted and one.action in _SCHEDULED:
-            yield one
+        if is_wanted and op.action in _SCHEDULED_ACTIONS:
+            yield op
 
 
 def overdue(operation: Operation, now: Timestamp) -> int:
@@ -193,41 +193,43 @@ def overdue(operation: Operation, now: Timestamp) -> int:
 
 def problems(view: View, now: Timestamp) -> Iterator[tuple[Operation, str]]:
     """A sentence for each scheduled operation that has failed, and each backup that is overdue."""
-    for one in scheduled(view):
-        if not one.has_ended and (late := overdue(one, now) // _MINUTE * _MINUTE):
-            yield one, f"the {one.title} was due {duration_text(late)} ago; {status_text(one)}"
-        elif one.failure:
-            yield one, f"the last {one.title} failed: {one.failure}"
+    for op in scheduled(view):
+        if not op.has_ended and (late := overdue(op, now) // _MINUTE * _MINUTE):
+            yield op, f"the {op.title} was due {duration_text(late)} ago; {status_text(op)}"
+        elif op.failure:
+            yield op, f"the last {op.title} failed: {op.failure}"
 
 
 def list_unsaved_services(view: View) -> list[Service]:
     """The owners of homes with volumes of which no backup exists, and none is scheduled."""
-    found: dict[str, Service] = {}
+    services: dict[str, Service] = {}
     for service, slot, node in bound_slots(view):
         last = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
         is_scheduled = location_of(view) and view.spec(service).labels.get(BACKUP)
-        if service.name in found or is_scheduled or (last and last_good(view, last)):
+        if service.name in services or is_scheduled or (last and last_good(view, last)):
             continue
         with contextlib.suppress(PreconditionError):  # no backup could save such a volume
             if slot_volumes(view, service, slot, node, writable_only=True, skip_binds=True):
-                found[service.name] = service
-    return [found[name] for name in sorted(found)]
+                services[service.name] = service
+    return [services[name] for name in sorted(services)]
 
 
 def data_lines(view: View, service: str, now: Timestamp) -> tuple[str, ...]:
-    """For `service explain`: what works on the service's data, and how its backups are."""
-    lines = {one.id: text for one, text in problems(view, now) if one.service == service}
-    for one in (one for one in view.operations().values() if one.service == service):
-        if not one.has_ended:
-            lines.setdefault(one.id, f"{one.title}: {status_text(one)}")
-        elif one.action is Action.BACKUP and (backup := last_good(view, one)):
+    """Describe the service's operations and backups, as lines for `service explain`."""
+    lines = {op.id: text for op, text in problems(view, now) if op.service == service}
+    for op in (op for op in view.operations().values() if op.service == service):
+        if not op.has_ended:
+            lines.setdefault(op.id, f"{op.title}: {status_text(op)}")
+        elif op.action is Action.BACKUP and (backup := last_good(view, op)):
             when = f"{rfc3339(backup.at)[:19]}Z"
             mode = "snapshot" if backup.is_snapshot else backup.mode
-            lines[f"{one.id}/good"] = f"the last good {one.title} is from {when} ({mode})"
-        elif one.phase is Phase.DONE and one.warnings:
-            lines[one.id] = f"the last {one.title} warned: {'; '.join(one.warnings)}"
-    found = view.service_named(service)
+            lines[f"{op.id}/good"] = f"the last good {op.title} is from {when} ({mode})"
+        elif op.phase is Phase.DONE and op.warnings:
+            lines[op.id] = f"the last {op.title} warned: {'; '.join(op.warnings)}"
+    record = view.service_named(service)
     unsaved = (
-        describe_unsaved_data(view, found) if found and view.spec(found).labels.get(BACKUP) else ()
+        describe_unsaved_data(view, record)
+        if record and view.spec(record).labels.get(BACKUP)
+        else ()
     )
     return (*(lines[key] for key in sorted(lines)), *unsaved)

@@ -43,14 +43,14 @@ from swarmd.volumes.repository import (
 from swarmd.volumes.transfer import Ask, Transfers
 
 #: While a copy takes longer than this, another one follows before the slot stops, up to a limit.
-_SHORT_S: Seconds = 30.0
-_MOST_COPIES = 3
+_SHORT_COPY_S: Seconds = 30.0
+_MAX_COPIES = 3
 #: An import checks the room again after so many bytes: its client may not know its size.
 _ROOM_CHECK_BYTES = 8 << 20
 
 
 class Step:
-    """One phase of one operation.  `report` says how far it is."""
+    """Runs one phase of one operation, and keeps its progress in `report`."""
 
     def __init__(
         self,
@@ -67,16 +67,16 @@ class Step:
         self.report = Report(id=operation.id, run=operation.run, phase=operation.phase)
 
     def update(self, **fields: object) -> None:
-        """Change the report."""
+        """Replace fields of the progress report."""
         self.report = msgspec.structs.replace(self.report, **fields)
 
-    def _progress(self) -> Progress:
-        """For one volume, after those that are done."""
-        before = self.report.done_bytes
-        return lambda done: self.update(done_bytes=max(before + done, self.report.done_bytes))
+    def _track_progress(self) -> Progress:
+        """Return a progress callback for one volume, which adds to the bytes already done."""
+        offset = self.report.done_bytes
+        return lambda done: self.update(done_bytes=max(offset + done, self.report.done_bytes))
 
     async def run(self, order: Order) -> None:
-        """Do the work.  Raises SwarmError or OSError."""
+        """Do this node's work for the operation's current phase.  Raises SwarmError or OSError."""
         operation, repository = self._operation, order.repository
         if operation.phase is Phase.SWITCHING:
             self.update(kept=await self._local.switch(operation))
@@ -93,28 +93,29 @@ class Step:
         elif operation.action is Action.PRUNE:
             await self._prune(repository, order)
         elif operation.phase is Phase.LOADING:
-            await self._load(order)
+            await self._load_dump(order)
         else:
             await self._restore(order)
 
-    def _command(self, order: Order) -> Command:
+    def _make_dump_command(self, order: Order) -> Command:
         if not order.command:
             raise PreconditionError("the service has lost its command for dumps: try again")
         return Command(container_id=self._operation.container_id, argv=order.command)
 
     async def _move(self, address: str) -> None:
+        """Copy the slot's volumes from its home at `address` into new volumes."""
         move, is_final = self._operation, self._operation.phase is Phase.OFFLINE
         if is_final:
-            paths = [one.path for one in await self._local.incoming(move)]
+            paths = [volume.path for volume in await self._local.incoming(move)]
         else:
             self.update(total_bytes=await self._transfers.size(move, address))
             paths = await self._local.prepare(move, self.report.total_bytes, may_run=None)
-        for _ in range(_MOST_COPIES):
-            began = self._clock.monotonic()
+        for _ in range(_MAX_COPIES):
+            started_at = self._clock.monotonic()
             for volume, path in zip(move.volumes, paths, strict=True):
-                ask = Ask(run=move.run, volume=volume.name, is_final=is_final)
-                await self._transfers.receive(move, address, ask, path, self._progress())
-            if is_final or self._clock.monotonic() - began < _SHORT_S:
+                request = Ask(run=move.run, volume=volume.name, is_final=is_final)
+                await self._transfers.receive(move, address, request, path, self._track_progress())
+            if is_final or self._clock.monotonic() - started_at < _SHORT_COPY_S:
                 return
 
     async def _move_in_place(self) -> None:
@@ -129,7 +130,7 @@ class Step:
             self.update(total_bytes=size)
             paths = await self._local.prepare(move, size, may_run=move.task_prefixes)
         for volume, path in zip(volumes, paths, strict=True):
-            await self._files.copy(volume.path, path, self._progress(), is_live=not is_final)
+            await self._files.copy(volume.path, path, self._track_progress(), is_live=not is_final)
 
     async def _import_archive(self) -> None:
         operation = self._operation
@@ -170,12 +171,12 @@ class Step:
     async def _back_up(self, repository: Repository, order: Order) -> None:
         backup = self._operation
         assert backup.mode is not None
-        paths, filled = await self._volumes_to_save()
+        paths, filled = await self._check_volumes_to_save()
         content: Content = paths
         if not backup.service:
             content = await self._export()
         elif backup.mode is Mode.DUMP:
-            content = self._command(order)
+            content = self._make_dump_command(order)
         if backup.phase is Phase.ONLINE:
             # The state's repository is made with the setting: a new one would hide a lost one.
             await self._archive.open(repository, creates=bool(backup.service))
@@ -184,11 +185,11 @@ class Step:
                 return
         host = host_of(backup.service, backup.slot)
         tags = tags_of(backup.mode, order.stack, self.report.total_bytes or backup.total_bytes)
-        others = self._select_undumped(paths, order) if backup.mode is Mode.DUMP else {}
-        tags += [WITH_FILES_TAG] if others else []
+        undumped = self._select_undumped(paths, order) if backup.mode is Mode.DUMP else {}
+        tags += [WITH_FILES_TAG] if undumped else []
         artifacts = SavedArtifacts()
         if self._artifacts:  # first, so that no saved state waits for its images
-            artifacts = await self._artifacts.save(repository, self._progress)
+            artifacts = await self._artifacts.save(repository, self._track_progress)
         tags += artifacts.tags
         async with contextlib.AsyncExitStack() as stack:
             if backup.uses_snapshots:
@@ -196,14 +197,16 @@ class Step:
                 volumes = await self._local.own(backup, may_run=("",))
                 content = await stack.enter_async_context(pool.freeze(backup.subject, volumes))
                 tags.append(SNAPSHOT_TAG)
-            progress = self._progress()
-            made = await self._archive.save(repository, content, progress, host=host, tags=tags)
+            progress = self._track_progress()
+            saved = await self._archive.save(repository, content, progress, host=host, tags=tags)
         self.update(unsaved=artifacts.error, warnings=artifacts.warnings)
-        # After the dump, so that no row in it names an upload that came too late for the backup.
-        size = made.size_bytes + (await self._save_files(repository, made, others) if others else 0)
+        # Files follow the dump, so that no row in it names an upload that the backup lacks.
+        size = saved.size_bytes + (
+            await self._save_files(repository, saved, undumped) if undumped else 0
+        )
         for path in paths:
             await self._files.mark(path)
-        self.update(backup=Backup(id=made.id, mode=backup.mode, size_bytes=size, filled=filled))
+        self.update(backup=Backup(id=saved.id, mode=backup.mode, size_bytes=size, filled=filled))
 
     def _select_undumped(self, paths: Sequence[str], order: Order) -> dict[str, str]:
         """The paths of the volumes that the dump is not known to cover, by their names."""
@@ -219,42 +222,48 @@ class Step:
         size = sum([await self._files.size(path) for path in paths.values()])
         host, tags = make_files_host(dump.host), make_files_tags(dump.id, list(paths), size)
         await self._archive.save(
-            repository, tuple(paths.values()), self._progress(), host=host, tags=tags
+            repository, tuple(paths.values()), self._track_progress(), host=host, tags=tags
         )
         return size
 
-    async def _volumes_to_save(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        """Their paths, and the names of those that have files.
+    async def _check_volumes_to_save(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
+        """Return the volumes' paths, and the names of those that have files.
 
-        A database fills a new volume at once.  Its backup would hide the last one with data.
+        Raises if a volume was emptied or recreated: a database fills a new volume at once, and its
+        backup would hide the last one with data.
         """
         backup = self._operation
         if not backup.volumes:
             return (), ()
         may_run = backup.task_prefixes if backup.mode is Mode.STOPPED else ("",)
         volumes = await self._local.own(backup, may_run=None if backup.holds_slot else may_run)
-        filled = tuple([one.name for one in volumes if await self._files.has_files(one.path)])
-        had = backup.backup.filled if backup.backup and not backup.allows_empty else ()
-        for one in (one for one in volumes if one.name in had):
-            if one.name not in filled or not await self._files.is_marked(one.path):
-                what = (
+        filled = tuple(
+            [volume.name for volume in volumes if await self._files.has_files(volume.path)]
+        )
+        previously_filled = (
+            backup.backup.filled if backup.backup and not backup.allows_empty else ()
+        )
+        for volume in (volume for volume in volumes if volume.name in previously_filled):
+            if volume.name not in filled or not await self._files.is_marked(volume.path):
+                problem = (
                     "is empty, and had files at"
-                    if one.name not in filled
+                    if volume.name not in filled
                     else "was created anew since"
                 )
                 raise PreconditionError(
-                    f"volume {one.name} {what} the last backup: run "
+                    f"volume {volume.name} {problem} the last backup: run "
                     f"`swarmd volume restore {backup.subject}`. Only if the former data is no longer "
                     "wanted, back up with --allow-empty"
                 )
-        return tuple(one.path for one in volumes), filled
+        return tuple(volume.path for volume in volumes), filled
 
     async def _prune(self, repository: Repository, order: Order) -> None:
+        """Delete the backups that the retention policy does not keep, and incomplete ones."""
         host = host_of(self._operation.service, self._operation.slot)
         snapshots = await self._archive.snapshots(repository)
         if order.is_renamed and not snapshots:
             return
-        # First too: a dump without its files must not count in place of a complete backup.
+        # Do this first too: a dump without its files must not count as a complete backup.
         await self._delete_fragments(repository, snapshots, host)
         await self._archive.prune(repository, host, order.keep)
         snapshots = await self._archive.snapshots(repository)
@@ -269,18 +278,18 @@ class Step:
             await self._archive.delete(repository, fragments)
 
     async def _find_backup(self, order: Order) -> tuple[Repository, Backup, Snapshot | None]:
-        """The backup to restore, after its repository, and the snapshot with its volumes if any."""
+        """Return the repository, the backup to restore, and the snapshot of its volumes if any."""
         operation, wanted = self._operation, self._operation.backup
         assert wanted is not None
         async with contextlib.aclosing(self._read_repositories(order)) as repositories:
             async for repository, snapshots, backups in repositories:
-                for found in backups:
-                    if (found.id, found.mode, found.slot) == (
+                for backup in backups:
+                    if (backup.id, backup.mode, backup.slot) == (
                         wanted.id,
                         wanted.mode,
                         operation.slot,
                     ):
-                        return repository, found, find_files(snapshots, found)
+                        return repository, backup, find_files(snapshots, backup)
         raise PreconditionError(
             f"{operation.subject} has no backup {wanted.id[:8]}: see "
             f"`swarmd volume backups {operation.subject}`"
@@ -299,23 +308,24 @@ class Step:
             yield former.repository, snapshots, backups
 
     async def _restore(self, order: Order) -> None:
+        """Create the new volumes and restore files into them.  A dump is loaded later."""
         operation = self._operation
-        repository, found, files = await self._find_backup(order)
-        is_dump = found.mode is Mode.DUMP
+        repository, backup, files = await self._find_backup(order)
+        is_dump = backup.mode is Mode.DUMP
         # A dump says little of the room that it takes when it is loaded.
-        size = max(found.size_bytes, await self._local.size(operation) if is_dump else 0)
+        size = max(backup.size_bytes, await self._local.size(operation) if is_dump else 0)
         self.update(total_bytes=size)
         may_run = ("",) if operation.action is Action.TRIAL else operation.task_prefixes
         paths = await self._local.prepare(operation, size, may_run=may_run)
         if files and not is_dump:
             await self._restore_files(repository, files, paths, order)
         elif not paths:
-            await self._archive.load(repository, found.id, None)
+            await self._archive.load(repository, backup.id, None)
             if files:
                 await self._archive.load(repository, files.id, None)
         elif files:
             for name, path in self._select_undumped(paths, order).items():
-                # Of the others, `_load` sees which ones the dump fills.
+                # Of the others, `_load_dump` sees which ones the dump fills.
                 is_known = order.dumped is not None or self._has_project_files(name)
                 if is_known and name in list_saved_volumes(files):
                     await self._restore_volume(repository, files.id, name, path)
@@ -353,9 +363,9 @@ class Step:
 
     def _describe_unmounted(self, files: Snapshot | None) -> Iterator[str]:
         """Warn of the volumes in a backup that the slot no longer has."""
-        own = {volume.name for volume in self._operation.volumes}
+        mounted = {volume.name for volume in self._operation.volumes}
         saved = files.volumes if files else ()
-        if names := [name for name in saved if name not in own and not is_store(name)]:
+        if names := [name for name in saved if name not in mounted and not is_store(name)]:
             yield (
                 f"{self._operation.subject} no longer mounts volume {', '.join(names)}: to get it "
                 "from this backup, mount it and restore again"
@@ -368,17 +378,17 @@ class Step:
     async def _restore_volume(
         self, repository: Repository, snapshot_id: str, name: str, path: str
     ) -> None:
-        await self._archive.restore(repository, snapshot_id, name, path, self._progress())
+        await self._archive.restore(repository, snapshot_id, name, path, self._track_progress())
         if await self._files.has_files(path) is None:
             raise PreconditionError(f"volume {name} is no directory in this backup")
         await self._files.mark(path)
         await self._files.sync(path)
 
-    async def _load(self, order: Order) -> None:
+    async def _load_dump(self, order: Order) -> None:
         """Load the dump, and restore the files of the volumes that it leaves empty."""
         operation = self._operation
-        repository, found, files = await self._find_backup(order)
-        await self._archive.load(repository, found.id, self._command(order))
+        repository, backup, files = await self._find_backup(order)
+        await self._archive.load(repository, backup.id, self._make_dump_command(order))
         incoming = await self._local.incoming(operation, may_run=(f"{operation.scratch_name}.",))
         loaded, missing, saved = [], [], list_saved_volumes(files)
         for volume, new in zip(operation.volumes, incoming, strict=True):

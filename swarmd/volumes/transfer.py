@@ -21,8 +21,8 @@ from swarmd.volumes.local import LocalVolumes
 from swarmd.wire.packed import pack, unpack
 
 #: The sender may learn of a move later than the receiver.
-_TOLD_S: Seconds = 20.0
-_LOOK_S: Seconds = 0.1
+_SESSION_TIMEOUT_S: Seconds = 20.0
+_POLL_INTERVAL_S: Seconds = 0.1
 
 
 class Ask(Record, frozen=True, kw_only=True):
@@ -44,7 +44,7 @@ class Answer(Record, frozen=True, kw_only=True):
 
 
 class Transfers:
-    """Both ends of a copy.  `operations` are those that the node's session names."""
+    """Sends and receives moving volumes.  `operations` returns those of the node's session."""
 
     def __init__(
         self, ports: Ports, peers: ConnectionPool, operations: Callable[[], Sequence[Operation]]
@@ -54,13 +54,13 @@ class Transfers:
         self.archives = ArchiveConnections(operations)
 
     async def serve(self, connection: Connection) -> None:
-        """Answer one receiver."""
+        """Answer one receiver's request with a volume, or with the size of all."""
         try:
-            async with asyncio.timeout(_TOLD_S):
-                ask = unpack(await connection.receive(), Ask)
-                while not (move := self._move(ask.run, connection.peer.node_id)):  # noqa: ASYNC110
-                    await asyncio.sleep(_LOOK_S)
-            answer, path = await self._answer(move, ask)
+            async with asyncio.timeout(_SESSION_TIMEOUT_S):
+                request = unpack(await connection.receive(), Ask)
+                while not (move := self._find_move(request.run, connection.peer.node_id)):  # noqa: ASYNC110
+                    await asyncio.sleep(_POLL_INTERVAL_S)
+            answer, path = await self._prepare_answer(move, request)
         except TimeoutError:
             answer, path = Answer(error="the leader has not told it of this move"), ""
         except (SwarmError, OSError) as error:
@@ -69,44 +69,48 @@ class Transfers:
         if path:
             await self._files.send(path, connection)
 
-    def _move(self, run: str, receiver: str) -> Operation | None:
-        moves = (one for one in self._operations() if one.action is Action.MOVE)
-        return next((one for one in moves if (one.run, one.node_id) == (run, receiver)), None)
+    def _find_move(self, run: str, receiver: str) -> Operation | None:
+        moves = (operation for operation in self._operations() if operation.action is Action.MOVE)
+        return next((move for move in moves if (move.run, move.node_id) == (run, receiver)), None)
 
-    async def _answer(self, move: Operation, ask: Ask) -> tuple[Answer, str]:
-        volumes = await self._local.own(move, may_run=None if ask.is_final else move.task_prefixes)
-        if not ask.volume:
+    async def _prepare_answer(self, move: Operation, request: Ask) -> tuple[Answer, str]:
+        """Return the first frame, and the path of the volume to send, if any."""
+        volumes = await self._local.own(
+            move, may_run=None if request.is_final else move.task_prefixes
+        )
+        if not request.volume:
             self._files.check_programs()
             return Answer(size_bytes=await self._local.size(move)), ""
-        path = next((one.path for one in volumes if one.name == ask.volume), None)
+        path = next((volume.path for volume in volumes if volume.name == request.volume), None)
         if path is None:
-            raise NotPermittedError(f"volume {ask.volume} is not part of this move")
+            raise NotPermittedError(f"volume {request.volume} is not part of this move")
         at = self._clock.wall()
-        if not ask.is_final:
+        if not request.is_final:
             await self._files.sync(path)
         return Answer(at=at), path
 
     async def size(self, move: Operation, address: str) -> int:
-        """The bytes that the slot's volumes take at home.  Raises SwarmError."""
+        """Ask the slot's home for the size of its volumes in bytes.  Raises SwarmError."""
         self._files.check_programs()
-        async with self._asked(move, address, Ask(run=move.run)) as (_, answer):
+        async with self._send_request(move, address, Ask(run=move.run)) as (_, answer):
             return answer.size_bytes
 
     async def receive(
         self, move: Operation, address: str, ask: Ask, path: str, progress: Progress
     ) -> None:
         """Copy one volume into `path`.  Raises SwarmError or OSError."""
-        async with self._asked(move, address, ask) as (connection, answer):
+        async with self._send_request(move, address, ask) as (connection, answer):
             live_since = None if ask.is_final else answer.at
             await self._files.receive(path, connection, progress, live_since=live_since)
 
     @contextlib.asynccontextmanager
-    async def _asked(
-        self, move: Operation, address: str, ask: Ask
+    async def _send_request(
+        self, move: Operation, address: str, request: Ask
     ) -> AsyncIterator[tuple[Connection, Answer]]:
+        """Send a request to the slot's home, and yield the connection and its answer."""
         connection = await self._peers.dial(address, methods.VOLUME, node_id=move.source)
         try:
-            connection.send(pack(ask))
+            connection.send(pack(request))
             answer = unpack(await connection.receive(), Answer)
             if answer.error:
                 raise PreconditionError(f"the slot's home refuses: {answer.error}")

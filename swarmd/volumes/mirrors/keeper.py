@@ -41,17 +41,20 @@ log = logging.getLogger(__name__)
 
 _INSPECT_INTERVAL_S: Seconds = 5.0
 _RETRY_INTERVAL_S: Seconds = 5.0
-#: From here on, a pool is a fault of its node.
-_FILLING_PERCENT = 85
+#: A pool that is this full is reported as a fault of its node.
+_POOL_FAULT_PERCENT = 85
 #: While a move's copy takes longer than this, another one follows before the slot stops.
 _SHORT_COPY_S: Seconds = 5.0
 _MAX_COPIES = 3
-#: After so many streams in a row that could not be applied, one is asked for whole.
+#: After this many consecutive streams that could not be applied, a full one is requested.
 _MAX_FAILURES = 10
 
 
 class MirrorKeeper:
-    """`ask_leader` calls a method of the leader, and raises SwarmError."""
+    """Maintains this node's pool, and sends and receives the snapshots of mirrors.
+
+    `ask_leader` calls a method of the leader, and raises SwarmError.
+    """
 
     def __init__(
         self,
@@ -68,32 +71,35 @@ class MirrorKeeper:
         self._operations: Sequence[Operation] = ()
         self._info: PoolInfo | None = None
         self._sender = SnapshotSender(ports, lambda: (*(self._mirrors or ()), *self._operations))
-        self._bell, self._untidy = Bell(), Bell()
+        self._bell, self._cleanup_bell = Bell(), Bell()
         self._session_changed = Broadcast()
         #: by slot, held while its snapshots are received or read
         self._receiving = defaultdict[str, asyncio.Lock](asyncio.Lock)
-        #: only once after a start, so that an administrator can unmount the pool
+        #: mount only once after a start, so that an administrator can unmount the pool
         self._may_mount = True
         self._failures: dict[str, int] = {}
-        #: held while volumes change their places, and while the pool is tidied
+        #: held while volumes are relocated, and while the pool is cleaned up
         self.rearranging = asyncio.Lock()
 
     def on_session(self, mirrors: Sequence[Mirror], operations: Sequence[Operation]) -> None:
-        """Take the mirrors and operations of the leader's newest message."""
+        """Store the mirrors and operations from the leader's latest message."""
         if (mirrors, operations) != (self._mirrors, self._operations):
             self._mirrors, self._operations = mirrors, operations
             self._bell.ring()
             self._session_changed.notify()
-            self._untidy.ring()
+            self._cleanup_bell.ring()
 
     def on_engine(self) -> None:
-        """Where `/` is no shared mount, an engine's start hides the pool, and its stop unmounts it."""
+        """Allow the pool to be mounted again, now that the engine is reachable.
+
+        Where `/` is no shared mount, an engine's start hides the pool, and its stop unmounts it.
+        """
         self._may_mount = True
-        self._untidy.ring()
+        self._cleanup_bell.ring()
 
     @property
     def pool_state(self) -> PoolState:
-        """For the node's description."""
+        """The state of the pool, for the node's description."""
         if self._info is None:
             return PoolState.NONE
         free = self._info.space.total_bytes - self._info.space.used_bytes
@@ -102,11 +108,11 @@ class MirrorKeeper:
         return PoolState.FULL if free < SPARE_BYTES else PoolState.READY
 
     def list_faults(self) -> Iterator[Fault]:
-        """The pool's.  The leader itself watches the engine's disk."""
+        """Yield the pool's faults.  The leader itself watches the engine's disk."""
         if (info := self._info) is None:
             return
         used, total = info.space.used_bytes, info.space.total_bytes
-        is_filling = 100 * used >= _FILLING_PERCENT * total or total - used < SPARE_BYTES
+        is_filling = 100 * used >= _POOL_FAULT_PERCENT * total or total - used < SPARE_BYTES
         if info.problem:
             yield Fault(kind=FaultKind.POOL, detail=info.problem)
         elif info.is_separate and is_filling:
@@ -120,20 +126,20 @@ class MirrorKeeper:
         await self._sender.serve(connection, self._node_id)
 
     async def run(self, on_pool_change: Callable[[], None]) -> None:
-        """Run until cancelled.  The function is called when `pool_state` has changed."""
+        """Run the mirrors until cancelled.  Calls `on_pool_change` when `pool_state` changes."""
         rounds: dict[tuple[str, str], asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch_pool(on_pool_change))
             while True:
-                wanted = {(mirror.id, mirror.run) for mirror in self._list_own_mirrors()}
+                wanted = {(mirror.id, mirror.run) for mirror in self._list_incoming_mirrors()}
                 for key in [key for key in rounds if key not in wanted or rounds[key].done()]:
                     rounds.pop(key).cancel()
                 for key in sorted(wanted - rounds.keys()):
                     rounds[key] = group.create_task(self._run_mirror(key[0]))
                 await self._bell.wait()
 
-    def _list_own_mirrors(self) -> list[Mirror]:
-        """A move or restore to this node takes the mirror's place while it lasts."""
+    def _list_incoming_mirrors(self) -> list[Mirror]:
+        """The mirrors that target this node, except while a move or restore here replaces them."""
         own = (op for op in self._operations if op.uses_snapshots and op.node_id == self._node_id)
         busy = {operation.subject for operation in own}
         mirrors = (mirror for mirror in self._mirrors or () if mirror.target == self._node_id)
@@ -142,7 +148,7 @@ class MirrorKeeper:
     async def _watch_pool(self, on_change: Callable[[], None]) -> None:
         engine_root = last_error = ""
         while self._ports.pool:
-            before = self.pool_state
+            previous_state = self.pool_state
             try:
                 engine_root = engine_root or (await self._ports.engine.info()).root_dir
                 self._info = await self._ports.pool.inspect(engine_root)
@@ -151,18 +157,19 @@ class MirrorKeeper:
                     await self._ports.pool.mount(self._info.path)
                     self._info = await self._ports.pool.inspect(engine_root)
                 if self._info and not self._info.problem and self._mirrors is not None:
-                    await self._tidy(LocalPool(self._ports, self._ports.pool, self._info))
+                    await self._clean_up(LocalPool(self._ports, self._ports.pool, self._info))
             except (SwarmError, OSError) as error:
                 if self._info and str(error) != last_error:
                     log.warning("could not mount or tidy the pool", extra={"reason": str(error)})
                 last_error = str(error)
             else:
                 last_error = ""
-            if self.pool_state is not before:
+            if self.pool_state is not previous_state:
                 on_change()
-            await self._untidy.wait(_INSPECT_INTERVAL_S)
+            await self._cleanup_bell.wait(_INSPECT_INTERVAL_S)
 
-    async def _tidy(self, pool: LocalPool) -> None:
+    async def _clean_up(self, pool: LocalPool) -> None:
+        """Delete the snapshots of ended mirrors, and unused trees."""
         for subject in await pool.port.list_names(f"{pool.path}/{SNAPSHOTS}"):
             if not self._receiving[subject].locked():
                 async with self._receiving[subject]:
@@ -196,20 +203,21 @@ class MirrorKeeper:
 
     # ---- rounds
 
-    async def _run_mirror(self, identity: str) -> None:
-        """A slow pull delays no round."""
+    async def _run_mirror(self, mirror_id: str) -> None:
+        """Run a mirror's rounds and image pulls concurrently, so a slow pull delays no round."""
         images = StandbyImages(self._pre_pull)
         async with asyncio.TaskGroup() as group:
             fetching = group.create_task(images.run())
-            await self._make_rounds(identity, images)
+            await self._run_rounds(mirror_id, images)
             fetching.cancel()
 
-    async def _make_rounds(self, identity: str, images: StandbyImages) -> None:
+    async def _run_rounds(self, mirror_id: str, images: StandbyImages) -> None:
+        """Fetch and report a snapshot at each interval, while this node is the target."""
         clock = self._ports.clock
-        while mirror := next((m for m in self._list_own_mirrors() if m.id == identity), None):
-            began = clock.monotonic()
-            report = await self._make_round(mirror)
-            age = int((clock.monotonic() - began) * SECOND)
+        while mirror := next((m for m in self._list_incoming_mirrors() if m.id == mirror_id), None):
+            started_at = clock.monotonic()
+            report = await self._run_round(mirror)
+            age = int((clock.monotonic() - started_at) * SECOND)
             report = replace(report, age=age, image_problem=images.problem)
             is_recorded = False
             with contextlib.suppress(SwarmError):  # the next round reports again
@@ -217,17 +225,22 @@ class MirrorKeeper:
                 is_recorded = not report.problem
                 images.update(unpack(answer, Order).images)
             while True:
-                left_s = began + self._find_pause_s(identity, is_recorded) - clock.monotonic()
-                await asyncio.sleep(min(max(left_s, 0), _RETRY_INTERVAL_S))
-                if left_s <= _RETRY_INTERVAL_S:
+                remaining_s = (
+                    started_at + self._get_interval_s(mirror_id, is_recorded) - clock.monotonic()
+                )
+                await asyncio.sleep(min(max(remaining_s, 0), _RETRY_INTERVAL_S))
+                if remaining_s <= _RETRY_INTERVAL_S:
                     break
 
-    def _find_pause_s(self, identity: str, is_recorded: bool) -> Seconds:
-        """From one round's start to the next.  The interval may change meanwhile."""
-        interval_s = next((m.interval for m in self._mirrors or () if m.id == identity), 0) / SECOND
+    def _get_interval_s(self, mirror_id: str, is_recorded: bool) -> Seconds:
+        """The time from one round's start to the next.  The interval may change meanwhile."""
+        interval_s = (
+            next((m.interval for m in self._mirrors or () if m.id == mirror_id), 0) / SECOND
+        )
         return interval_s if is_recorded else min(interval_s, _RETRY_INTERVAL_S)
 
-    async def _make_round(self, mirror: Mirror) -> Round:
+    async def _run_round(self, mirror: Mirror) -> Round:
+        """Fetch one snapshot, and return the report for the leader."""
         failures = self._failures.pop(mirror.id, 0)
         home = (mirror.run, mirror.source, mirror.source_address)
         source = Source(mirror.subject, *home, mirror.volumes, is_whole=failures == _MAX_FAILURES)
@@ -264,9 +277,9 @@ class MirrorKeeper:
         await local.check_unused(operation, may_run=may_run)
         async with self._receiving[operation.subject]:
             for _ in range(_MAX_COPIES if is_move else 0):
-                began = clock.monotonic()
+                started_at = clock.monotonic()
                 await fetch_snapshot(self._ports, self._peers, source, progress)
-                if is_final or clock.monotonic() - began < _SHORT_COPY_S:
+                if is_final or clock.monotonic() - started_at < _SHORT_COPY_S:
                     break
             if is_move and not is_final:
                 return

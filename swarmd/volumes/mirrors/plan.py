@@ -40,7 +40,7 @@ from swarmd.volumes.slots import (
 
 _MINUTE = 60 * SECOND
 #: A task has run this long before it is stopped for the pool: it may be making its first files.
-_SETTLED_AFTER = _MINUTE
+_MIN_TASK_UPTIME = _MINUTE
 _MOVE_RETRY_DELAY = 30 * _MINUTE
 _MAX_PROBLEM_CHARS = 600
 _MAX_FORMER_TARGETS = 3
@@ -51,7 +51,7 @@ class Round(Record, frozen=True, kw_only=True):
 
     id: str
     run: str
-    #: of the snapshot that it has stored
+    #: the volumes of the snapshot that it has stored
     volumes: tuple[str, ...] = ()
     volume_ids: tuple[str, ...] = ()
     absent: tuple[str, ...] = ()
@@ -64,7 +64,7 @@ class Round(Record, frozen=True, kw_only=True):
 
 
 def plan_mirrors(view: View, now: Timestamp) -> list[Change]:
-    """Bring the records in line with the services and the nodes."""
+    """Return the changes that reconcile the mirrors' records with the services and nodes."""
     if level_of(view.cluster) < MIRROR_LEVEL:
         return []
     changes: list[Change] = []
@@ -76,12 +76,12 @@ def plan_mirrors(view: View, now: Timestamp) -> list[Change]:
         wanted.add(label)
         is_certain = len(homes_of(view, label)) == 1 and not doubt(view, service, slot)
         if is_certain and label not in view.losses() and not absence(home):
-            mirror = _follow_slot(view, service, slot, home, now)
+            mirror = _update_mirror(view, service, slot, home, now)
             changes += [PutMirror(record=mirror)]
             changes += _move_into_pool(view, service, mirror, home, now)
-        elif known := view.mirrors().get(label):
-            is_same = is_certain and known.source == home.id and label not in view.losses()
-            changes += [] if is_same else [PutMirror(record=replace(known, target=NO_NODE))]
+        elif existing := view.mirrors().get(label):
+            is_same = is_certain and existing.source == home.id and label not in view.losses()
+            changes += [] if is_same else [PutMirror(record=replace(existing, target=NO_NODE))]
     for label, mirror in view.mirrors().items():
         if label not in wanted and not _has_last_copy(view, mirror):
             changes.append(Delete(kind=Kind.MIRROR, id=label))
@@ -103,7 +103,8 @@ def _has_last_copy(view: View, mirror: Mirror) -> bool:
     return mirror.copy is not None and (is_down or mirror.id in view.losses())
 
 
-def _follow_slot(view: View, service: Service, slot: int, home: Node, now: Timestamp) -> Mirror:
+def _update_mirror(view: View, service: Service, slot: int, home: Node, now: Timestamp) -> Mirror:
+    """Return the slot's mirror record with its current source, target and volumes."""
     mirror = view.mirrors().get(home_label(service.name, slot))
     if mirror is None:
         mirror = Mirror(service=service.name, slot=slot, run=id_from("mirror", service.name, now))
@@ -123,12 +124,12 @@ def _follow_slot(view: View, service: Service, slot: int, home: Node, now: Times
 
 
 def _clear_problems(mirror: Mirror) -> Mirror:
-    """`is_refused` stays: until a round succeeds, no backup may count on a snapshot."""
+    """Clear the errors but `is_refused`: no backup may rely on a snapshot until a round works."""
     return replace(mirror, problem="", needs_move=False, image_problem="")
 
 
 def list_mirrored_volumes(view: View, service: Service, slot: int, home: Node) -> tuple[str, ...]:
-    """The volumes that a backup would save too."""
+    """The names of the volumes to mirror: the same that a backup would save."""
     try:
         volumes = slot_volumes(view, service, slot, home, writable_only=True, skip_binds=True)
     except PreconditionError:
@@ -137,7 +138,10 @@ def list_mirrored_volumes(view: View, service: Service, slot: int, home: Node) -
 
 
 def _begin_run(mirror: Mirror, home_id: NodeID, now: Timestamp) -> Mirror:
-    """A former home has a snapshot in common with the new one, so it is the first choice."""
+    """Restart the mirror from this home, without a copy.
+
+    A former home shares a snapshot with the new one, so it is the preferred target.
+    """
     return replace(
         _clear_problems(mirror),
         run=id_from("mirror", mirror.run, now),
@@ -149,7 +153,7 @@ def _begin_run(mirror: Mirror, home_id: NodeID, now: Timestamp) -> Mirror:
 
 
 def restart_mirror(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
-    """The change for the commit in which an operation has switched the slot's volumes."""
+    """Yield the change that restarts the mirror, for the commit that switches its volumes."""
     mirror = view.mirrors().get(home_label(operation.service, operation.slot))
     if mirror and not operation.adds_to_store:
         restarted = _begin_run(mirror, operation.node_id, now)
@@ -160,20 +164,23 @@ def restart_mirror(view: View, operation: Operation, now: Timestamp) -> Iterator
 def _choose_target(
     view: View, service: Service, mirror: Mirror, home: Node, now: Timestamp
 ) -> NodeID:
-    """No data goes to a node on which the slot may not run.  One that fails may only be rebooting."""
-    present = view.node(mirror.target or (mirror.copy.node_id if mirror.copy else NO_NODE))
-    if present is home or (
-        present and not absence(present) and refusal(view, service, mirror.slot, present)
+    """Choose the mirror's target among the nodes on which the slot may run.
+
+    A failing target is kept while its copy is recent, because it may only be rebooting.
+    """
+    current = view.node(mirror.target or (mirror.copy.node_id if mirror.copy else NO_NODE))
+    if current is home or (
+        current and not absence(current) and refusal(view, service, mirror.slot, current)
     ):
-        present = None
-    if present:
+        current = None
+    if current:
         has_recent_copy = (
-            mirror.copy and mirror.copy.node_id == present.id and not mirror.is_late(now)
+            mirror.copy and mirror.copy.node_id == current.id and not mirror.is_late(now)
         )
-        if has_recent_copy or (present.pool is PoolState.READY and not absence(present)):
-            return present.id
+        if has_recent_copy or (current.pool is PoolState.READY and not absence(current)):
+            return current.id
     candidates = list_new_homes(view, service, mirror.slot, home)
-    chosen = next((node for node in candidates if node.pool is PoolState.READY), present)
+    chosen = next((node for node in candidates if node.pool is PoolState.READY), current)
     return chosen.id if chosen else NO_NODE
 
 
@@ -191,7 +198,7 @@ def _move_into_pool(
         return
     for member, slot in slots_at_home(view, service, mirror.slot):
         for task in tasks_in(view, member, slot):
-            is_settled = task.is_ready and now - task.running_at >= _SETTLED_AFTER
+            is_settled = task.is_ready and now - task.running_at >= _MIN_TASK_UPTIME
             if task.is_active and task.node_id and not is_settled:
                 return
     move = queued(view, Action.MOVE, service.name, mirror.slot, id_from(mirror.run, now), now)

@@ -52,7 +52,7 @@ class LocalPool:
 
     @classmethod
     async def find(cls, ports: Ports) -> "LocalPool | None":
-        """None if the node has no pool."""
+        """Return the node's pool, or None if it has none."""
         info = await inspect_pool(ports)
         if info and info.problem:
             raise PreconditionError(info.problem)
@@ -60,13 +60,13 @@ class LocalPool:
 
     @classmethod
     async def open(cls, ports: Ports) -> "LocalPool":
-        """Like `find`, for work that needs one."""
+        """Return the node's pool, or raise PreconditionError if it has none."""
         if pool := await cls.find(ports):
             return pool
         raise PreconditionError(NO_POOL)
 
     def make_id(self) -> str:
-        """A new part of a name."""
+        """Generate a random id for a tree, snapshot or volume."""
         return id_of(self._random.token(16))[-ID_CHARS:]
 
     def locate_tree(self, tree: Tree) -> str:
@@ -78,12 +78,12 @@ class LocalPool:
         return f"{self.path}/{SNAPSHOTS}/{subject}/{snapshot}"
 
     async def list_snapshots(self, subject: str) -> list[Snapshot]:
-        """The complete ones, oldest first."""
+        """List a slot's complete snapshots, oldest first."""
         names = await self.port.list_names(f"{self.path}/{SNAPSHOTS}/{subject}")
         return sorted(filter(None, map(parse_snapshot, names)))
 
     async def find_tree(self, volumes: Sequence[Volume]) -> Tree:
-        """The one that has all these volumes.  Raises OutsidePoolError if none does."""
+        """Return the tree that holds all these volumes.  Raises OutsidePoolError if none does."""
         trees = set(map(find_own_tree, volumes))
         if len(trees) != 1 or (tree := trees.pop()) is None:
             raise OutsidePoolError("the volumes are not together in the pool yet")
@@ -105,9 +105,9 @@ class LocalPool:
 
         `incoming` has them by the names that they will get.
         """
-        own_id = operation.run[-ID_CHARS:]
-        lineage = snapshot.lineage if snapshot else own_id
-        tree = self.locate_tree(Tree(operation.subject, lineage, own_id))
+        tree_id = operation.run[-ID_CHARS:]
+        lineage = snapshot.lineage if snapshot else tree_id
+        tree = self.locate_tree(Tree(operation.subject, lineage, tree_id))
         paths = [make_volume_path(tree, name) for name in incoming]
         # The links come first, so that the engine removes whatever a crash leaves.
         for path, volume in zip(paths, incoming.values(), strict=True):
@@ -126,21 +126,22 @@ class LocalPool:
 
     async def adopt(self, subject: str, names: Collection[str]) -> None:
         """Bring these small volumes into the slot's tree.  No container may start with them meanwhile."""
-        listed = await self._engine.list_volumes()
+        volumes = await self._engine.list_volumes()
         trees = sorted(
             (volume.name not in names, tree)
-            for volume in listed
+            for volume in volumes
             if (tree := find_own_tree(volume)) and tree.subject == subject
         )
-        own_id = self.make_id()
-        tree_path = self.locate_tree(trees[0][1] if trees else Tree(subject, own_id, own_id))
-        used_paths = {volume.path for volume in listed}
-        for volume in (volume for volume in listed if volume.name in names):
+        tree_id = self.make_id()
+        tree_path = self.locate_tree(trees[0][1] if trees else Tree(subject, tree_id, tree_id))
+        used_paths = {volume.path for volume in volumes}
+        for volume in (volume for volume in volumes if volume.name in names):
             path = make_volume_path(tree_path, volume.name)
             if not (volume.link or volume.running or path in used_paths):
                 await self._adopt_volume(volume, tree_path, path)
 
     async def _adopt_volume(self, volume: Volume, tree: str, path: str) -> None:
+        """Copy a small volume into the tree and link it there; skip a large one."""
         is_linking = False
         try:
             async with asyncio.timeout(_ADOPTION_TIMEOUT_S):
@@ -162,7 +163,7 @@ class LocalPool:
     async def freeze(
         self, subject: str, volumes: Sequence[Volume]
     ) -> AsyncIterator[tuple[str, ...]]:
-        """The paths of these volumes in a snapshot.  They are the same each time, for restic's sake."""
+        """Take a temporary snapshot, and yield the volumes' paths in it, stable for restic."""
         tree, frozen = await self.find_tree(volumes), f"{self.path}/{FROZEN}/{subject}"
         await self.port.delete(frozen)
         await self.port.take_snapshot(self.locate_tree(tree), snapshot := f"{frozen}/snapshot")
@@ -192,7 +193,7 @@ async def check_move_in_place(ports: Ports, move: Operation, volumes: Sequence[V
 
 
 def find_own_tree(volume: Volume) -> Tree | None:
-    """The tree that has the volume under its own name, as it has none that is new or set aside."""
+    """The tree that holds the volume under its own name; None for a new or set-aside volume."""
     tree, name = split_volume_path(volume.path)
     return parse_tree(posixpath.basename(tree)) if volume.link and name == volume.name else None
 
@@ -200,7 +201,7 @@ def find_own_tree(volume: Volume) -> Tree | None:
 def describe_removed_volumes(
     mirror: Mirror, names: Collection[str], volumes: Sequence[Volume]
 ) -> str:
-    """Which of these names the mirror has, and the home's pool no longer; empty if none.
+    """The error for those `names` that the mirror has and the home's pool lacks; else empty.
 
     A move, restore or import would have ended that copy.  So somebody has removed them, as by a prune.
     """
@@ -217,7 +218,7 @@ def describe_removed_volumes(
 
 
 def describe_missing_files(volume: Volume) -> str:
-    """For a volume whose link leads nowhere."""
+    """The error message for a volume whose link leads nowhere."""
     return (
         f"volume {volume.name} is in the pool, which lacks it or is not mounted: see "
         "`swarmd volume pool show` on its host"

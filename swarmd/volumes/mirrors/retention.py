@@ -43,16 +43,16 @@ class Retention:
         }
 
     async def prune(self, kept: Collection[Snapshot], superseded: Collection[str] = ()) -> None:
-        """Delete all other snapshots.  Another node has later copies of the ids `superseded`."""
+        """Delete all snapshots but `kept`.  Another node has later copies of `superseded` ids."""
         later_ids = set(superseded)
         for snapshot in reversed(await self._pool.list_snapshots(self._subject)):
             path = self._pool.locate_snapshot(self._subject, snapshot)
             received = await self._port.list_names(f"{path}/{RECEIVED}")
             names = received or await self._port.list_names(f"{path}/{SUBVOLUME}")
             ids = await self.read_ids(snapshot, names)
-            last = [name for name in received if not ids[name] or ids[name] not in later_ids]
-            if last and snapshot not in kept:
-                await self._set_aside(snapshot, last)
+            last_copies = [name for name in received if not ids[name] or ids[name] not in later_ids]
+            if last_copies and snapshot not in kept:
+                await self._set_aside(snapshot, last_copies)
             later_ids.update(ids.values())
         directory = f"{self._pool.path}/{SNAPSHOTS}/{self._subject}"
         for name in await self._port.list_names(directory):
@@ -65,17 +65,20 @@ class Retention:
         await self._port.delete(f"{self._pool.path}/{SNAPSHOTS}/{self._subject}")
 
     async def _set_aside(self, snapshot: Snapshot, volumes: list[str]) -> None:
-        """It may be repeated after a crash."""
+        """Keep these volumes of a snapshot as old copies.  Safe to repeat after a crash."""
         tree = Tree(self._subject, snapshot.lineage, snapshot.id)
         tree_path = self._pool.locate_tree(tree)
         if str(tree) not in await self._port.list_names(f"{self._pool.path}/{LIVE}"):
             source = self._pool.locate_snapshot(self._subject, snapshot)
             await self._port.clone(source, tree_path, volumes)
         for name in volumes:
-            kept = await self._name_volume(name, make_volume_path(tree_path, name), snapshot.number)
+            kept = await self._link_old_copy(
+                name, make_volume_path(tree_path, name), snapshot.number
+            )
             log.info("a mirror's last copy is kept as an old copy", extra={"volume": kept})
 
-    async def _name_volume(self, name: str, path: str, first_second: int) -> str:
+    async def _link_old_copy(self, name: str, path: str, first_second: int) -> str:
+        """Link `path` to the first free old-copy name from `first_second` on, and return it."""
         for second in itertools.count(first_second):
             volume = await self._engine.create_volume(name_kept_copy(name, second * SECOND), {})
             is_plain = volume.driver == "local" and not (volume.options or volume.link)

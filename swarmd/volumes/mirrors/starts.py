@@ -24,11 +24,11 @@ from swarmd.volumes.mirrors.pool import LocalPool, describe_removed_volumes
 log = logging.getLogger(__name__)
 
 #: A new slot's mirror reaches its node a moment after its first task.
-_SESSION_WAIT_S: Seconds = 2.0
+_SESSION_TIMEOUT_S: Seconds = 2.0
 
 
 class TaskStarts:
-    """`list_tasks` returns the agent's tasks."""
+    """Prepares pooled volumes for task starts.  `list_tasks` returns the agent's tasks."""
 
     def __init__(
         self, ports: Ports, keeper: MirrorKeeper, list_tasks: Callable[[], Sequence[Local]]
@@ -39,7 +39,7 @@ class TaskStarts:
 
     @contextlib.asynccontextmanager
     async def guard(self, container_id: str) -> AsyncIterator[None]:
-        """Around the start of a task's container.  None of its volumes changes its place meanwhile."""
+        """Wrap a container's start: prepare its volumes, and keep them in place meanwhile."""
         tasks = self._list_tasks() if self._keeper.pool_state else ()
         local = next((t for t in tasks if t.container and t.container.id == container_id), None)
         if local is None or not volumes_of(local.spec):
@@ -47,14 +47,14 @@ class TaskStarts:
             return
         subject = "{}.{}".format(*home_slot(local.spec.labels, local.spec.name, local.task.slot))
         # The task's labels may be older than its service's, so only the session decides.
-        wait_s = _SESSION_WAIT_S if mirror_interval(local.spec.labels) else 0
+        wait_s = _SESSION_TIMEOUT_S if mirror_interval(local.spec.labels) else 0
         mirror = await self._keeper.find_mirror(subject, wait_s)
         async with self._keeper.rearranging:
             if mirror:
                 await self._check_volumes(local, mirror)
             if mirror and not self._keeper.is_busy(subject):
                 await self._adopt(local, subject)
-            await self._pass_owners(local)
+            await self._copy_ownership(local)
             self._starting[local.task.id] += 1
         try:
             yield
@@ -63,11 +63,13 @@ class TaskStarts:
 
     async def _check_volumes(self, local: Local, mirror: Mirror) -> None:
         """Fail the start if the engine has made an empty volume in place of a removed one."""
-        volumes = await self._list_own_volumes(local)
-        if problem := describe_removed_volumes(mirror, [own.name for own in volumes], volumes):
+        volumes = await self._list_task_volumes(local)
+        if problem := describe_removed_volumes(
+            mirror, [volume.name for volume in volumes], volumes
+        ):
             raise EngineError(HTTPStatus.PRECONDITION_FAILED, problem)
 
-    async def _list_own_volumes(self, local: Local) -> list[Volume]:
+    async def _list_task_volumes(self, local: Local) -> list[Volume]:
         return [
             volume
             for volume in await self._ports.engine.list_volumes()
@@ -75,6 +77,7 @@ class TaskStarts:
         ]
 
     async def _adopt(self, local: Local, subject: str) -> None:
+        """Move the task's small volumes into the pool.  A failure is only logged."""
         try:
             if pool := await LocalPool.find(self._ports):
                 volumes = await self._ports.engine.list_volumes()
@@ -83,11 +86,11 @@ class TaskStarts:
             extra = {"slot": subject, "reason": str(error) or "it took too long"}
             log.warning("a task starts with a volume outside the pool", extra=extra)
 
-    async def _pass_owners(self, local: Local) -> None:
+    async def _copy_ownership(self, local: Local) -> None:
         assert self._ports.pool is not None
-        for volume in await self._list_own_volumes(local):
+        for volume in await self._list_task_volumes(local):
             if volume.link:
-                with contextlib.suppress(FileNotFoundError):  # the engine will say that
+                with contextlib.suppress(FileNotFoundError):  # the engine will report it
                     await self._ports.pool.pass_owner(volume.link)
 
 

@@ -42,19 +42,19 @@ _POLL_INTERVAL_S: Seconds = 0.1
 #: The longest silence of a home that measures its volumes, or compares two snapshots.
 _SILENCE_TIMEOUT_S: Seconds = 600.0
 #: No receiver may use up the digits of a name.
-_MAX_NUMBER = 10**11
+_MAX_SNAPSHOT_NUMBER = 10**11
 
 
 class SnapshotRequest(Record, frozen=True, kw_only=True):
     """A receiver's first frame."""
 
-    #: of the mirror or the move
+    #: the run of the mirror or the move
     run: str
     #: the receiver's snapshots of the slot
     known: tuple[str, ...] = ()
     #: the slot has stopped for its move
     is_final: bool = False
-    #: the receiver could not apply the differences from one of those
+    #: requests a full stream, because the receiver could not apply an incremental one
     is_whole: bool = False
 
 
@@ -66,15 +66,15 @@ class SnapshotAnswer(Record, frozen=True, kw_only=True):
     name: str = ""
     #: the snapshot whose differences follow; empty if it is sent whole
     parent: str = ""
-    #: those that the snapshot has, and those that do not exist
+    #: the volumes that the snapshot has, and those that do not exist
     present: tuple[str, ...] = ()
     absent: tuple[str, ...] = ()
-    #: of a snapshot that is sent whole
+    #: the size of a snapshot that is sent whole
     size_bytes: int = 0
 
 
 class Source(NamedTuple):
-    """What a receiver asks for."""
+    """The node, slot and volumes of which a receiver requests a snapshot."""
 
     subject: str
     run: str
@@ -99,7 +99,7 @@ class Received(NamedTuple):
 
 
 class SnapshotSender:
-    """The home's end.  `list_work` returns its session's mirrors and operations."""
+    """Sends snapshots from a home.  `list_work` returns its session's mirrors and operations."""
 
     def __init__(self, ports: Ports, list_work: Callable[[], Sequence[Mirror | Operation]]) -> None:
         self._ports, self._list_work, self._local = ports, list_work, LocalVolumes(ports)
@@ -108,7 +108,7 @@ class SnapshotSender:
         self._needed = defaultdict[str, dict[str, list[Snapshot]]](dict)
 
     async def serve(self, connection: Connection, node_id: NodeID) -> None:
-        """Answer one receiver, as this node."""
+        """Take a snapshot and stream it to one receiver.  `node_id` is this node's."""
         receiver = connection.peer.node_id
         try:
             async with asyncio.timeout(_SESSION_TIMEOUT_S):
@@ -119,8 +119,8 @@ class SnapshotSender:
             async with self._locks[work.subject]:
                 answer = await self._take_snapshot(pool, work, request, receiver)
         except (SwarmError, OSError) as error:
-            why = str(error) or "the leader has not told it of this copy"
-            refusal = SnapshotAnswer(error=why, needs_move=isinstance(error, OutsidePoolError))
+            reason = str(error) or "the leader has not told it of this copy"
+            refusal = SnapshotAnswer(error=reason, needs_move=isinstance(error, OutsidePoolError))
             connection.send(pack(refusal))
             return
         connection.send(pack(answer))
@@ -135,6 +135,7 @@ class SnapshotSender:
             )
 
     def _find_work(self, run: str, node_id: str, receiver: str) -> Mirror | Operation | None:
+        """Find the mirror or move that entitles the receiver to a snapshot."""
         for work in self._list_work():
             if (work.run, work.source) == (run, node_id) and receiver == _find_receiver(work):
                 return work
@@ -143,11 +144,11 @@ class SnapshotSender:
     async def _list_volumes(
         self, work: Mirror | Operation, *, is_final: bool
     ) -> tuple[list[Volume], tuple[str, ...]]:
-        """Those that exist, and the names of the others."""
+        """Return the volumes that exist, and the names of the missing ones."""
         if isinstance(work, Operation):
             return await self._local.own(work, may_run=None if is_final else work.task_prefixes), ()
-        listed = {volume.name: volume for volume in await self._ports.engine.list_volumes()}
-        volumes = [listed[name] for name in work.volumes if name in listed]
+        existing = {volume.name: volume for volume in await self._ports.engine.list_volumes()}
+        volumes = [existing[name] for name in work.volumes if name in existing]
         if problem := describe_removed_volumes(work, work.volumes, volumes):
             raise PreconditionError(problem)
         if not volumes:
@@ -157,27 +158,28 @@ class SnapshotSender:
                 raise PreconditionError(
                     f"volume {volume.name} has a driver or options of its own, so swarmd leaves it alone"
                 )
-        return volumes, tuple(name for name in work.volumes if name not in listed)
+        return volumes, tuple(name for name in work.volumes if name not in existing)
 
     async def _take_snapshot(
         self, pool: LocalPool, work: Mirror | Operation, request: SnapshotRequest, receiver: str
     ) -> SnapshotAnswer:
+        """Take a snapshot, choose its parent for an incremental stream, and prune older ones."""
         volumes, absent = await self._list_volumes(work, is_final=request.is_final)
-        tree, own = await pool.find_tree(volumes), await pool.list_snapshots(work.subject)
+        tree, local = await pool.find_tree(volumes), await pool.list_snapshots(work.subject)
         known = list(filter(None, map(parse_snapshot, request.known)))
-        common = [old for old in own if old in known and old.lineage == tree.lineage]
+        common = [old for old in local if old in known and old.lineage == tree.lineage]
         parent = [] if request.is_whole else common[-1:]
         now_s = self._ports.clock.wall() // SECOND
-        numbers = (old.number + 1 for old in (*own, *known) if old.number < _MAX_NUMBER)
+        numbers = (old.number + 1 for old in (*local, *known) if old.number < _MAX_SNAPSHOT_NUMBER)
         number = max(now_s, *numbers, 0)
         snapshot = Snapshot(number, tree.lineage, pool.make_id())
         needed, receivers = self._needed[work.subject], set(map(_find_receiver, self._list_work()))
         needed[receiver] = [*parent, snapshot]
-        kept = {old for node, olds in needed.items() if node in receivers for old in olds}
+        kept = {old for node, snapshots in needed.items() if node in receivers for old in snapshots}
         path = pool.locate_snapshot(work.subject, snapshot)
         await pool.port.take_snapshot(pool.locate_tree(tree), path)
         # After a restart, it is not known which snapshot another receiver has.
-        kept |= set(() if parent else own[-1:])
+        kept |= set(() if parent else local[-1:])
         await Retention(self._ports, pool, work.subject).prune(kept)
         files = self._ports.volume_files
         return SnapshotAnswer(
@@ -198,7 +200,7 @@ def _find_receiver(work: Mirror | Operation) -> str:
 async def fetch_snapshot(
     ports: Ports, peers: ConnectionPool, source: Source, progress: Progress
 ) -> Received:
-    """Store the home's present state in place of the last one.  Raises SwarmError or OSError."""
+    """Fetch a new snapshot from the home, replacing the last.  Raises SwarmError or OSError."""
     try:
         return await _fetch(ports, peers, source, progress)
     except MissingParentError:
@@ -222,11 +224,11 @@ async def _fetch(
     connection = await peers.dial(source.address, methods.SNAPSHOT, node_id=source.node_id)
     loop = asyncio.get_running_loop()
     try:
-        async with asyncio.timeout(_SILENCE_TIMEOUT_S) as silence:
+        async with asyncio.timeout(_SILENCE_TIMEOUT_S) as idle_timeout:
 
             def on_progress(done_bytes: int) -> None:
-                if not silence.expired():
-                    silence.reschedule(loop.time() + _SILENCE_TIMEOUT_S)
+                if not idle_timeout.expired():
+                    idle_timeout.reschedule(loop.time() + _SILENCE_TIMEOUT_S)
                 progress(done_bytes)
 
             connection.send(pack(request))
@@ -235,14 +237,14 @@ async def _fetch(
             await retention.prune(
                 [*known[-1:], *(old for old in known if str(old) == answer.parent)]
             )
-            await _check_room(ports, pool, answer.size_bytes)
+            await _check_free_space(ports, pool, answer.size_bytes)
             path = pool.locate_snapshot(source.subject, snapshot)
             await pool.port.receive(
                 path, answer.present, connection, on_progress, reserve_bytes=SPARE_BYTES
             )
     except (ConnectionError, TimeoutError) as error:
-        why = str(error) or "it is silent"
-        raise UnavailableError(f"the connection to the slot's home broke: {why}") from error
+        reason = str(error) or "it is silent"
+        raise UnavailableError(f"the connection to the slot's home broke: {reason}") from error
     finally:
         connection.close()
     await retention.prune([snapshot])
@@ -263,15 +265,15 @@ def _check_answer(source: Source, answer: SnapshotAnswer, known: Sequence[Snapsh
     return snapshot
 
 
-async def _check_room(ports: Ports, pool: LocalPool, size_bytes: int) -> None:
-    async def measure() -> int:
+async def _check_free_space(ports: Ports, pool: LocalPool, size_bytes: int) -> None:
+    async def measure_free() -> int:
         info = await inspect_pool(ports)
         return info.space.total_bytes - info.space.used_bytes if info else 0
 
-    if await measure() >= size_bytes + SPARE_BYTES:
+    if await measure_free() >= size_bytes + SPARE_BYTES:
         return
     await pool.port.reclaim(pool.path)
-    if (free := await measure()) < size_bytes + SPARE_BYTES:
+    if (free := await measure_free()) < size_bytes + SPARE_BYTES:
         raise PreconditionError(
             f"the copy needs {size_text(size_bytes + SPARE_BYTES)} with a reserve, and in the pool "
             f"{size_text(free)} are free: make room, or run `swarmd volume pool grow` there"

@@ -21,54 +21,57 @@ _CALL_TIMEOUT_S: Seconds = 20.0
 
 
 class TakeOverCalls:
-    """Both ends of the calls."""
+    """The client and the handlers of the take-over RPCs."""
 
     def __init__(
         self, ports: Ports, identity: Callable[[], Identity], peers: ConnectionPool
     ) -> None:
         self._identity, self._peers = identity, peers
         self.own = TakeOvers(ports)
-        self.handlers = {methods.INSTALLATION: self._describe, methods.TAKE_OVER: self._follow}
+        self.handlers = {
+            methods.INSTALLATION: self._handle_describe,
+            methods.TAKE_OVER: self._handle_order,
+        }
 
-    async def _describe(self, _peer: Peer, payload: bytes) -> bytes:
+    async def _handle_describe(self, _peer: Peer, payload: bytes) -> bytes:
         try:
             return pack(await self.own.describe(unpack(payload, str)))
         except OSError as error:
             raise PreconditionError(str(error)) from error
 
-    async def _follow(self, _peer: Peer, payload: bytes) -> bytes:
+    async def _handle_order(self, _peer: Peer, payload: bytes) -> bytes:
         return pack(await self.own.follow(*unpack(payload, tuple[str, Order])))
 
     async def _call(self, node: Node, method: str, payload: bytes) -> bytes:
-        own = self._identity()
-        if node.id == own.node_id:
+        identity = self._identity()
+        if node.id == identity.node_id:
             return await self.handlers[method](Peer(), payload)
         if node.feature_level < TAKE_OVER_LEVEL:
             raise PreconditionError("its swarmd is too old: upgrade it")
-        link = await self._peers.to_node(node, own.advertise_address)
+        link = await self._peers.to_node(node, identity.advertise_address)
         return await link.call(method, payload, timeout_s=_CALL_TIMEOUT_S)
 
     async def collect(
         self, view: View, project: str
     ) -> tuple[dict[NodeID, Installation], dict[NodeID, str]]:
-        """The project's installations, and why the nodes that gave no answer did not."""
-        found: dict[NodeID, Installation] = {}
+        """Return the project's installations by node, and the errors of nodes without an answer."""
+        installations: dict[NodeID, Installation] = {}
         members = (node for node in view.nodes().values() if not node.status.has_left)
         missing = {node.id: "it does not answer" for node in members}
 
-        async def ask(node: Node) -> None:
+        async def query_node(node: Node) -> None:
             try:
                 answer = await self._call(node, methods.INSTALLATION, pack(project))
             except SwarmError as error:
                 missing[node.id] = str(error)
                 return
             if (installation := unpack(answer, Installation)).containers:
-                found[node.id] = installation
+                installations[node.id] = installation
             missing.pop(node.id, None)
 
-        await for_ready_nodes(view, ask, each_s=_CALL_TIMEOUT_S, all_s=2 * _CALL_TIMEOUT_S)
-        return found, missing
+        await for_ready_nodes(view, query_node, each_s=_CALL_TIMEOUT_S, all_s=2 * _CALL_TIMEOUT_S)
+        return installations, missing
 
     async def send(self, node: Node, project: str, order: Order) -> Status:
-        """See `TakeOvers.follow`.  Raises SwarmError."""
+        """Send an order to a node's `TakeOvers.follow`.  Raises SwarmError."""
         return unpack(await self._call(node, methods.TAKE_OVER, pack((project, order))), Status)

@@ -15,7 +15,7 @@ from swarmd.ports.compose import ComposeContainer
 from swarmd.volumes.local import LocalVolumes, name_kept_copy
 from swarmd.volumes.take_over.installation import find_path
 
-#: On each volume that a take-over has made, with its run.  It removes no other volume.
+#: Marks each volume that a take-over has created, with its run.  It removes no other volume.
 _RUN_LABEL = "io.swarmd.take-over"
 
 
@@ -43,12 +43,14 @@ class Copies:
         """Create empty volumes, if there is room."""
         for copy in self._order.copies:
             self._files.check_programs()
-            self._transfers.append(transfer := await self._prepare(copy, containers))
+            self._transfers.append(transfer := await self._prepare_transfer(copy, containers))
             self.total_bytes += await self._files.size(transfer.source_path)
         for transfer in self._transfers[:1]:
             await LocalVolumes(self._ports).check_room(transfer.incoming_path, self.total_bytes)
 
-    async def _prepare(self, copy: Copy, containers: Sequence[ComposeContainer]) -> _Transfer:
+    async def _prepare_transfer(
+        self, copy: Copy, containers: Sequence[ComposeContainer]
+    ) -> _Transfer:
         mounts = {(c.id, mount.target): mount for c in containers for mount in c.mounts}
         mount = mounts.get((copy.container, copy.target))
         if mount is None or not (path := await find_path(self._ports, mount)):
@@ -59,13 +61,13 @@ class Copies:
             self.kept[mount.source] = name
         await self._check_unused(name)
         incoming = f"{copy.volume}{INCOMING_INFIX}{self._order.run[-8:]}"
-        made = await self._engine.create_volume(incoming, self._labels)
-        if is_within(made.path, path):
+        created = await self._engine.create_volume(incoming, self._labels)
+        if is_within(created.path, path):
             raise PreconditionError(
                 f"{describe_source(mount.source)} holds the engine's own data: mount it by its "
                 "absolute path, outside the project"
             )
-        return _Transfer(path, copy.file_name, incoming, made.path, name, labels)
+        return _Transfer(path, copy.file_name, incoming, created.path, name, labels)
 
     async def _check_unused(self, name: str) -> None:
         if await self._engine.inspect_volume(name):
@@ -78,16 +80,16 @@ class Copies:
             await self._files.copy(
                 transfer.source_path,
                 transfer.incoming_path,
-                partial(self._count, self.done_bytes),
+                partial(self._update_progress, self.done_bytes),
                 is_live=is_live,
                 file_name=transfer.file_name,
             )
 
-    def _count(self, before: int, done: int) -> None:
-        self.done_bytes = min(before + done, self.total_bytes)
+    def _update_progress(self, offset: int, done: int) -> None:
+        self.done_bytes = min(offset + done, self.total_bytes)
 
     async def publish(self) -> None:
-        """Give the copies their names."""
+        """Move the finished copies into volumes with their final names."""
         for transfer in self._transfers:
             await self._check_unused(transfer.volume)
             if store := await self._engine.inspect_volume(transfer.volume + STORE_SUFFIX):

@@ -26,31 +26,33 @@ async def find_path(ports: Ports, mount: ComposeMount) -> str:
 
 
 def group_by_start_order(containers: Sequence[ComposeContainer]) -> list[list[ComposeContainer]]:
-    """Each group depends only on earlier ones.  A cycle is one group."""
-    groups, left = [], list(containers)
-    while left:
-        waiting = {container.service for container in left}
-        groups.append([c for c in left if waiting.isdisjoint(c.depends_on)] or left)
-        left = [container for container in left if container not in groups[-1]]
+    """Group containers so that each group depends only on earlier ones.  A cycle is one group."""
+    groups, remaining = [], list(containers)
+    while remaining:
+        waiting = {container.service for container in remaining}
+        groups.append([c for c in remaining if waiting.isdisjoint(c.depends_on)] or remaining)
+        remaining = [container for container in remaining if container not in groups[-1]]
     return groups
 
 
 class LocalInstallation:
-    """Every method may be repeated, and raises SwarmError or OSError."""
+    """A Compose project on this node.  Methods are idempotent, and raise SwarmError or OSError."""
 
     def __init__(self, ports: Ports, project: str) -> None:
         self._ports, self._engine, self._project = ports, ports.engine, project
         self._holder = f"swarmd-holds-{project}"
 
     async def describe(self) -> Installation:
-        """What a client plans with."""
+        """Describe the project's containers and networks, from which a client plans."""
         containers = await self._engine.list_compose_containers(self._project)
         if not containers:
             return Installation()
-        networks, own = {}, {container.id for container in containers}
+        networks, project_ids = {}, {container.id for container in containers}
         for name in await self._list_networks():
             members = await self._engine.list_members([name], TASK_ID_LABEL)
-            others = [await self._engine.inspect_container(key) for key in members.keys() - own]
+            others = [
+                await self._engine.inspect_container(key) for key in members.keys() - project_ids
+            ]
             networks[name] = tuple(sorted(other.name for other in others if other))
         described = [await self._describe_container(container) for container in containers]
         return Installation(containers=tuple(described), networks=networks)
@@ -72,7 +74,7 @@ class LocalInstallation:
         return replace(mount, content=contents[await self._ports.volume_files.has_files(path)])
 
     async def list_containers(self, expected_ids: Collection[str]) -> tuple[ComposeContainer, ...]:
-        """The containers, unless Compose has added, replaced or removed one."""
+        """List the containers, and raise if Compose has added, replaced or removed one."""
         containers = await self._engine.list_compose_containers(self._project)
         if not containers or {container.id for container in containers} != set(expected_ids):
             raise PreconditionError("Compose's containers have changed meanwhile: try again")
@@ -81,14 +83,16 @@ class LocalInstallation:
     async def list_tasks(self) -> list[Container]:
         """The containers that the stack of the same name has here."""
         ids = await self._engine.list_containers(f"{NAMESPACE_LABEL}={self._project}")
-        return [found for key in ids if (found := await self._engine.inspect_container(key))]
+        return [
+            container for key in ids if (container := await self._engine.inspect_container(key))
+        ]
 
     async def _list_networks(self) -> dict[str, str]:
         networks = await self._engine.list_networks(f"{COMPOSE_PROJECT_LABEL}={self._project}")
         return {network.name: network.id for network in networks}
 
     async def export_networks(self, names: Collection[str]) -> dict[str, bytes]:
-        """For those of the networks that are the project's, the request that creates it again."""
+        """Return, for each named network of the project, the request that recreates it."""
         return {
             name: build_network_request(inspected)
             for name, network_id in (await self._list_networks()).items()
@@ -96,17 +100,17 @@ class LocalInstallation:
         }
 
     async def remove_networks(self, names: Collection[str]) -> None:
-        """Free these names for the stack."""
+        """Remove the project's networks with these names, so that the stack can use them."""
         for name, network_id in (await self._list_networks()).items():
             if name in names:
                 await self._engine.remove_network(network_id)
 
     async def stop(self, containers: Sequence[ComposeContainer]) -> None:
-        """Stop them as Compose does, and so that no start of the engine revives them."""
+        """Stop the containers as Compose does, and keep an engine restart from reviving them."""
         for container in containers:
             await self._engine.set_restart_policy(container.id, "no", 0)
         for group in reversed(group_by_start_order(containers)):
-            for error in await _finish_all(self._engine.stop_container(c.id) for c in group):
+            for error in await _gather_errors(self._engine.stop_container(c.id) for c in group):
                 raise error
 
     async def restore(
@@ -130,7 +134,7 @@ class LocalInstallation:
 
         errors = []
         for group in group_by_start_order([c for c in containers if c.id in current]):
-            errors += await _finish_all(map(restore_container, group))
+            errors += await _gather_errors(map(restore_container, group))
         for error in errors:
             raise error
 
@@ -142,19 +146,22 @@ class LocalInstallation:
             await self._engine.create_container(self._holder, request)
 
     async def release_volumes(self) -> None:
-        """End `hold_volumes`."""
+        """Remove the placeholder container that `hold_volumes` created."""
         await self._engine.remove_container(self._holder)
 
 
-async def _finish_all(calls: Iterable[Awaitable[None]]) -> list[Exception]:
-    """The calls' errors.  None is cancelled: the engine goes on with a stop whose caller has left."""
+async def _gather_errors(calls: Iterable[Awaitable[None]]) -> list[Exception]:
+    """Run all calls to their end, and return their errors.
+
+    No call is cancelled, because the engine goes on with a stop whose caller has left.
+    """
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(capture_error(call)) for call in calls]
     return [error for task in tasks if (error := task.result())]
 
 
 async def capture_error(call: Awaitable[None]) -> Exception | None:
-    """Return an expected error, which a task group would wrap."""
+    """Await the call and return its expected error, which a task group would otherwise wrap."""
     try:
         await call
     except (SwarmError, OSError) as error:

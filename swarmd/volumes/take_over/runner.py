@@ -27,13 +27,13 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
-_FILE = "take-overs"
+_JOURNAL_FILE = "take-overs"
 #: The longest that an order waits for the next phase.
 _ANSWER_TIMEOUT_S: Seconds = 1.0
 _RETRY_INTERVAL_S: Seconds = 1.0
 _INSPECT_TIMEOUT_S: Seconds = 5.0
 _MAX_REVERT_ATTEMPTS = 30
-_TIDY_INTERVAL_S: Seconds = 60.0
+_CLEANUP_INTERVAL_S: Seconds = 60.0
 #: While a copy takes longer than this, another one follows before the stop, up to a limit.
 _SHORT_COPY_S: Seconds = 5.0
 _MAX_LIVE_COPIES = 3
@@ -41,11 +41,11 @@ _GOALS = (Phase.COPIED, Phase.STOPPED, Phase.COMMITTED, Phase.DEPLOYED, Phase.RE
 
 
 class _Journal(Record, frozen=True, kw_only=True):
-    """What the disk holds of a take-over."""
+    """The saved state of a take-over."""
 
     order: Order
     phase: Phase = Phase.COPYING
-    #: as they were before the stop; empty until then
+    #: the containers as they were before the stop; empty until then
     containers: tuple[ComposeContainer, ...] = ()
     #: name → the request that creates it again
     networks: Mapping[str, bytes] = {}
@@ -57,14 +57,14 @@ class TakeOvers:
     """The take-overs of one node, by project."""
 
     def __init__(self, ports: Ports) -> None:
-        self._ports, self._bell, self._saving = ports, Bell(), asyncio.Lock()
+        self._ports, self._bell, self._save_lock = ports, Bell(), asyncio.Lock()
         self._journals: dict[str, _Journal] = {}
         self._jobs: dict[str, _Job] = {}
 
     async def run(self) -> None:
         """Resume what the disk holds, and run new take-overs, until cancelled."""
-        # Without a wait, so that no question is answered before this is known.
-        stored = self._ports.disk.read(_FILE)
+        # Read synchronously, so that no request is answered before the journals are loaded.
+        stored = self._ports.disk.read(_JOURNAL_FILE)
         self._journals = unpack(stored, dict[str, _Journal]) if stored else {}
         self._jobs = {
             project: _Job(self._ports, project, journal, self._save, is_resumed=True)
@@ -77,22 +77,27 @@ class TakeOvers:
                 await self._bell.wait()
 
     async def _save(self, project: str, journal: _Journal | None) -> None:
-        async with self._saving:
+        """Save the project's journal, or delete it if `journal` is None."""
+        async with self._save_lock:
             disk, changed = self._ports.disk, {**self._journals, project: journal}
             journals = {name: kept for name, kept in changed.items() if kept}
             await disk.run(
-                lambda: disk.write(_FILE, pack(journals)) if journals else disk.delete(_FILE)
+                lambda: (
+                    disk.write(_JOURNAL_FILE, pack(journals))
+                    if journals
+                    else disk.delete(_JOURNAL_FILE)
+                )
             )
             self._journals = journals
 
     async def describe(self, project: str) -> Installation:
         """The project's installation here.  Raises SwarmError or OSError."""
-        before = self._jobs[project].phase if project in self._jobs else Phase.NONE
-        found = await LocalInstallation(self._ports, project).describe()
+        previous = self._jobs[project].phase if project in self._jobs else Phase.NONE
+        installation = await LocalInstallation(self._ports, project).describe()
         job = self._jobs.get(project)
-        if job is None or (job.phase.is_committed and job.has_run_again(found.containers)):
-            return found
-        return replace(found, phase=before if before.is_busy else job.phase)
+        if job is None or (job.phase.is_committed and job.has_run_again(installation.containers)):
+            return installation
+        return replace(installation, phase=previous if previous.is_busy else job.phase)
 
     def list_faults(self) -> Iterator[Fault]:
         """The take-overs that have left Compose's containers stopped, and did not complete."""
@@ -143,7 +148,7 @@ class _Job:
         self._ports, self._project, self._journal, self._save = ports, project, journal, save
         self._local, self._copies = LocalInstallation(ports, project), Copies(ports, journal.order)
         self._goal, self._ordered_at = Phase.COPIED, ports.clock.monotonic()
-        self._ordered, self._advanced = Bell(), Broadcast()
+        self._order_bell, self._phase_changed = Bell(), Broadcast()
         self._is_resumed = is_resumed
         self._error = "swarmd was restarted there" if is_resumed and journal.phase.is_busy else ""
         self._revert_error = ""
@@ -158,11 +163,12 @@ class _Job:
         return self._journal.phase
 
     def is_for(self, order: Order) -> bool:
-        """Any client may complete the deployment after the commit."""
+        """Whether the order is for this job.  After the commit, any client may complete it."""
         is_completion = self.phase.is_committed and order.goal is Phase.DEPLOYED
         return is_completion or order.run == self._journal.order.run
 
     def has_run_again(self, containers: tuple[ComposeContainer, ...]) -> bool:
+        """Whether any of Compose's containers was started or replaced since the stop."""
         return any(self._journal.last_starts.get(c.id) != c.started_at for c in containers)
 
     def list_faults(self) -> Iterator[Fault]:
@@ -174,25 +180,27 @@ class _Job:
             yield Fault(kind=FaultKind.FAILED_REVERT, subject=self._project, detail=detail)
 
     async def note_start(self, container_id: str) -> None:
+        """Record whether a task's container may have written to the data."""
         if self._may_have_started or not self.phase.is_committed:
             return
         try:
             async with asyncio.timeout(_INSPECT_TIMEOUT_S):
-                found = await self._ports.engine.inspect_container(container_id)
+                container = await self._ports.engine.inspect_container(container_id)
         except (EngineError, TimeoutError):
             self._may_have_started = True
         else:
-            if found and found.labels.get(NAMESPACE_LABEL) == self._project:
-                self._may_have_started |= _has_run_on_data(found)
+            if container and container.labels.get(NAMESPACE_LABEL) == self._project:
+                self._may_have_started |= _has_run_on_data(container)
 
     async def follow(self, goal: Phase) -> Status:
+        """Advance the goal, wait briefly for the next phase, and return the status."""
         self._goal = max(self._goal, goal, key=_GOALS.index)
         self._ordered_at = self._ports.clock.monotonic()
-        self._ordered.ring()
+        self._order_bell.ring()
         if self.phase not in (goal, Phase.REVERTED):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_ANSWER_TIMEOUT_S):
-                    await self._advanced.wait()
+                    await self._phase_changed.wait()
         tasks = await self._local.list_tasks() if self.phase.is_committed else ()
         return Status(
             phase=self.phase,
@@ -205,6 +213,7 @@ class _Job:
         )
 
     async def run(self) -> None:
+        """Copy the data, stop Compose and follow the commit, or revert after a failure."""
         if not self._is_resumed:
             try:
                 await _convert_bugs(self._copy())
@@ -216,68 +225,70 @@ class _Job:
                 await _convert_bugs(self._follow_commit())
             except (SwarmError, OSError) as error:
                 log.warning("could not complete a take-over", extra={"reason": str(error)})
-                await self._ordered.wait(_TIDY_INTERVAL_S)
+                await self._order_bell.wait(_CLEANUP_INTERVAL_S)
         if self.phase.is_busy:
             await self._revert()
         if self._revert_error:
             await self._watch_failed_revert()
 
-    async def _record(self, phase: Phase, **fields: object) -> None:
+    async def _save_phase(self, phase: Phase, **fields: object) -> None:
         journal = replace(self._journal, phase=phase, **fields)
         await self._save(self._project, journal)
         self._journal = journal
-        self._enter(phase)
+        self._enter_phase(phase)
 
-    def _enter(self, phase: Phase) -> None:
+    def _enter_phase(self, phase: Phase) -> None:
         self._journal = replace(self._journal, phase=phase)
         log.info("a take-over has a new phase", extra={"stack": self._project, "phase": phase})
-        self._advanced.notify()
+        self._phase_changed.notify()
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
-        """Raises PreconditionError if the client gives up or falls silent."""
+        """Wait for the condition.  Raises PreconditionError if the client quits or is silent."""
         while True:
             silent_s = self._ports.clock.monotonic() - self._ordered_at
             if self._goal is Phase.REVERTED or silent_s >= CLIENT_TIMEOUT_S:
                 raise PreconditionError("its command was interrupted")
             if condition():
                 return
-            await self._ordered.wait(_RETRY_INTERVAL_S)
+            await self._order_bell.wait(_RETRY_INTERVAL_S)
 
     async def _copy_while_wanted(self, *, is_live: bool) -> None:
         await self._wait_until(lambda: True)
         async with asyncio.TaskGroup() as group:
             task = group.create_task(capture_error(self._copies.update(is_live=is_live)))
-            task.add_done_callback(lambda _: self._ordered.ring())
+            task.add_done_callback(lambda _: self._order_bell.ring())
             interruption = await capture_error(self._wait_until(task.done))
             task.cancel()
         if error := interruption or task.result():
             raise error
 
     async def _copy(self) -> None:
+        """Copy the data while Compose still runs, then wait for the client's next order."""
         containers = await self._local.list_containers(self._journal.order.containers)
         is_live = any(container.is_running for container in containers)
-        await self._record(Phase.COPYING)
+        await self._save_phase(Phase.COPYING)
         await self._copies.prepare(containers)
         for _ in range(_MAX_LIVE_COPIES if is_live else 1):
-            began = self._ports.clock.monotonic()
+            started_at = self._ports.clock.monotonic()
             await self._copy_while_wanted(is_live=is_live)
-            if self._ports.clock.monotonic() - began < _SHORT_COPY_S:
+            if self._ports.clock.monotonic() - started_at < _SHORT_COPY_S:
                 break
         # The containerd store may have dropped the image of an orphan or of an old one-off.
         copied = {copy.container for copy in self._journal.order.copies}
         image_id = next((c.image_id for c in containers if c.id in copied), "")
         await self._local.hold_volumes(image_id, self._copies.kept)
-        self._enter(Phase.COPIED)
+        self._enter_phase(Phase.COPIED)
         await self._wait_until(lambda: self._goal is not Phase.COPIED)
 
     async def _stop(self) -> None:
+        """Stop Compose, copy the last changes, and commit when the client orders it."""
         order = self._journal.order
         containers = tuple(
             replace(found, depends_on=found.depends_on or order.dependencies.get(found.service, ()))
             for found in await self._local.list_containers(order.containers)
         )
         networks = await self._local.export_networks(order.networks)
-        await self._record(Phase.STOPPING, containers=containers, networks=networks)
+        await self._save_phase(Phase.STOPPING, containers=containers, networks=networks)
         await self._local.stop(containers)
         starts = {c.id: c.started_at for c in await self._local.list_containers(order.containers)}
         await self._copy_while_wanted(is_live=False)
@@ -289,31 +300,32 @@ class _Job:
                     "that runs Compose"
                 )
         await self._copies.publish()
-        self._enter(Phase.STOPPED)
+        self._enter_phase(Phase.STOPPED)
         await self._wait_until(lambda: self._goal is not Phase.STOPPED)
-        await self._record(Phase.COMMITTED, last_starts=starts)
+        await self._save_phase(Phase.COMMITTED, last_starts=starts)
 
     async def _follow_commit(self) -> None:
         """Take the client's next step, or forget the take-over once Compose's containers are gone."""
-        interval_s = CLIENT_TIMEOUT_S if self.phase is Phase.COMMITTED else _TIDY_INTERVAL_S
+        interval_s = CLIENT_TIMEOUT_S if self.phase is Phase.COMMITTED else _CLEANUP_INTERVAL_S
         if self._goal is Phase.REVERTED:
             self._goal = self.phase  # it counts only while the client repeats it
             if not await self._local.list_tasks():
-                await self._record(Phase.REVERTING)
+                await self._save_phase(Phase.REVERTING)
         elif self._goal is Phase.DEPLOYED and self.phase is Phase.COMMITTED:
-            await self._record(Phase.DEPLOYED)
-        elif not await self._ordered.wait(interval_s):
+            await self._save_phase(Phase.DEPLOYED)
+        elif not await self._order_bell.wait(interval_s):
             containers = tuple(await self._ports.engine.list_compose_containers(self._project))
             self._is_left_stopped = bool(containers) and not self.has_run_again(containers)
             if self._journal.last_starts.keys().isdisjoint(c.id for c in containers):
-                await asyncio.sleep(_TIDY_INTERVAL_S)  # Compose removes volumes after containers
+                await asyncio.sleep(_CLEANUP_INTERVAL_S)  # Compose removes volumes after containers
                 await self._local.release_volumes()
                 await self._save(self._project, None)
-                self._enter(Phase.NONE)
+                self._enter_phase(Phase.NONE)
 
     async def _revert(self) -> None:
+        """Remove the copies, and restore Compose's containers and networks."""
         journal = self._journal
-        self._enter(Phase.REVERTING)
+        self._enter_phase(Phase.REVERTING)
         log.warning("reverting a take-over", extra={"stack": self._project, "reason": self._error})
         if self._is_resumed and journal.phase is Phase.STOPPING:
             # A stop may still be under way, and would end a container that seems to be back.
@@ -322,7 +334,7 @@ class _Job:
         await self._retry(self._copies.remove)  # first, because they may have filled the disk
         await self._retry(lambda: self._local.restore(journal.containers, journal.networks))
         await self._retry(lambda: self._save(self._project, None))
-        self._enter(Phase.REVERTED)
+        self._enter_phase(Phase.REVERTED)
 
     async def _watch_failed_revert(self) -> None:
         """Return once each container that ran before the stop runs again, or is gone."""
@@ -335,7 +347,7 @@ class _Job:
             await asyncio.sleep(CLIENT_TIMEOUT_S)
 
     async def _retry(self, step: Callable[[], Awaitable[None]]) -> None:
-        """Wait out an engine that is away.  Note any other error that lasts."""
+        """Retry a revert step, without limit while the engine is down.  Record a lasting error."""
         attempts, reason = 0, ""
         while attempts < _MAX_REVERT_ATTEMPTS:
             try:

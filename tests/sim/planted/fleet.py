@@ -65,5 +65,7 @@ def priorities_reversed(patch: pytest.MonkeyPatch) -> None:
 
 @breaks("a slot starts on the newest copy", Seed(0, SMALL), "the newest copy has")
 def the_last_changes_not_copied(patch: pytest.MonkeyPatch) -> None:
-    planned = phases._phases
-    patch.setattr(phases, "_phases", lambda one: tuple(p for p in planned(one) if p != "offline"))
+    planned = phases._list_phases
+    patch.setattr(
+        phases, "_list_phases", lambda op: tuple(p for p in planned(op) if p != "offline")
+    )

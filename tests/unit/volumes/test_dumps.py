@@ -298,7 +298,7 @@ def test_the_dump_of_a_host_directory_is_restored_once_a_volume_replaces_that() 
     scene.play(story)
 
 
-def test_a_dump_that_reaches_no_volume_is_no_restore() -> None:
+def test_a_restore_fails_if_its_dump_writes_to_no_volume() -> None:
     scene = Scene()
 
     async def story() -> None:

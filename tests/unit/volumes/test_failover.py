@@ -137,7 +137,7 @@ def test_a_fence_from_before_a_restart_is_removed(story: Story) -> None:
     assert not story.scene.view.failovers()
 
 
-def test_an_orderly_reboot_is_no_death(story: Story) -> None:
+def test_an_orderly_reboot_does_not_trigger_a_failover(story: Story) -> None:
     story.complete(story.home.daemon.vacate(is_engine_only=False))
     story.lose(story.home)
     story.check_waits(120, "once h2 has been down for 30m0s")
@@ -266,7 +266,7 @@ def test_a_node_needs_force_to_be_removed_and_the_slot_never_starts_empty(story:
     story.check_waits(90, "db.1 waits for its restore")
 
 
-def test_the_flag_needs_a_backup(story: Story) -> None:
+def test_the_failover_flag_requires_a_backup(story: Story) -> None:
     refusal = story.user.refused(story.scene.managers[0], f"{UPDATE} --label-rm swarmd.backup db")
     assert "swarmd.failover-max-loss needs a copy to go on from" in refusal
 
@@ -342,6 +342,6 @@ def test_an_interrupted_failover_leaves_one_writer_with_data(story: Story, phase
 @pytest.mark.parametrize(
     ("open_for", "element"), [(12 * SECOND, "ipv4 timeout 12s"), (SECOND // 2, ""), (-1, "")]
 )
-def test_a_fence_never_gets_an_element_without_an_end(open_for: int, element: str) -> None:
+def test_a_fence_element_always_has_a_timeout(open_for: int, element: str) -> None:
     elements = re.findall(r"add element .* \{ ([^,]*)", build_fence(open_for))
     assert elements == ([element] if element else [])

@@ -20,7 +20,7 @@ def crash(*_: object) -> None:
 
 
 @pytest.mark.parametrize(
-    ("owner", "name"), [(Step, "run"), (phases, "_has_stopped"), (orders, "_bounded")]
+    ("owner", "name"), [(Step, "run"), (phases, "_has_stopped"), (orders, "_clamp_size")]
 )
 def test_a_bug_fails_the_operation_and_releases_the_slot(
     owner: object, name: str, monkeypatch: pytest.MonkeyPatch

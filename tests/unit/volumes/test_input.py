@@ -25,11 +25,11 @@ CLEAN = f"RESTIC_PASSWORD={PASSWORD}\nAWS_ACCESS_KEY_ID=key\n"
         f"# backups\n\nexport RESTIC_PASSWORD='{PASSWORD}'\n AWS_ACCESS_KEY_ID = \"key\"".encode(),
     ],
 )
-def test_credentials_mean_the_same_however_they_were_saved(data: bytes) -> None:
+def test_credentials_are_parsed_alike_in_every_file_format(data: bytes) -> None:
     assert read_credentials(data, "f") == {"RESTIC_PASSWORD": PASSWORD, "AWS_ACCESS_KEY_ID": "key"}
 
 
-def test_one_line_alone_is_the_password() -> None:
+def test_a_single_bare_line_is_the_password() -> None:
     assert read_credentials(f"{PASSWORD}\r\n".encode(), "f") == {"RESTIC_PASSWORD": PASSWORD}
 
 
@@ -66,7 +66,7 @@ def test_wrong_credentials_are_refused_without_being_quoted(data: bytes, error: 
         (settings.BACKUP_TO, "rclone:remote:path", None),
     ],
 )
-def test_a_setting_is_read_or_refused(label: str, text: str, value: object) -> None:
+def test_a_setting_is_parsed_or_rejected(label: str, text: str, value: object) -> None:
     parse = settings.SETTINGS[label].type.parse
     if value is None:
         with pytest.raises(InvalidArgumentError):
@@ -103,11 +103,11 @@ def backups() -> list[dict]:
     ("at", "chosen"),
     [("", "c"), ("today", "c"), ("Yesterday", "b"), ("1h", "b"), ("2d", "a"), ("aaaaaaaa", "a")],
 )
-def test_a_time_means_the_last_backup_up_to_it(at: str, chosen: str) -> None:
+def test_a_time_selects_the_last_backup_up_to_it(at: str, chosen: str) -> None:
     assert chosen_backup(backups(), at, "db.1")["ID"][0] == chosen
 
 
-def test_a_date_means_its_end_and_a_listed_time_its_own_backup() -> None:
+def test_a_date_selects_up_to_its_end_and_a_listed_time_selects_its_backup() -> None:
     listed = backups()
     moment = datetime.fromisoformat(listed[1]["Time"]).astimezone()
     for at in (f"{moment:%Y-%m-%d}", f"{moment:%Y-%m-%d %H:%M:%S}"):
@@ -138,7 +138,7 @@ def test_a_time_without_a_backup_is_refused(at: str, error: str) -> None:
         ({}, []),
     ],
 )
-def test_what_a_backup_would_lack_is_warned_of(labels: dict, warned: list[str]) -> None:
+def test_data_that_a_backup_would_omit_causes_a_warning(labels: dict, warned: list[str]) -> None:
     mounts = (
         *(Mount(source=name, target=f"/{name}") for name in "ab"),
         Mount(type="bind", source="/srv", target="/host"),

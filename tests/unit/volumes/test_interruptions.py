@@ -33,7 +33,7 @@ async def interrupt(scene: Scene, machine: Machine, fault: str) -> None:
 @pytest.mark.parametrize("phase", MOVE)
 @pytest.mark.parametrize("fault", ["restart", "power", "cut", "engine"])
 @pytest.mark.parametrize("who", ["home", "other"])
-def test_a_move_whose_node_fails_ends_at_one_end_or_the_other(
+def test_a_move_whose_node_fails_leaves_the_slot_on_the_source_or_the_target(
     phase: Phase, fault: str, who: str
 ) -> None:
     scene = Scene()
@@ -99,7 +99,7 @@ def test_a_cancelled_move_leaves_the_slot_at_home(phase: Phase) -> None:
 
 @pytest.mark.parametrize("phase", RESTORE)
 @pytest.mark.parametrize("fault", ["restart", "power"])
-def test_a_restore_of_a_dump_whose_node_fails_is_whole_or_undone(phase: Phase, fault: str) -> None:
+def test_a_dump_restore_whose_node_fails_is_completed_or_undone(phase: Phase, fault: str) -> None:
     scene = Scene()
 
     async def story() -> None:

@@ -104,7 +104,7 @@ def test_each_hint_brings_back_the_backup(story: Story, source: str) -> None:
     story.run("swarmd volume backup db")
 
 
-def test_a_slot_without_a_task_is_not_left_out_in_silence(story: Story) -> None:
+def test_a_slot_without_a_task_is_not_skipped_silently(story: Story) -> None:
     story.run("swarmd volume backup db")
     saved = story.scene.writes(story.home)
     story.run("swarmd service scale --detach db=0")

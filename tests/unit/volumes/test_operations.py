@@ -121,7 +121,7 @@ def test_a_slot_is_not_stopped_if_it_could_not_start_again() -> None:
 
 
 @pytest.mark.slow
-def test_a_stopped_copy_that_hangs_gives_the_slot_back() -> None:
+def test_a_hanging_offline_copy_releases_the_slot() -> None:
     scene = Scene()
 
     async def story() -> None:
@@ -139,7 +139,7 @@ def test_a_stopped_copy_that_hangs_gives_the_slot_back() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("labels", [{}, DUMPS])
-def test_a_volume_that_was_made_anew_is_no_backup_but_one_that_moved_is(labels: dict) -> None:
+def test_a_backup_rejects_a_recreated_volume_but_accepts_a_moved_one(labels: dict) -> None:
     scene = Scene()
 
     async def story() -> None:
@@ -159,7 +159,7 @@ def test_a_volume_that_was_made_anew_is_no_backup_but_one_that_moved_is(labels: 
     scene.play(story, labels)
 
 
-def test_a_missing_or_emptied_volume_is_no_backup() -> None:
+def test_a_backup_rejects_a_missing_or_emptied_volume() -> None:
     scene = Scene()
 
     async def story() -> None:
@@ -193,7 +193,7 @@ def test_a_scheduled_backup_is_followed_by_a_trial_a_prune_and_the_state(labels:
 
 
 @pytest.mark.slow
-def test_a_backup_that_fails_or_is_late_is_told() -> None:
+def test_a_failed_or_overdue_backup_is_reported() -> None:
     scene = Scene()
 
     async def story() -> None:
@@ -258,7 +258,7 @@ def test_a_lost_slot_waits_for_a_node_and_its_restore_despite_move_after() -> No
 
 
 @pytest.mark.slow
-def test_the_repository_has_a_state_from_which_the_swarm_returns() -> None:
+def test_the_swarm_can_be_restored_from_the_state_in_the_repository() -> None:
     scene = Scene()
 
     async def story() -> None:
@@ -312,7 +312,7 @@ def test_a_switch_that_cannot_end_holds_the_slot_until_somebody_decides() -> Non
     scene.play(story)
 
 
-async def test_a_backup_without_a_place_and_a_lost_schedule_are_warned_of() -> None:
+async def test_a_missing_backup_location_and_a_lost_schedule_cause_warnings() -> None:
     cluster = FakeCluster()
     await cluster.found()
     api = Api(cluster)

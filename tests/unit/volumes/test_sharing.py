@@ -122,7 +122,7 @@ def test_a_restore_brings_back_the_volumes_of_all_that_share_a_lost_home() -> No
     scene.play(story)
 
 
-def test_a_shared_home_that_could_not_hold_is_refused() -> None:
+def test_an_invalid_shared_home_is_refused() -> None:
     scene = Scene()
 
     async def story() -> None:

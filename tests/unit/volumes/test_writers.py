@@ -167,7 +167,7 @@ def delay_writers(user: Terminal, monkeypatch: pytest.MonkeyPatch, seconds: floa
     monkeypatch.setattr(engine, "list_writers", list_slowly)
 
 
-def test_a_node_that_lists_no_containers_is_not_called_fine(user, monkeypatch) -> None:
+def test_a_node_that_lists_no_containers_is_not_reported_healthy(user, monkeypatch) -> None:
     user.ok(user.swarm.first, UP)
     with monkeypatch.context() as patch:
         delay_writers(user, patch, 60)
