@@ -21,33 +21,35 @@ def free_addresses(network: Network, taken: Mapping[str, str]) -> Iterator[str]:
 
     The gateway of the network's spec (its first address) is never allocated.
     """
-    # What is given of IPv6 follows from the IPv4 address.
+    # An IPv6 address is derived from the IPv4 address.
     used = network.used
-    spans = [range(first, last + 1) for first, last in map(_bounds, used)]
-    others = {address for one in used for address in (one.gateway, *one.auxiliary.values())}
-    mark = int(ipaddress.ip_address(network.last_address or 0))
+    spans = [range(first, last + 1) for first, last in map(_allocatable_range, used)]
+    reserved = {
+        address for config in used for address in (config.gateway, *config.auxiliary.values())
+    }
+    cursor = int(ipaddress.ip_address(network.last_address or 0))
     for i, span in enumerate(spans):
-        if mark in span:
-            cut = mark + 1 - span.start
+        if cursor in span:
+            cut = cursor + 1 - span.start
             spans = [span[cut:], *spans[i + 1 :], *spans[:i], span[:cut]]
             break
     for number in itertools.chain(*spans):
         address = str(ipaddress.ip_address(number))
-        if address not in taken and address not in others:
+        if address not in taken and address not in reserved:
             yield address
 
 
-def _bounds(config: IPAMConfig) -> tuple[int, int]:
-    """The first and the last address to give: of the user's range, or of all but the first."""
+def _allocatable_range(config: IPAMConfig) -> tuple[int, int]:
+    """The first and last allocatable address: of the user's range, or from the second host on."""
     subnet = ipaddress.ip_network(config.subnet)
     first, last = int(subnet.network_address) + 2, int(subnet.broadcast_address) - 1
     if subnet.version == 6:
         last += 1
     if not config.ip_range:
         return first, last
-    part = ipaddress.ip_network(config.ip_range)
-    first = max(int(part.network_address), int(subnet.network_address) + 1)
-    return first, min(int(part.broadcast_address), last)
+    ip_range = ipaddress.ip_network(config.ip_range)
+    first = max(int(ip_range.network_address), int(subnet.network_address) + 1)
+    return first, min(int(ip_range.broadcast_address), last)
 
 
 def free_subnet(
@@ -55,36 +57,36 @@ def free_subnet(
 ) -> IPAMConfig | None:
     """The next subnet of the pools that overlaps none of `taken`, preferably after `after`."""
     used = [ipaddress.ip_network(subnet, strict=False) for subnet in set(taken)]
-    behind = int(ipaddress.ip_network(after).broadcast_address) + 1 if after else 0
+    cursor = int(ipaddress.ip_network(after).broadcast_address) + 1 if after else 0
     for pool in map(ipaddress.ip_network, pools):
         size = 1 << (pool.max_prefixlen - length)
         first, end = int(pool.network_address), int(pool.broadcast_address) + 1
-        start = _aligned(behind, size) if first <= behind < end else first
+        start = _align_up(cursor, size) if first <= cursor < end else first
         spans = sorted(
             (int(other.network_address), int(other.broadcast_address) + 1)
             for other in used
             if other.version == pool.version
         )
         for low, high in ((start, end), (first, start)):
-            found = _gap(low, high, size, spans)
+            found = _find_gap(low, high, size, spans)
             if found is not None:
-                return _config(ipaddress.ip_network(f"{ipaddress.ip_address(found)}/{length}"))
+                return _make_config(ipaddress.ip_network(f"{ipaddress.ip_address(found)}/{length}"))
     return None
 
 
-def _gap(low: int, high: int, size: int, spans: Iterable[tuple[int, int]]) -> int | None:
-    """The first multiple of `size` from `low` on behind which so much is free before `high`.
+def _find_gap(low: int, high: int, size: int, spans: Iterable[tuple[int, int]]) -> int | None:
+    """Find the first aligned free block of `size` addresses between `low` and `high`.
 
-    `spans`: what is taken, (first, behind the last) each, in order.
+    `spans` are the ranges in use, half-open and sorted.
     """
     found = low
     for begin, end in spans:
         if begin < found + size and end > found:
-            found = _aligned(end, size)
+            found = _align_up(end, size)
     return found if found + size <= high else None
 
 
-def _aligned(number: int, size: int) -> int:
+def _align_up(number: int, size: int) -> int:
     return -(-number // size) * size
 
 
@@ -92,19 +94,21 @@ def subnet_config(config: IPAMConfig) -> IPAMConfig:
     """A user's subnet, with Docker's default gateway: the first address, of the range if given."""
     subnet = ipaddress.ip_network(config.subnet, strict=False)
     if not config.ip_range:
-        given = _config(subnet, config.gateway)
-        return msgspec.structs.replace(given, auxiliary=config.auxiliary)
-    part = ipaddress.ip_network(config.ip_range, strict=False)
-    first = max(int(part.network_address), int(subnet.network_address) + 1)
+        base = _make_config(subnet, config.gateway)
+        return msgspec.structs.replace(base, auxiliary=config.auxiliary)
+    ip_range = ipaddress.ip_network(config.ip_range, strict=False)
+    first = max(int(ip_range.network_address), int(subnet.network_address) + 1)
     return IPAMConfig(
         subnet=str(subnet),
-        ip_range=str(part),
+        ip_range=str(ip_range),
         gateway=config.gateway or str(ipaddress.ip_address(first)),
         auxiliary=config.auxiliary,
     )
 
 
-def _config(subnet: ipaddress.IPv4Network | ipaddress.IPv6Network, gateway: str = "") -> IPAMConfig:
+def _make_config(
+    subnet: ipaddress.IPv4Network | ipaddress.IPv6Network, gateway: str = ""
+) -> IPAMConfig:
     return IPAMConfig(
         subnet=str(subnet), gateway=gateway or str(ipaddress.ip_address(int(subnet[0]) + 1))
     )
@@ -113,14 +117,14 @@ def _config(subnet: ipaddress.IPv4Network | ipaddress.IPv6Network, gateway: str 
 def own_subnet6(network: Network) -> IPAMConfig:
     """A unique local /64 (RFC 4193), for a network whose spec has no IPv6 subnet."""
     digits = hashlib.sha256(network.id.encode()).digest()[:7]
-    return _config(ipaddress.IPv6Network((b"\xfd" + digits + bytes(8), 64)))
+    return _make_config(ipaddress.IPv6Network((b"\xfd" + digits + bytes(8), 64)))
 
 
 def next_vni(networks: Iterable[Network], after: int = 0) -> int:
     """The first free VNI after `after`, wrapping around at the end of the range."""
     taken = {vni for network in networks for vni in network.vnis}
-    behind = VNIS[max(after + 1 - VNIS.start, 0) :]
-    return next(vni for vni in itertools.chain(behind, VNIS) if vni not in taken)
+    following = VNIS[max(after + 1 - VNIS.start, 0) :]
+    return next(vni for vni in itertools.chain(following, VNIS) if vni not in taken)
 
 
 def free_port(taken: Container[int]) -> int | None:

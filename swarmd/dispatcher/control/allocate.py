@@ -40,71 +40,74 @@ _ALLOCATION = Reason(Cause.ALLOCATION)
 
 
 def allocate_networks(view: View) -> list[Change]:
-    """VNI and subnets for networks that have none."""
+    """Allocate a VNI and subnets for each network that has none."""
     networks = dict(view.networks())
-    given: list[NetworkID] = []
+    changed_ids: list[NetworkID] = []
     ingress = next((network for network in networks.values() if network.is_ingress), None)
     vni, subnet = (ingress.last_vni, ingress.last_subnet) if ingress else (0, "")
     for network in view.networks().values():
         if network.vni or network.spec.is_node_local:
             continue
-        subnets = _subnets(view, network, networks.values(), subnet, vni)
+        subnets = _choose_subnets(view, network, networks.values(), subnet, vni)
         if not subnets:
-            continue  # the pool is exhausted: whoever uses the network says so
+            continue  # the pool is exhausted: the tasks that use the network report it
         vnis = list(network.vnis[: 1 + len(network.more_vnis)])
         while len(vnis) <= len(network.more_vnis):
             vnis.append(vni := next_vni(networks.values(), vni))
-        if not _wished(network, ipv6=False):
+        if not _requested_subnets(network, ipv6=False):
             subnet = subnets[0].subnet
         networks[network.id] = msgspec.structs.replace(
             network, vni=vnis[0], more_vnis=tuple(vnis[1:]), subnets=subnets
         )
-        given.append(network.id)
-    if given and ingress:
+        changed_ids.append(network.id)
+    if changed_ids and ingress:
         networks[ingress.id] = msgspec.structs.replace(
             networks[ingress.id], last_vni=vni, last_subnet=subnet
         )
-        given.append(ingress.id)
+        changed_ids.append(ingress.id)
     return [
         PutNetwork(record=networks[network_id], reason=_ALLOCATION)
-        for network_id in dict.fromkeys(given)
+        for network_id in dict.fromkeys(changed_ids)
     ]
 
 
-def _wished(network: Network, *, ipv6: bool) -> list[IPAMConfig]:
+def _requested_subnets(network: Network, *, ipv6: bool) -> list[IPAMConfig]:
     configs = network.spec.ipam_configs
     return [config for config in configs if config.subnet and (":" in config.subnet) == ipv6]
 
 
-def _subnets(
+def _choose_subnets(
     view: View, network: Network, others: Collection[Network], after: str, last_vni: int
 ) -> tuple[IPAMConfig, ...]:
+    """The requested subnets, or free ones from the pools; empty if a pool is exhausted."""
     assert view.cluster is not None
-    taken = [c.subnet for one in others for c in one.subnets or one.spec.ipam_configs if c.subnet]
+    taken = [
+        c.subnet for other in others for c in other.subnets or other.spec.ipam_configs if c.subnet
+    ]
     hosts = [node.host_subnets() for node in view.nodes().values()]
     pools, pools6 = by_family(view.cluster.default_addr_pool)
-    also = [subnet_config(config) for config in _wished(network, ipv6=True)]
-    if network.spec.enable_ipv6 and not also:
+    subnets6 = [subnet_config(config) for config in _requested_subnets(network, ipv6=True)]
+    if network.spec.enable_ipv6 and not subnets6:
         serial = max(0, last_vni - VNIS.start)
         found = ipv6_subnet(hosts, pools6, taken, serial) if pools6 else own_subnet6(network)
         if found is None:
             return ()
-        also = [found]
-    if wished := _wished(network, ipv6=False):
-        return (*map(subnet_config, wished), *also)
+        subnets6 = [found]
+    if requested := _requested_subnets(network, ipv6=False):
+        return (*map(subnet_config, requested), *subnets6)
     found = subnet_beside(hosts, pools, view.cluster.subnet_size, taken, after)
-    return (found, *also) if found else ()
+    return (found, *subnets6) if found else ()
 
 
 def allocate_service(view: View, service: Service, now: Timestamp) -> list[Change]:
-    """The service's VIPs and published ports, and addresses for its NEW tasks.
+    """Allocate the service's VIPs and published ports, and addresses for its NEW tasks.
 
     With CHANGE_TASKS changes or more there may be more to do.
     """
     return _Allocation(view, service, now).changes()
 
 
-def _network_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
+def _overlay_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
     """Overlays that a task of this spec is attached to: ingress first, then as listed."""
     ids = []
     if is_in_mesh(spec):
@@ -115,8 +118,8 @@ def _network_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
     return ids
 
 
-def _shared_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
-    """Node-local networks whose subnet is one for all nodes: their engines must not choose."""
+def _shared_subnet_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
+    """Node-local networks whose subnet all nodes share, so engines must not choose addresses."""
     return [
         NetworkID(config.target)
         for config in spec.task_template.networks
@@ -125,7 +128,7 @@ def _shared_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
 
 
 def _host_addresses(view: View) -> dict[str, str]:
-    """The nodes by their own addresses, which may lie in the range of a macvlan network."""
+    """Map the hosts' own addresses, which may lie in a macvlan network's range, to node ids."""
     return {
         address: node.id
         for node in view.nodes().values()
@@ -134,8 +137,8 @@ def _host_addresses(view: View) -> dict[str, str]:
     }
 
 
-class _Addresses:
-    """Gives addresses away within one round; remembers how far each network came."""
+class _AddressAllocator:
+    """Allocates addresses within one round, and tracks the last one of each network."""
 
     def __init__(self, view: View) -> None:
         self._view = view
@@ -143,7 +146,7 @@ class _Addresses:
         self._last: dict[NetworkID, str] = {}
 
     def next(self, network_id: NetworkID) -> str | None:
-        """None if all are taken, or the network has no subnet yet."""
+        """Allocate an address; None if all are taken, or the network has no subnet yet."""
         if network_id not in self._free:
             network = self._view.network(network_id)
             holders = self._view.holders(network_id)
@@ -155,14 +158,14 @@ class _Addresses:
             self._last[network_id] = address
         return address
 
-    def marks(self) -> list[Change]:
-        """The networks with their marks moved on."""
+    def cursor_changes(self) -> list[Change]:
+        """The changes that store each network's last allocated address."""
         changes: list[Change] = []
         for network_id, address in self._last.items():
             network = self._view.network(network_id)
             if network is not None:
-                marked = msgspec.structs.replace(network, last_address=address)
-                changes.append(PutNetwork(record=marked, reason=_ALLOCATION))
+                updated = msgspec.structs.replace(network, last_address=address)
+                changes.append(PutNetwork(record=updated, reason=_ALLOCATION))
         return changes
 
 
@@ -172,10 +175,10 @@ class _Allocation:
     def __init__(self, view: View, service: Service, now: Timestamp) -> None:
         self._view, self._service, self._now = view, service, now
         self._spec = view.spec(service)
-        self._addresses = _Addresses(view)
+        self._addresses = _AddressAllocator(view)
 
     def changes(self) -> list[Change]:
-        service = self._allocated()
+        service = self._allocate_endpoint()
         changes: list[Change] = []
         if service != self._service:
             changes.append(PutService(record=service, reason=_ALLOCATION))
@@ -184,31 +187,33 @@ class _Allocation:
         for task in [task for task in tasks if task.status.state is new and task.is_wanted]:
             if len(changes) >= CHANGE_TASKS:
                 break
-            changes.extend(self._task(task))
-        return [*changes, *self._addresses.marks()]
+            changes.extend(self._allocate_task(task))
+        return [*changes, *self._addresses.cursor_changes()]
 
-    def _allocated(self) -> Service:
+    def _allocate_endpoint(self) -> Service:
+        """Return the service with its published ports and VIPs allocated."""
         ports = allocate_ports(self._view, self._service, self._spec)
         return msgspec.structs.replace(
-            self._service, ports=ports, virtual_ips=tuple(self._virtual_ips())
+            self._service, ports=ports, virtual_ips=tuple(self._allocate_virtual_ips())
         )
 
-    def _virtual_ips(self) -> Iterator[VirtualIP]:
-        held = {vip.network_id: vip for vip in self._service.virtual_ips}
+    def _allocate_virtual_ips(self) -> Iterator[VirtualIP]:
+        existing = {vip.network_id: vip for vip in self._service.virtual_ips}
         if not self._spec.uses_vip:
             return
-        for network_id in _network_ids(self._view, self._spec):
-            vip = held.get(network_id)
+        for network_id in _overlay_ids(self._view, self._spec):
+            vip = existing.get(network_id)
             if vip is not None:
                 yield vip
             elif (address := self._addresses.next(network_id)) is not None:
                 yield VirtualIP(network_id=network_id, address=address)
 
-    def _task(self, task: Task) -> Iterator[Change]:
+    def _allocate_task(self, task: Task) -> Iterator[Change]:
+        """Give a NEW task its addresses and make it PENDING, or record why that failed."""
         attachments: list[Attachment] = []
         spec = self._view.spec_of(task)
-        overlays = _network_ids(self._view, spec)
-        for network_id in (*overlays, *_shared_ids(self._view, spec)):
+        overlays = _overlay_ids(self._view, spec)
+        for network_id in (*overlays, *_shared_subnet_ids(self._view, spec)):
             address = self._addresses.next(network_id)
             if address is None:
                 network = self._view.network(network_id)
@@ -246,7 +251,7 @@ def allocate_ports(view: View, service: Service, spec: ServiceSpec) -> tuple[Por
     """The spec's ports with published ports filled in; earlier allocations are kept."""
     if all(port.published_port for port in spec.ports):
         return spec.ports
-    numbers = _kept_numbers(service, spec)
+    numbers = _retained_port_numbers(service, spec)
     taken: dict[str, set[int]] = {}
     if any(port.is_ingress and not n for port, n in zip(spec.ports, numbers, strict=True)):
         taken = _taken_ports(view, service)
@@ -263,14 +268,16 @@ def allocate_ports(view: View, service: Service, spec: ServiceSpec) -> tuple[Por
     return tuple(ports)
 
 
-def _kept_numbers(service: Service, spec: ServiceSpec) -> list[int]:
-    """For each port of the spec its own number, else one that it had and no other has, else 0."""
-    asked = {(port.protocol, port.published_port) for port in spec.ports}
-    had: dict[tuple[str, str, int, str], list[int]] = {}
+def _retained_port_numbers(service: Service, spec: ServiceSpec) -> list[int]:
+    """Each port's requested number, else a previous one that no other port uses, else 0."""
+    requested = {(port.protocol, port.published_port) for port in spec.ports}
+    reusable: dict[tuple[str, str, int, str], list[int]] = {}
     for port in sorted(service.ports, key=lambda port: port.published_port not in DYNAMIC_PORTS):
-        if (port.protocol, port.published_port) not in asked:
-            had.setdefault(_port_key(port), []).append(port.published_port)
-    return [port.published_port or (had.get(_port_key(port)) or [0]).pop(0) for port in spec.ports]
+        if (port.protocol, port.published_port) not in requested:
+            reusable.setdefault(_port_key(port), []).append(port.published_port)
+    return [
+        port.published_port or (reusable.get(_port_key(port)) or [0]).pop(0) for port in spec.ports
+    ]
 
 
 def _port_key(port: PortConfig) -> tuple[str, str, int, str]:
@@ -278,6 +285,7 @@ def _port_key(port: PortConfig) -> tuple[str, str, int, str]:
 
 
 def _taken_ports(view: View, service: Service) -> dict[str, set[int]]:
+    """The port numbers that swarmd or other services use, by protocol."""
     taken: dict[str, set[int]] = {}
     for protocol, number in own_ports(view):
         taken.setdefault(protocol, set()).add(number)
@@ -292,7 +300,7 @@ def allocate_nodes(view: View) -> list[Change]:
 
     A round takes a portion of the nodes; its changes make the next round due.
     """
-    addresses = _Addresses(view)
+    addresses = _AddressAllocator(view)
     ingress = [network.id for network in view.networks().values() if network.is_ingress]
     changes: list[Change] = []
     portions = (
@@ -300,8 +308,8 @@ def allocate_nodes(view: View) -> list[Change]:
         for nodes in (*map(view.nodes_outside, ingress), view.nodes_in_removed_networks())
     )
     for node in {node.id: node for node in itertools.chain(*portions)}.values():
-        changes.extend(_node(view, node, ingress, addresses))
-    return [*changes, *addresses.marks()]
+        changes.extend(_allocate_node_addresses(view, node, ingress, addresses))
+    return [*changes, *addresses.cursor_changes()]
 
 
 def allocate_node(view: View, node_id: NodeID, also: Sequence[NetworkID] = ()) -> list[Change]:
@@ -309,22 +317,23 @@ def allocate_node(view: View, node_id: NodeID, also: Sequence[NetworkID] = ()) -
     node = view.node(node_id)
     if node is None:
         return []
-    addresses = _Addresses(view)
+    addresses = _AddressAllocator(view)
     tasks = view.tasks_on(node_id).values()
     needed = [attachment.network_id for task in tasks for attachment in task.attachments]
     needed.extend(also)
-    return [*_node(view, node, needed, addresses), *addresses.marks()]
+    return [*_allocate_node_addresses(view, node, needed, addresses), *addresses.cursor_changes()]
 
 
-def _node(
-    view: View, node: Node, needed: list[NetworkID], addresses: _Addresses
+def _allocate_node_addresses(
+    view: View, node: Node, needed: list[NetworkID], addresses: _AddressAllocator
 ) -> Iterator[Change]:
-    kept = [held for held in node.addresses if view.network(held.network_id) is not None]
-    have = {held.network_id for held in kept}
+    """Add the node's missing addresses in `needed`, and drop those in removed networks."""
+    kept = [entry for entry in node.addresses if view.network(entry.network_id) is not None]
+    attached = {entry.network_id for entry in kept}
     kept.extend(
         NodeAddress(network_id=network_id, address=address)
         for network_id in dict.fromkeys(needed)
-        if network_id not in have and (address := addresses.next(network_id)) is not None
+        if network_id not in attached and (address := addresses.next(network_id)) is not None
     )
     if tuple(kept) != node.addresses:
         yield PutNode(

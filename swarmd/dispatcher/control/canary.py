@@ -27,11 +27,13 @@ from swarmd.store.view import View
 
 
 def start_canaries(view: View, service: Service, share: int, work: Work, now: Timestamp) -> Step:
-    """Start the missing canaries, all at once: they take no task away."""
-    clean, listed = Cleanliness(view, service), roster(view, service)
-    wanted = chain(listed.quiet_tasks(), *(slot.wanted for slot in listed.slots.values()))
-    begun = {task.slot for task in wanted if clean.is_clean(task)}
-    missing = canary_count(share, view.scaled_spec(service).replicas) - len(begun)
+    """Start all missing canaries at once, since they displace no task."""
+    cleanliness, service_roster = Cleanliness(view, service), roster(view, service)
+    wanted = chain(
+        service_roster.quiet_tasks(), *(slot.wanted for slot in service_roster.slots.values())
+    )
+    started_slots = {task.slot for task in wanted if cleanliness.is_clean(task)}
+    missing = canary_count(share, view.scaled_spec(service).replicas) - len(started_slots)
     free = [
         slot.number
         for slot in chain(map(alone, work.quiet), work.slots)
@@ -46,18 +48,21 @@ def start_canaries(view: View, service: Service, share: int, work: Work, now: Ti
 
 
 def awaiting(view: View, service: Service, status: UpdateStatus, share: int) -> UpdateStatus:
-    """The status of an update whose canaries work.  A verdict that is overdue needs a user's eye."""
-    lasts = value(view.spec(service).labels, CANARY_VERDICT)
-    awaits, steps = Awaited.PROMOTION, f"`swarmd service promote {service.name}` or `abort`"
-    message = f"canary gets {share}% of connections until {steps}"
-    if lasts and status.trial and status.trial.is_overdue:
+    """The status of an update whose canaries work: it awaits a verdict or a promotion.
+
+    If the verdict is overdue, the status asks a user to decide.
+    """
+    period = value(view.spec(service).labels, CANARY_VERDICT)
+    awaits, commands = Awaited.PROMOTION, f"`swarmd service promote {service.name}` or `abort`"
+    message = f"canary gets {share}% of connections until {commands}"
+    if period and status.trial and status.trial.is_overdue:
         message = (
             f"canary has too little traffic for a verdict, and gets {share}% until it has enough, "
-            f"or until {steps}"
+            f"or until {commands}"
         )
-    elif lasts:
+    elif period:
         awaits = Awaited.VERDICT
-        message = f"canary gets {share}% of requests for {duration_text(lasts)}, until its verdict"
+        message = f"canary gets {share}% of requests for {duration_text(period)}, until its verdict"
     return replace(status, awaits=awaits, message=message, is_held=False)
 
 
@@ -66,23 +71,23 @@ def stop_canaries(view: View, service: Service, _now: Timestamp) -> Step:
     if not canary_shares(view, service):
         return NOTHING
     portion = Portion()
-    for task, why in _unwanted(view, service):
+    for task, detail in _find_canaries_to_stop(view, service):
         stop = PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
-        if not portion.takes([stop], Reason(Cause.CANARY_ENDED, why)):
+        if not portion.takes([stop], Reason(Cause.CANARY_ENDED, detail)):
             break
     return portion.step()
 
 
-def _unwanted(view: View, service: Service) -> Iterator[tuple[Task, str]]:
-    shares, clean = canary_shares(view, service), Cleanliness(view, service)
+def _find_canaries_to_stop(view: View, service: Service) -> Iterator[tuple[Task, str]]:
+    shares, cleanliness = canary_shares(view, service), Cleanliness(view, service)
     status = service.update_status
     for slot in roster(view, service).slots.values():
         old = [task for task in slot.wanted if task.spec_version not in shares]
         for task in (task for task in slot.wanted if old and task.spec_version in shares):
-            if not clean.is_clean(task):
+            if not cleanliness.is_clean(task):
                 yield task, "another version took its place"
             elif status and status.state.is_paused:
                 yield task, "its update failed"
-            elif any(one.is_running and is_lost(view, one) for one in old):
+            elif any(old_task.is_running and is_lost(view, old_task) for old_task in old):
                 # `drain` moves a task without a gap only if its slot has one version.
                 yield task, "the old task of its slot had to move"

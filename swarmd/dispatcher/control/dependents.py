@@ -22,15 +22,15 @@ class Dependents:
 
     def take(self, view: View, changed: Iterable[ServiceID]) -> dict[ServiceID, None]:
         """End the subscriptions to the changed services, and return the subscribers."""
-        found: dict[ServiceID, None] = {}
+        subscribers: dict[ServiceID, None] = {}
         for service_id in changed if self._by_name else ():
             service = view.service(service_id)
             if service is None:  # removed, so its name is unknown
-                return found | self.take_all()
-            found |= self._by_name.pop(service.name.lower(), {})
-        return found
+                return subscribers | self.take_all()
+            subscribers |= self._by_name.pop(service.name.lower(), {})
+        return subscribers
 
     def take_all(self) -> dict[ServiceID, None]:
         """End all subscriptions, and return the subscribers."""
         by_name, self._by_name = self._by_name, {}
-        return {service_id: None for some in by_name.values() for service_id in some}
+        return {service_id: None for subscribers in by_name.values() for service_id in subscribers}

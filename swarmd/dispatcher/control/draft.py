@@ -29,7 +29,7 @@ class Draft:
         self._now = now
         #: kind → ids of objects whose whole record goes into the log
         self._written: dict[Kind, dict[str, None]] = {row.kind: {} for row in ROWS}
-        #: tasks of which a part changes
+        #: the patched fields of tasks
         self._desired: dict[TaskID, TaskState] = {}
         self._status: dict[TaskID, TaskStatus] = {}
         self._deletes: dict[Delete, None] = {}
@@ -41,20 +41,20 @@ class Draft:
         """Apply the changes of a pass to the fork, and return their number."""
         count = 0
         for change in changes:
-            self._note(change)
+            self._record(change)
             change_one(self.after, PROPOSED, self._now, change)
             count += 1
         return count
 
     @property
     def deletes(self) -> tuple[Delete, ...]:
-        """What is deleted so far."""
+        """The deletions so far."""
         return tuple(self._deletes)
 
-    def _note(self, change: Change) -> None:
+    def _record(self, change: Change) -> None:
         match change:
             case PatchTask(id=task_id, desired_state=desired, status=status):
-                self._note_reason(Kind.TASK, task_id, change)
+                self._record_reason(Kind.TASK, task_id, change)
                 if desired is not None:
                     self._desired[task_id] = desired
                 if status is not None:
@@ -63,31 +63,33 @@ class Draft:
                 self._deletes[change] = None
             case _:
                 row = ROW_OF_PUT[type(change)]
-                identity = row.id_of(change.record)
+                object_id = row.id_of(change.record)
                 written = self._written[row.kind]
-                if identity not in written:
-                    written[identity] = None
-                    if isinstance(change, PutTask) and self.after.task(identity) is None:
-                        self._created.add(TaskID(identity))
-                self._note_reason(row.kind, identity, change)
+                if object_id not in written:
+                    written[object_id] = None
+                    if isinstance(change, PutTask) and self.after.task(object_id) is None:
+                        self._created.add(TaskID(object_id))
+                self._record_reason(row.kind, object_id, change)
 
-    def _note_reason(self, kind: Kind, identity: str, change: Change) -> None:
-        first = self._reasons.get((kind, identity))
-        # An allocation only prepares the placement, which says more.
+    def _record_reason(self, kind: Kind, object_id: str, change: Change) -> None:
+        first = self._reasons.get((kind, object_id))
+        # An allocation only prepares the placement, whose reason is more informative.
         if first is None or first.cause is Cause.ALLOCATION:
-            self._reasons[kind, identity] = reason_of(change)
+            self._reasons[kind, object_id] = reason_of(change)
 
     def changes(self) -> list[Change]:
         """The net changes of the draft; an object comes before those that refer to it."""
         changes: list[Change] = [
-            _with_reason(row.put(record=record), self._reasons[row.kind, identity])
+            _with_reason(row.put(record=record), self._reasons[row.kind, object_id])
             for row in ROWS
-            for identity in self._written[row.kind]
-            if (record := row.find(self.after, identity)) is not None
+            for object_id in self._written[row.kind]
+            if (record := row.find(self.after, object_id)) is not None
         ]
         changes.extend(self._patches())
-        changes.extend(d for d in self._deletes if not self._never_was(d))
-        return changes if self._stores_reasons else [_with_reason(one, None) for one in changes]
+        changes.extend(d for d in self._deletes if not self._was_never_committed(d))
+        return (
+            changes if self._stores_reasons else [_with_reason(change, None) for change in changes]
+        )
 
     def _patches(self) -> Iterator[Change]:
         for task_id in dict.fromkeys((*self._desired, *self._status)):
@@ -99,7 +101,8 @@ class Draft:
                     reason=self._reasons[Kind.TASK, task_id],
                 )
 
-    def _never_was(self, delete: Delete) -> bool:
+    def _was_never_committed(self, delete: Delete) -> bool:
+        """Whether the deletion is of a task that this draft created."""
         return delete.kind is Kind.TASK and TaskID(delete.id) in self._created
 
 

@@ -33,43 +33,43 @@ from swarmd.store.entry import Change, PatchTask
 from swarmd.store.view import View
 
 
-class _Least(msgspec.Struct, frozen=True):
-    """How many slots of a service run on."""
+class _MinRunning(msgspec.Struct, frozen=True):
+    """How many slots of a service must keep running."""
 
     count: int
     #: set by the service's label, not by default
-    is_demanded: bool
+    is_explicit: bool
 
 
 def drain(view: View, service: Service, now: Timestamp) -> Step:
-    """Begin, carry on and finish the moves of tasks that run on draining nodes."""
-    listed = roster(view, service)
+    """Start, continue and finish the moves of tasks that run on draining nodes."""
+    service_roster = roster(view, service)
     slots = [
         alone(task)
-        for node_id, tasks in listed.quiet.items()
+        for node_id, tasks in service_roster.quiet.items()
         if is_draining(view, node_id)
         for task in tasks
         if is_leaving(view, service, (task,), task)
     ]
-    slots += [slot for slot in listed.slots.values() if _is_moving(view, service, slot)]
+    slots += [slot for slot in service_roster.slots.values() if _is_moving(view, service, slot)]
     if not slots:
         return NOTHING
     spec = view.scaled_spec(service)
-    least = _least(spec, listed)
+    minimum = _get_min_running(spec, service_roster)
     order = update_config(spec, is_rollback=False).order
-    starts_first = order is UpdateOrder.START_FIRST or 0 < spec.replicas <= least.count
-    running = running_count(listed)
+    starts_first = order is UpdateOrder.START_FIRST or 0 < spec.replicas <= minimum.count
+    running = running_count(service_roster)
     portion = Portion()
     for slot in sorted(slots, key=in_order):
         old = slot.wanted[-1]
         reason = node_reason(view, old.node_id)
         if old.is_running and not is_lost(view, old):
-            changes, reason = _optional_move(view, slot)
+            changes, reason = _finish_optional_move(view, slot)
         elif len(slot.wanted) > 1:
-            changes = _finished(slot, least)
+            changes = _finish_forced_move(slot, minimum)
         else:
             new = replacement(view, service, slot.wanted[0], now, is_first=starts_first)
-            if new and not starts_first and running <= least.count:
+            if new and not starts_first and running <= minimum.count:
                 continue
             running -= not (new and starts_first)
             changes = new if new and starts_first else [*_stop(slot), *new]
@@ -78,17 +78,18 @@ def drain(view: View, service: Service, now: Timestamp) -> Step:
     return portion.step()
 
 
-def _least(spec: ServiceSpec, listed: Roster) -> _Least:
-    demanded = min_running(spec.labels, spec.replicas)
-    if demanded is not None:
-        return _Least(demanded, is_demanded=True)
-    wanted = (task for slot in listed.slots.values() for task in slot.wanted)
-    is_in_vain = any(map(_is_homeless, wanted))
-    return _Least(0 if is_in_vain or spec.replicas < 2 else 1, is_demanded=False)
+def _get_min_running(spec: ServiceSpec, service_roster: Roster) -> _MinRunning:
+    """The label's minimum.  The default is 1, or 0 for one replica or an unschedulable task."""
+    configured = min_running(spec.labels, spec.replicas)
+    if configured is not None:
+        return _MinRunning(configured, is_explicit=True)
+    wanted = (task for slot in service_roster.slots.values() for task in slot.wanted)
+    has_unschedulable = any(map(_is_unschedulable, wanted))
+    return _MinRunning(0 if has_unschedulable or spec.replicas < 2 else 1, is_explicit=False)
 
 
 def _is_moving(view: View, service: Service, slot: Slot) -> bool:
-    """The next task is there already, or the old one is alone and to be followed."""
+    """Whether the slot already has a replacement, or its only task must leave its node."""
     if not (slot.wanted and have_one_spec(view, service, slot.wanted)):
         return False
     if any(find_successor(slot.wanted, task) for task in slot.wanted):
@@ -96,19 +97,19 @@ def _is_moving(view: View, service: Service, slot: Slot) -> bool:
     return len(slot.wanted) > 1 or is_leaving(view, service, slot.wanted, slot.wanted[0])
 
 
-def _optional_move(view: View, slot: Slot) -> tuple[list[Change], Reason]:
-    """The old task may stay on its node, so it does if the new one cannot run."""
+def _finish_optional_move(view: View, slot: Slot) -> tuple[list[Change], Reason]:
+    """Stop the old task once the new one is ready.  If that cannot run, keep the old one."""
     new = slot.wanted[0]
-    if new.is_terminal or is_lost(view, new) or _is_homeless(new):
+    if new.is_terminal or is_lost(view, new) or _is_unschedulable(new):
         return _stop(slot, excluding=slot.wanted[-1]), Reason(Cause.MOVE_FAILED)
     changes = _stop(slot, excluding=new) if new.is_ready else []
     return changes, node_reason(view, new.node_id, Cause.REBALANCED)
 
 
-def _finished(slot: Slot, least: _Least) -> list[Change]:
-    """The old tasks go once the new one runs, or if it cannot and nobody insists."""
+def _finish_forced_move(slot: Slot, minimum: _MinRunning) -> list[Change]:
+    """Stop the old tasks once the new one is ready, or is unschedulable and no label forbids it."""
     new = slot.wanted[0]
-    if new.is_ready or (_is_homeless(new) and not least.is_demanded):
+    if new.is_ready or (_is_unschedulable(new) and not minimum.is_explicit):
         return _stop(slot, excluding=new)
     return []
 
@@ -121,6 +122,6 @@ def _stop(slot: Slot, excluding: Task | None = None) -> list[Change]:
     ]
 
 
-def _is_homeless(task: Task) -> bool:
-    """No node takes it, and it says why."""
+def _is_unschedulable(task: Task) -> bool:
+    """Whether the task has no node, and an error that says why."""
     return task.status.state in UNPLACED_STATES and bool(task.status.err)

@@ -45,8 +45,8 @@ def enforce(view: View, service: Service, now: Timestamp) -> Step:
     spec = view.spec(service)
     placement = spec.task_template.placement or Placement()
     reserved = reservations(spec)
-    has_reserved = reserved.nano_cpus or reserved.memory_bytes or reserved.generic_resources
-    if not (placement.constraints or has_reserved):
+    has_reservations = reserved.nano_cpus or reserved.memory_bytes or reserved.generic_resources
+    if not (placement.constraints or has_reservations):
         return NOTHING
     tasks = view.tasks_of(service.id).values()
     suspects = {
@@ -57,40 +57,44 @@ def enforce(view: View, service: Service, now: Timestamp) -> Step:
         and (
             not matches(placement.constraints, node)
             or _is_overcommitted(node, view.usage(node.id), reserved)
-            or _unfounded(view, node, reserved)
+            or _find_invalid_claims(view, node, reserved)
         )
     }
     if not suspects:
         return NOTHING
     portion = Portion()
-    freed: dict[NodeID, NodeUsage] = {}
+    remaining_usage: dict[NodeID, NodeUsage] = {}
     for task in [task for task in tasks if task.node_id in suspects]:
         node = suspects[task.node_id]
-        usage = freed.get(node.id) or view.usage(node.id)
-        if not _is_subject(task):
+        usage = remaining_usage.get(node.id) or view.usage(node.id)
+        if not _is_enforceable(task):
             continue
-        if not (matches(placement.constraints, node) or _is_as_placed(view, task, node)):
+        if not (
+            matches(placement.constraints, node) or _meets_original_constraints(view, task, node)
+        ):
             cause, err = Cause.CONSTRAINT_UNMET, "assigned node no longer meets constraints"
         elif _is_overcommitted(node, usage, reserved) or (
-            task.id in _unfounded(view, node, reserved)
+            task.id in _find_invalid_claims(view, node, reserved)
         ):
             cause, err = Cause.OVERCOMMITTED, "insufficient resources on assigned node"
         else:
             continue
-        freed[node.id] = usage.plus(task, reserved, -1)
+        remaining_usage[node.id] = usage.plus(task, reserved, -1)
         reason = node_reason(view, node.id, cause)
-        if not portion.takes(_rejection(view, service, task, err, now), reason):
+        if not portion.takes(_reject(view, service, task, err, now), reason):
             break
     return portion.step()
 
 
 def enforce_options(view: View, service: Service, now: Timestamp) -> Step:
     """Replace tasks whose partner has ended, or whose node has withdrawn a grant."""
-    options = {version: options_of(one.spec) for version, one in view.specs_of(service.id).items()}
-    if all(one == NO_OPTIONS for one in options.values()):
+    options = {
+        version: options_of(stored.spec) for version, stored in view.specs_of(service.id).items()
+    }
+    if all(entry == NO_OPTIONS for entry in options.values()):
         return NOTHING
     portion = Portion()
-    for task in filter(_is_subject, view.tasks_of(service.id).values()):
+    for task in filter(_is_enforceable, view.tasks_of(service.id).values()):
         node = view.node(task.node_id)
         if node and (missing := missing_grants(options[task.spec_version], node.grants)):
             reason = node_reason(view, node.id, Cause.GRANT_WITHDRAWN)
@@ -100,52 +104,51 @@ def enforce_options(view: View, service: Service, now: Timestamp) -> Step:
             err = f"the task of {partner.service} whose namespaces or volumes it used has ended"
         else:
             continue
-        if not portion.takes(_rejection(view, service, task, err, now), reason):
+        if not portion.takes(_reject(view, service, task, err, now), reason):
             break
     return portion.step()
 
 
-def _is_as_placed(view: View, task: Task, node: Node) -> bool:
+def _meets_original_constraints(view: View, task: Task, node: Node) -> bool:
     """Whether the node meets the constraints that the task itself was made with."""
     placement = view.spec_of(task).task_template.placement or Placement()
     return matches(placement.constraints, node)
 
 
-def _rejection(
-    view: View, service: Service, task: Task, err: str, now: Timestamp
-) -> Iterator[Change]:
+def _reject(view: View, service: Service, task: Task, err: str, now: Timestamp) -> Iterator[Change]:
+    """Stop the task with an error, and replace it unless its slot has a newer one."""
     status = msgspec.structs.replace(
         task.status, timestamp=now, message="task rejected by constraint enforcer", err=err
     )
     yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, status=status)
-    if not _has_another(view, service, task):
+    if not _has_newer_task(view, service, task):
         yield from replacement(view, service, task, now)
 
 
-def _unfounded(view: View, node: Node, reserved: Reservations) -> Collection[TaskID]:
-    """Tasks on the node that claim units which it does not have."""
+def _find_invalid_claims(view: View, node: Node, reserved: Reservations) -> Collection[TaskID]:
+    """The tasks that claim generic resources which the node does not have."""
     if not reserved.generic_resources or node.description is None:
         return ()
     return unfounded(node, view.tasks_on(node.id).values())
 
 
-def _has_another(view: View, service: Service, task: Task) -> bool:
-    """A newer task of the slot is wanted already."""
+def _has_newer_task(view: View, service: Service, task: Task) -> bool:
+    """Whether the task's slot already has a newer wanted task."""
     slot = roster(view, service).slots.get(key_of(task))
     return slot is not None and any(other.created_at > task.created_at for other in slot.wanted)
 
 
-def _is_subject(task: Task) -> bool:
+def _is_enforceable(task: Task) -> bool:
     return task.is_active and task.state.rank >= TaskState.ASSIGNED.rank
 
 
 def _is_overcommitted(node: Node, usage: NodeUsage, reserved: Reservations) -> bool:
-    """Whether this task helps to take more than the node has."""
+    """Whether the node is overcommitted in a resource that `reserved` asks for."""
     if node.description is None:
         return False
-    has = node.description.resources
-    return (reserved.nano_cpus > 0 and usage.nano_cpus > has.nano_cpus) or (
-        reserved.memory_bytes > 0 and usage.memory_bytes > has.memory_bytes
+    capacity = node.description.resources
+    return (reserved.nano_cpus > 0 and usage.nano_cpus > capacity.nano_cpus) or (
+        reserved.memory_bytes > 0 and usage.memory_bytes > capacity.memory_bytes
     )
 
 
@@ -162,15 +165,15 @@ def orphan(view: View, tasks: Collection[Task], now: Timestamp) -> Step:
         node = away[task.node_id]
         if task.is_terminal or is_serving_unattended(view, task):
             continue
-        at, why = given_up(node, now)
-        if at > now:
-            wake = earliest(wake, at)
+        orphan_at, message = given_up(node, now)
+        if orphan_at > now:
+            wake = earliest(wake, orphan_at)
             continue
         status = msgspec.structs.replace(
             task.status,
             state=TaskState.ORPHANED,
             timestamp=now,
-            message=why,
+            message=message,
         )
         if not portion.takes(
             [PatchTask(id=task.id, status=status)], node_reason(view, task.node_id)

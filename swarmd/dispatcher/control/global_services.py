@@ -39,7 +39,7 @@ def global_service(view: View, service: Service, now: Timestamp) -> Step:
 def on_each_node(
     view: View, service: Service, now: Timestamp, is_filled: Callable[[Slot | None], bool]
 ) -> Step:
-    """A task for each node that fits and whose slot is not filled, none for the others."""
+    """Add a task to each eligible node whose slot is not filled; stop those on ineligible nodes."""
     spec = view.spec(service)
     slots = slots_of(view, service)
     portion = Portion()
@@ -50,12 +50,12 @@ def on_each_node(
         if not fits(spec, node):
             changes = _shut_down(view, service, slot)
             reason = node_reason(view, node.id, Cause.CONSTRAINT_UNMET)
-        elif _is_open(spec, node) and not is_filled(slot):
+        elif _accepts_new_tasks(spec, node) and not is_filled(slot):
             task = new_task(view, service, now, node_id=node.id)
             changes = [PutTask(record=in_version(view, task, slot_version(view, service, None)))]
         if changes and not portion.takes(changes, reason):
             return portion.step()
-    for slot in slots.values():  # of nodes that were deleted
+    for slot in slots.values():  # the remaining slots belong to deleted nodes
         if not portion.takes(removal(slot), node_reason(view, slot.newest.node_id)):
             break
     return portion.step()
@@ -69,16 +69,17 @@ def fits(spec: ServiceSpec, node: Node) -> bool:
 
 def takes_updates(spec: ServiceSpec, node: Node) -> bool:
     """Whether an update may replace the service's task on this node; not on a paused one."""
-    return _is_open(spec, node) and fits(spec, node)
+    return _accepts_new_tasks(spec, node) and fits(spec, node)
 
 
-def _is_open(spec: ServiceSpec, node: Node) -> bool:
-    """A node with a taint that the service does not tolerate is like a paused one."""
+def _accepts_new_tasks(spec: ServiceSpec, node: Node) -> bool:
+    """Whether the node is active.  A taint that the service does not tolerate acts as a pause."""
     is_active = node.spec.availability is Availability.ACTIVE
     return is_active and not untolerated(node.spec.labels, spec.labels)
 
 
 def _shut_down(view: View, service: Service, slot: Slot | None) -> list[Change]:
+    """Stop the slot's wanted tasks, except spared ones."""
     wanted = slot.wanted if slot else ()
     stopped = (task for task in wanted if not is_spared(view, service, wanted, task))
     return [PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN) for task in stopped]

@@ -28,8 +28,8 @@ from swarmd.store.view import View
 from swarmd.wire.container import volume_name
 
 #: The shortest lease, in heartbeat periods: it must outlast an election.
-_LEASE_PERIODS = 4
-#: For a deposed leader that still answers, and for the engine's kill.
+_MIN_LEASE_PERIODS = 4
+#: A safety margin for a deposed leader that still answers, and for the engine's kill.
 LEASE_MARGIN = 5 * SECOND
 
 
@@ -41,7 +41,7 @@ def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]
     yield from _unmark_copies(view, service, now)
     if not is_sticky(view.spec(service).labels):
         return
-    yield from _follow_data(view, service, now)
+    yield from _correct_homes(view, service, now)
     for task in sorted(view.tasks_of(service.id).values(), key=lambda t: (t.created_at, t.id)):
         label = label_of(view, service, task.slot)
         if homes_of(view, label) or not may_run(view, task):
@@ -53,13 +53,14 @@ def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]
 
 
 def _bind(view: View, node: Node, label: str, reason: Reason, now: Timestamp) -> Iterator[Change]:
+    """Make the node the home of the slot with this label."""
     for change in record_new_home(view, node, label):
         yield msgspec.structs.replace(change, reason=reason)
-    yield PutNode(record=_labelled(view, node, now, add=label), reason=reason)
+    yield PutNode(record=_edit_labels(view, node, now, add=label), reason=reason)
 
 
 def _unmark_copies(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
-    """A copy to which a task writes again is no longer known to be old.  A reader changes nothing."""
+    """Drop the old-copy label of volumes that a task writes to again.  Readers do not count."""
     spec, reason = view.spec(service), Reason(Cause.HOME_BOUND, service.name)
     sources = [mount.source for mount in list_data_mounts(spec) if mount.type == "volume"]
     used = {
@@ -71,21 +72,21 @@ def _unmark_copies(view: View, service: Service, now: Timestamp) -> Iterator[Cha
     }
     for node_id, label in sorted(used):
         if label in (marked := view.nodes()[node_id]).spec.labels:
-            yield PutNode(record=_labelled(view, marked, now, remove=label), reason=reason)
+            yield PutNode(record=_edit_labels(view, marked, now, remove=label), reason=reason)
 
 
-def _follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
+def _correct_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
     """Correct the home of each waiting slot, where the nodes agree that the records are wrong."""
     reason = Reason(Cause.HOME_FOUND, service.name)
     tasks = view.tasks_of(service.id).values()
     for slot in sorted({task.slot for task in tasks if task.is_wanted and not task.node_id}):
         label = label_of(view, service, slot)
-        found = whereabouts(view, label)
-        if found.heir:
-            yield from _bind(view, found.heir, label, reason, now)
-        if found.heir or found.outdated != found.homes:
-            for node in found.outdated:
-                yield PutNode(record=_labelled(view, node, now, remove=label), reason=reason)
+        location = whereabouts(view, label)
+        if location.heir:
+            yield from _bind(view, location.heir, label, reason, now)
+        if location.heir or location.outdated != location.homes:
+            for node in location.outdated:
+                yield PutNode(record=_edit_labels(view, node, now, remove=label), reason=reason)
 
 
 def placed_again(view: View, now: Timestamp) -> Iterator[Change]:
@@ -115,14 +116,14 @@ def evict_slots(
                 yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
                 if is_one_off(view.spec(service).labels) or find_successor(wanted, task):
                     continue
-                # It is held until the old task has stopped.
+                # The new task is held until the old one has stopped.
                 new = successor(view, service, task, now)
                 held = msgspec.structs.replace(new, desired_state=TaskState.READY, replaces=task.id)
                 yield PutTask(record=held)
 
 
 def successor(view: View, service: Service, old: Task, now: Timestamp) -> Task:
-    """The task that follows one which was stopped for its data's sake, whatever the restart policy."""
+    """Replace a task that was stopped to protect its data, whatever the restart policy says."""
     new = in_version(view, new_task(view, service, now, slot=old.slot), old.spec_version)
     return msgspec.structs.replace(new, not_before=now, restarts=old.restarts)
 
@@ -133,18 +134,21 @@ def dismiss_claims(view: View, now: Timestamp) -> list[Change]:
 
 
 def lease_of(view: View, service: Service) -> Lease | None:
-    """The lease that ends a slot's task before `release_homes` can start another; None: it cannot."""
+    """The lease that ends a slot's task before `release_homes` can start another.
+
+    Returns None if the service's slots never move.
+    """
     spec = view.spec(service)
-    patience = move_after(spec.labels)
-    if patience is None or view.cluster is None:
+    move_delay = move_after(spec.labels)
+    if move_delay is None or view.cluster is None:
         return None
-    return make_lease(view, patience, stop_grace(spec))
+    return make_lease(view, move_delay, stop_grace(spec))
 
 
 def make_lease(view: View, patience: int, grace: int) -> Lease:
     """The lease of a slot that may move after `patience`.  No `pre_stop` hook runs when it ends."""
     period = view.cluster.spec.dispatcher.heartbeat_period if view.cluster else 0
-    stop_after = max(patience - LEASE_MARGIN - grace, _LEASE_PERIODS * max(period, 5 * SECOND))
+    stop_after = max(patience - LEASE_MARGIN - grace, _MIN_LEASE_PERIODS * max(period, 5 * SECOND))
     return Lease(stop_after=stop_after, kill_after=stop_after + grace)
 
 
@@ -152,7 +156,11 @@ def leases_on(view: View, node: Node) -> Leases:
     """The leases of the slots whose home the node is."""
     names = ((label, home_service(label)) for label in node.spec.labels)
     services = ((label, view.service_named(name)) for label, name in names if name)
-    leases = {label: lease for label, one in services if one and (lease := lease_of(view, one))}
+    leases = {
+        label: lease
+        for label, service in services
+        if service and (lease := lease_of(view, service))
+    }
     for record in filter(None, map(view.failovers().get, node.spec.labels)):
         if record.lease and record.node_id == node.id:
             leases[record.id] = record.lease
@@ -167,7 +175,7 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
     lease = lease_of(view, service)
     if lease is None:
         return NOTHING
-    patience = lease.kill_after + LEASE_MARGIN
+    move_delay = lease.kill_after + LEASE_MARGIN
     changed: dict[NodeID, Node] = {}
     losses: list[Change] = []
     wake: Wake = None
@@ -179,11 +187,11 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
             ):
                 continue
             # A backup does not know whether the node has returned since.
-            if (at := max(node.status.since, restored_at) + patience) > now:
-                wake = earliest(wake, at)
+            if (release_at := max(node.status.since, restored_at) + move_delay) > now:
+                wake = earliest(wake, release_at)
             else:
                 label = home_label(service.name, task.slot)
-                changed[node.id] = _labelled(view, changed.get(node.id, node), now, remove=label)
+                changed[node.id] = _edit_labels(view, changed.get(node.id, node), now, remove=label)
                 if not any(label in changed.get(n.id, n).spec.labels for n in homes(view, task)):
                     losses += record_loss(view, node, (service.name, task.slot), now)
     reason = Reason(Cause.HOME_LOST, service.name)
@@ -198,15 +206,15 @@ def _awaits_restore(view: View, service: Service, task: Task, home: Node) -> boo
     if failover and failover.node_id == home.id:
         return True
     restore, backup = (
-        view.operations().get(operation_id(service.name, task.slot, one))
-        for one in (Action.RESTORE, Action.BACKUP)
+        view.operations().get(operation_id(service.name, task.slot, action))
+        for action in (Action.RESTORE, Action.BACKUP)
     )
     if restore and (not restore.has_ended or restore.queued_at > home.status.since):
         return True
     return bool(backup and backup.backup and is_down_since_restore(view, home))
 
 
-def _labelled(
+def _edit_labels(
     view: View, node: Node, now: Timestamp, *, add: str | None = None, remove: str | None = None
 ) -> Node:
     labels = {key: value for key, value in node.spec.labels.items() if key != remove}

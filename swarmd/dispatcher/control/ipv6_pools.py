@@ -8,11 +8,11 @@ from swarmd.dispatcher.control.pools import avoiding_claims
 from swarmd.model.network import IPAMConfig
 
 #: Prefix lengths of subnets: the usual one, and that in a pool of one /64 or less.
-_LENGTH, SMALL_LENGTH = 64, 80
+_DEFAULT_LENGTH, SMALL_LENGTH = 64, 80
 
 
 def by_family(pools: Collection[str]) -> tuple[list[str], list[str]]:
-    """The IPv4 pools and the IPv6 pools."""
+    """Split the pools into IPv4 and IPv6 pools."""
     return [pool for pool in pools if ":" not in pool], [pool for pool in pools if ":" in pool]
 
 
@@ -25,14 +25,16 @@ def ipv6_subnet(
     It avoids each node's ranges as far as the pools allow.
     """
     lengths = {
-        pool: _LENGTH if ipaddress.IPv6Network(pool).prefixlen < _LENGTH else SMALL_LENGTH
+        pool: _DEFAULT_LENGTH
+        if ipaddress.IPv6Network(pool).prefixlen < _DEFAULT_LENGTH
+        else SMALL_LENGTH
         for pool in pools
     }
 
     def find(avoided: Collection[str]) -> IPAMConfig | None:
         for pool, length in lengths.items():
-            whole = ipaddress.IPv6Network(pool)
-            after = whole[(serial << (128 - length)) % whole.num_addresses]
+            network = ipaddress.IPv6Network(pool)
+            after = network[(serial << (128 - length)) % network.num_addresses]
             if found := free_subnet([pool], length, [*taken, *avoided], f"{after}/{length}"):
                 return found
         return None

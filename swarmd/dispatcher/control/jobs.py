@@ -4,7 +4,7 @@ A run is what Docker calls an iteration.  Only a client's change of what the tas
 begins another, as when a deployment brings a new script.  New labels and another number of
 completions do not.  Nor does new data of a secret or config by itself: the next run gets it.
 A slot's work is done when one of its tasks of this run has completed; the tasks themselves are the
-memory of it, so a new leader counts as the old one did.
+record of that, so a new leader counts as the old one did.
 
 A scheduled job starts at run 0, which does no work: nothing runs before the first due time.  The
 start time of the current run shows which due times have passed.
@@ -56,19 +56,19 @@ LATE = 300 * SECOND
 def schedule(view: View, service: Service, now: Timestamp) -> Step:
     """Begin the run that is due, with the newest data of secrets and configs."""
     labels = view.spec(service).labels
-    plan = schedule_of(labels)
-    if plan is None:
+    job_schedule = schedule_of(labels)
+    if job_schedule is None:
         return NOTHING
     assert service.job is not None, service.id
-    began = max(service.job.started_at, service.job.rescheduled_at)
-    due = plan.next_after(began if catches_up(labels) else max(began, now - LATE))
+    started_at = max(service.job.started_at, service.job.rescheduled_at)
+    due = job_schedule.next_after(started_at if catches_up(labels) else max(started_at, now - LATE))
     if due is None or due > now:
         return Step(wake_at=due)
     tasks = view.tasks_of(service.id).values()
     if skips_runs(labels) and any(t.is_wanted or may_run(view, t) for t in tasks):
-        return Step(wake_at=plan.next_after(now))
+        return Step(wake_at=job_schedule.next_after(now))
     changes = because(Reason(Cause.RUN_DUE), started_run(view, service, now))
-    return Step(changes=changes, wake_at=plan.next_after(now))
+    return Step(changes=changes, wake_at=job_schedule.next_after(now))
 
 
 def started_run(
@@ -105,10 +105,10 @@ def retire(view: View, service: Service, _now: Timestamp) -> Step:
     done, overlaps = completed(view, service), overlaps_runs(view.spec(service).labels)
     portion = Portion()
     for task in [task for task in view.tasks_of(service.id).values() if task.is_wanted]:
-        is_of_this_run = task.job_iteration == service.job.iteration
-        if is_of_this_run and key_of(task) not in done:
+        is_current_run = task.job_iteration == service.job.iteration
+        if is_current_run and key_of(task) not in done:
             continue
-        if overlaps and not is_of_this_run and may_run(view, task):
+        if overlaps and not is_current_run and may_run(view, task):
             continue
         stop = PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
         if not portion.takes([stop], Reason(Cause.WORK_OBSOLETE)):
@@ -124,20 +124,22 @@ def expire(view: View, service: Service, now: Timestamp) -> Step:
     limit = time_limit(view.spec(service).labels)
     if not limit or level_of(view.cluster) < ATTEMPTS_LEVEL:
         return NOTHING
-    portion, later, is_waiting = Portion(), [], False
+    portion, deadlines, is_waiting = Portion(), [], False
     for task in view.tasks_of(service.id).values():
-        began = task.tried_since or task.running_at
-        if not (began and task.is_active):
+        started_at = task.tried_since or task.running_at
+        if not (started_at and task.is_active):
             continue
-        if now < began + limit:
-            later.append(began + limit)
+        if now < started_at + limit:
+            deadlines.append(started_at + limit)
         elif task.takes_room and view.contact.is_silent(task.node_id):
             is_waiting = True
         else:
             overdue = msgspec.structs.replace(task.asked_to(TaskState.SHUTDOWN), is_overdue=True)
             if not portion.takes([PutTask(record=overdue)], Reason(Cause.TIME_LIMIT)):
                 break
-    return msgspec.structs.replace(portion.step(min(later, default=None)), is_waiting=is_waiting)
+    return msgspec.structs.replace(
+        portion.step(min(deadlines, default=None)), is_waiting=is_waiting
+    )
 
 
 def replicated_job(view: View, service: Service, now: Timestamp) -> Step:
@@ -145,22 +147,22 @@ def replicated_job(view: View, service: Service, now: Timestamp) -> Step:
     if is_before_its_first_run(view, service):
         return NOTHING
     mode = view.spec(service).mode.replicated_job or ReplicatedJob()
-    total, at_once = mode.total_completions or 0, mode.max_concurrent or 0
-    done, busy = completed(view, service), _busy(view, service)
+    total, max_concurrent = mode.total_completions or 0, mode.max_concurrent or 0
+    done, busy = completed(view, service), _busy_slots(view, service)
     slots = slots_of(view, service).values()
     portion = Portion()
     for slot in slots:
         if slot.number <= total or slot.number in done:
             continue
-        # One that has not ended may complete all the same, which must not be forgotten.
+        # A task that has not ended may still complete, and that must stay on record.
         has_ended = all(task.is_terminal for task in slot.tasks)
         if not portion.takes(
             removal(slot) if has_ended else _stop(slot), Reason(Cause.WORK_OBSOLETE)
         ):
             return portion.step()
     settled = {s.number for s in slots if _has_given_up(view, service, s)} | done | busy
-    left = (number for number in range(1, total + 1) if number not in settled)
-    for number in itertools.islice(left, max(0, at_once - len(busy))):
+    remaining = (number for number in range(1, total + 1) if number not in settled)
+    for number in itertools.islice(remaining, max(0, max_concurrent - len(busy))):
         task = new_task(view, service, now, slot=number)
         if not portion.takes([PutTask(record=task)], Reason(Cause.WORK_LEFT)):
             break
@@ -176,8 +178,8 @@ def global_job(view: View, service: Service, now: Timestamp) -> Step:
     """Create a task on each eligible node that has not completed the run, while the run is open."""
     if is_before_its_first_run(view, service):
         return NOTHING
-    settled = completed(view, service) | _busy(view, service)
-    is_open = _is_open(view, service, now)
+    settled = completed(view, service) | _busy_slots(view, service)
+    is_open = _is_run_open(view, service, now)
 
     def is_filled(slot: Slot | None) -> bool:
         if slot is None or not is_open:
@@ -187,10 +189,10 @@ def global_job(view: View, service: Service, now: Timestamp) -> Step:
     return on_each_node(view, service, now, is_filled)
 
 
-def _is_open(view: View, service: Service, now: Timestamp) -> bool:
+def _is_run_open(view: View, service: Service, now: Timestamp) -> bool:
     """Whether a node may still begin a global job's run.
 
-    A scheduled run keeps its hour: it closes when its tasks have ended, and at the latest after
+    A scheduled run is time-bound: it closes when its tasks have ended, and at the latest after
     `LATE`.  With catch-up, or without a schedule, a run stays open.
     """
     job, labels = service.job, view.spec(service).labels
@@ -201,7 +203,7 @@ def _is_open(view: View, service: Service, now: Timestamp) -> bool:
     return now < job.started_at + LATE and (not tasks or any(task.is_wanted for task in tasks))
 
 
-def _busy(view: View, service: Service) -> frozenset[SlotKey]:
+def _busy_slots(view: View, service: Service) -> frozenset[SlotKey]:
     """Slots with a task that is to run, or whose container may not have ended yet."""
     tasks = list(view.tasks_of(service.id).values())
     if service.job and overlaps_runs(view.spec(service).labels):
@@ -210,11 +212,11 @@ def _busy(view: View, service: Service) -> frozenset[SlotKey]:
 
 
 def _has_given_up(view: View, service: Service, slot: Slot) -> bool:
-    """Its last task failed in this run, and the restart policy lets none follow."""
+    """Whether the slot's last task failed in this run, and the restart policy forbids another."""
     assert service.job is not None, service.id
     newest = slot.newest
-    is_of_this_run = newest.job_iteration == service.job.iteration
-    return is_of_this_run and not newest.is_wanted and has_given_up(view, service, newest)
+    is_current_run = newest.job_iteration == service.job.iteration
+    return is_current_run and not newest.is_wanted and has_given_up(view, service, newest)
 
 
 # ---- runs
@@ -227,17 +229,19 @@ def updated_job(
     old, job = view.spec(service), service.job
     if job is None:
         return None
-    if _is_run_asked(old, new, is_rollback=is_rollback):
+    if _starts_new_run(old, new, is_rollback=is_rollback):
         return next_run(job, now)
-    was, is_ = ((is_scheduled(one.labels), schedule_of(one.labels)) for one in (old, new))
-    if was != is_ and level_of(view.cluster) >= RESCHEDULED_LEVEL:
+    old_schedule, new_schedule = (
+        (is_scheduled(spec.labels), schedule_of(spec.labels)) for spec in (old, new)
+    )
+    if old_schedule != new_schedule and level_of(view.cluster) >= RESCHEDULED_LEVEL:
         has_not_run = is_before_its_first_run(view, service) and not view.tasks_of(service.id)
         awaits_run = has_not_run and not is_scheduled(new.labels)
         return msgspec.structs.replace(job, rescheduled_at=now, awaits_run=awaits_run)
     return job
 
 
-def _is_run_asked(old: ServiceSpec, new: ServiceSpec, *, is_rollback: bool) -> bool:
+def _starts_new_run(old: ServiceSpec, new: ServiceSpec, *, is_rollback: bool) -> bool:
     """Whether a change of a job's spec starts a run at once.
 
     For a scheduled job only `--force` does; other changes take effect at the next scheduled run.

@@ -21,23 +21,24 @@ def login_for(view: View, service: Service, registry: str) -> str:
     """The service's newest credentials for a registry; empty if it has none."""
     if service.registry_auth and registry_for(view, service) == registry:
         return service.registry_auth
-    before = previous(view, service)
-    if before and (service.previous_registry or registry_of(before.spec.image)) == registry:
+    prior = previous(view, service)
+    if prior and (service.previous_registry or registry_of(prior.spec.image)) == registry:
         return service.previous_registry_auth or service.other_logins.get(registry, "")
     return service.other_logins.get(registry, "")
 
 
 def with_other_logins(view: View, changed: Service, registry: str) -> Service:
-    """The changed service, with the credentials that a way back needs besides those for `registry`."""
+    """The changed service, with the credentials that a rollback needs for other registries."""
     service = view.services()[changed.id]
-    logins = dict(_logins(view, service))
+    logins = dict(_list_needed_logins(view, service))
     if changed.registry_auth:
         logins.pop(registry, None)
-    is_stored = level_of(view.cluster) >= GOOD_VERSIONS_LEVEL
-    return replace(changed, other_logins=logins) if is_stored else changed
+    can_store = level_of(view.cluster) >= GOOD_VERSIONS_LEVEL
+    return replace(changed, other_logins=logins) if can_store else changed
 
 
-def _logins(view: View, service: Service) -> Iterable[tuple[str, str]]:
+def _list_needed_logins(view: View, service: Service) -> Iterable[tuple[str, str]]:
+    """Yield (registry, credentials) for the current and the last good version."""
     if not (service.registry_auth or service.other_logins):
         return
     for stored in filter(None, (view.current(service), last_good(view, service))):

@@ -21,7 +21,7 @@ from swarmd.store.view import Contact, View
 
 log = logging.getLogger(__name__)
 
-#: After a commit that failed, before the next try.
+#: The delay before a failed commit is retried.
 RETRY_S = 0.2
 #: How long collected usage figures serve for placement.
 USAGE_LIFETIME = 5 * SECOND
@@ -47,13 +47,13 @@ class ControlLoop:
             self._work_queue.everything(self._store.glance())
             while True:
                 while self._work_queue.is_due(self._store.now()):
-                    await self._round()
-                await self._wait()
+                    await self._run_round()
+                await self._wait_for_work()
         finally:
             unwatch()
 
     def heard(self) -> None:
-        """A silent node has reported: look again at the services that wait."""
+        """Requeue the waiting services, because a silent node has reported."""
         self._work_queue.release_waiting()
         self._changed.set()
 
@@ -75,7 +75,7 @@ class ControlLoop:
             self._work_queue.touched(view, touched)
         self._changed.set()
 
-    async def _wait(self) -> None:
+    async def _wait_for_work(self) -> None:
         wake = self._work_queue.next_wake()
         delay = None if wake is None else max(0.0, (wake - self._store.now()) / 1e9)
         try:
@@ -85,14 +85,14 @@ class ControlLoop:
             pass
         self._changed.clear()
 
-    async def _round(self) -> None:
-        taken = self._work_queue.take(self._store.glance(), self._store.now())
+    async def _run_round(self) -> None:
+        dirty_set = self._work_queue.take(self._store.glance(), self._store.now())
         usage = self._usage if self._store.now() < self._usage_until else None
-        taken = msgspec.structs.replace(taken, usage=usage, contact=self._contact)
+        dirty_set = msgspec.structs.replace(dirty_set, usage=usage, contact=self._contact)
         plans: list[Plan] = []
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
-            plans.append(control(view, taken, now))
+            plans.append(control(view, dirty_set, now))
             return plans[-1].changes
 
         try:
@@ -106,7 +106,7 @@ class ControlLoop:
                 "could not commit the leader's decisions, deciding again",
                 extra={"reason": str(error)},
             )
-            self._work_queue.failed(taken)
+            self._work_queue.failed(dirty_set)
             await asyncio.sleep(RETRY_S)
             return
         self._work_queue.planned(plans[-1])

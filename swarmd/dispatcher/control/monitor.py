@@ -30,11 +30,11 @@ from swarmd.ports import Timestamp
 from swarmd.store.view import View
 
 #: A task that crashes after running this long says nothing about its version.
-_LONGEST_DOUBT = 60 * SECOND
+_LATE_CRASH_WINDOW = 60 * SECOND
 
 
 class Monitor:
-    """One look at the tasks of one update; lives for one call."""
+    """Evaluates the tasks of one update; lives for one call."""
 
     def __init__(
         self, view: View, service: Service, status: UpdateStatus, config: UpdateConfig
@@ -43,14 +43,16 @@ class Monitor:
         self._is_one_shot = view.spec(service).runs_to_completion
         self._is_canary = canary_share(view, service) is not None
         period = UPDATE_MONITOR if config.monitor is None else config.monitor
-        #: nanoseconds in which a task that ends has failed; the delay after it is among them
+        #: a task that ends within these nanoseconds has failed; they cover the update delay
         self._period = period if config.delay < period else config.delay + SECOND
-        #: the watched tasks; one that a quota shuts out must not hold up the others
-        self.tasks = [t for t in self._made() + self._taken_over() if not is_shut_out(t)]
+        #: the watched tasks; one that a quota blocks must not hold up the others
+        self.tasks = [
+            t for t in self._created_tasks() + self._inherited_tasks() if not is_shut_out(t)
+        ]
         #: the restarts of those that crashed late, each with its own monitor period
-        self._retries = list(self._second_chances())
+        self._retries = list(self._find_retries())
 
-    def _made(self) -> list[Task]:
+    def _created_tasks(self) -> list[Task]:
         return [
             task
             for task in self._view.tasks_of(self._service.id).values()
@@ -59,67 +61,73 @@ class Monitor:
             and (self._is_one_shot or not task.restarts)
         ]
 
-    def _taken_over(self) -> list[Task]:
-        view, began = self._view, self._status.started_at
-        is_going_back = self._status.state.is_rollback and not self._is_canary
-        if is_going_back or not view.current(self._service).is_untried:
+    def _inherited_tasks(self) -> list[Task]:
+        """The tasks of an untried version that an interrupted update had not finished watching."""
+        view, started_at = self._view, self._status.started_at
+        is_rolling_back = self._status.state.is_rollback and not self._is_canary
+        if is_rolling_back or not view.current(self._service).is_untried:
             return []
-        clean = Cleanliness(view, self._service)
+        cleanliness = Cleanliness(view, self._service)
         return [
             task
             for task in view.tasks_of(self._service.id).values()
-            if task.created_at < began
-            and (task.observed_at >= began if task.is_terminal else task.is_wanted)
+            if task.created_at < started_at
+            and (task.observed_at >= started_at if task.is_terminal else task.is_wanted)
             and (
                 self._is_one_shot
                 or self._is_canary
                 or not task.running_at
-                or task.running_at + self._period > began
+                or task.running_at + self._period > started_at
             )
-            and clean.is_clean(task)
+            and cleanliness.is_clean(task)
         ]
 
-    def _second_chances(self) -> Iterator[tuple[Task, int]]:
+    def _find_retries(self) -> Iterator[tuple[Task, int]]:
+        """Yield the restarts of tasks that crashed late, each with how long it must run."""
         if self._is_one_shot or not self._view.current(self._service).is_untried:
             return
-        late = {
+        late_crashes = {
             task.slot_key: task
             for task in self.tasks
-            if task.has_failed and not self._counts(task) and task.ended_within(_LONGEST_DOUBT)
+            if task.has_failed
+            and not self._counts_as_failure(task)
+            and task.ended_within(_LATE_CRASH_WINDOW)
         }
-        for task in current_tasks(self._view, self._service) if late else ():
-            first = late.get(task.slot_key)
+        for task in current_tasks(self._view, self._service) if late_crashes else ():
+            first = late_crashes.get(task.slot_key)
             if first and task.created_at > first.created_at:
                 yield task, first.observed_at - first.running_at + self._period
 
     def failures(self) -> list[TaskID]:
-        """The watched tasks that have failed since the last look."""
+        """The watched tasks that have failed and are not yet in the update's status."""
         view, service, known = self._view, self._service, self._status.failed_tasks
         ended = [t for t in self.tasks if t.is_terminal and t.id not in known]
         failed = [task for task in ended if task.has_failed]
         exited = [task for task in ended if task.state is TaskState.COMPLETE]
         if exited and not is_exit_success(view, service):
             failed += exited
-        early = [task.id for task in _not_lost(failed, self.tasks) if self._counts(task)]
+        early = [
+            task.id for task in _exclude_lost(failed, self.tasks) if self._counts_as_failure(task)
+        ]
         early += [t.id for t in self.tasks if t.status.has_lost_port and t.id not in known]
         counted = {task.slot_key for task, _ in self._retries if task.id in known}
-        again = {
+        repeated = {
             task.slot_key: task.id
             for task, period in self._retries
             if task.has_failed and task.ended_within(period) and task.slot_key not in counted
         }
-        return sorted({*early, *again.values()})
+        return sorted({*early, *repeated.values()})
 
     def failure(self, failed: Sequence[TaskID]) -> Failure:
-        """What the failed tasks have in common, by the last of them."""
+        """Summarize the failed tasks, with the cause of the last one."""
         last = self._view.task(failed[-1])
         slots = len({task.slot_key for task in self.tasks})
         watched = (*self.tasks, *(task for task, _ in self._retries))
         count = len({task.slot_key for task in watched if task.id in failed})
-        which = f"{count} of {slots} new tasks" if slots > 1 else "its new task"
-        return Failure(cause=f"{which} {ending(last) if last else 'failed'}", task_id=failed[-1])
+        subject = f"{count} of {slots} new tasks" if slots > 1 else "its new task"
+        return Failure(cause=f"{subject} {ending(last) if last else 'failed'}", task_id=failed[-1])
 
-    def _counts(self, task: Task) -> bool:
+    def _counts_as_failure(self, task: Task) -> bool:
         if not self._is_one_shot:
             return self._is_canary or task.ended_within(self._period)
         is_limited = restart_policy(self._view.spec(self._service)).max_attempts
@@ -134,7 +142,11 @@ class Monitor:
         failed = {t.slot_key for t, _ in self._retries if t.id in self._status.failed_tasks}
         periods = [
             *((task, self._period) for task in self.tasks),
-            *(one for one in self._retries if one[0].is_wanted and one[0].slot_key not in failed),
+            *(
+                retry
+                for retry in self._retries
+                if retry[0].is_wanted and retry[0].slot_key not in failed
+            ),
         ]
         if not all(has_run(task) for task, _ in periods):
             return None
@@ -192,11 +204,13 @@ def is_exit_success(view: View, service: Service) -> bool:
 
 def _was_server(view: View, service: Service) -> bool:
     """Whether the tasks of earlier versions ran until they were stopped."""
-    clean, specs = Cleanliness(view, service), view.specs_of(service.id)
+    cleanliness, specs = Cleanliness(view, service), view.specs_of(service.id)
     states = {
         task.state
         for task in view.tasks_of(service.id).values()
-        if task.running_at and not clean.is_clean(task) and not specs[task.spec_version].is_untried
+        if task.running_at
+        and not cleanliness.is_clean(task)
+        and not specs[task.spec_version].is_untried
     }
     return TaskState.COMPLETE not in states and bool(
         states & {TaskState.RUNNING, TaskState.SHUTDOWN}
@@ -204,14 +218,14 @@ def _was_server(view: View, service: Service) -> bool:
 
 
 def has_run(task: Task) -> bool:
-    """Or never will: its node died, and another task took its place."""
+    """Whether the task has run, or never will, as when its node died and it was replaced."""
     return bool(task.running_at) or task.is_terminal or not task.is_wanted
 
 
-def _not_lost(ended: Sequence[Task], made: Sequence[Task]) -> list[Task]:
-    """Those that no other had replaced before they ended, because their node was away."""
+def _exclude_lost(ended: Sequence[Task], watched: Sequence[Task]) -> list[Task]:
+    """The ended tasks, except those replaced before their end because their node was down."""
     created: dict[str, list[Timestamp]] = {task.slot_key: [] for task in ended}
-    for task in made if ended else ():
+    for task in watched if ended else ():
         if task.slot_key in created:
             created[task.slot_key].append(task.created_at)
     return [

@@ -22,7 +22,7 @@ from swarmd.store.view import View
 
 
 class Work(msgspec.Struct, frozen=True, kw_only=True):
-    """What an update has to do with: slots that run, or whose policy gave them up."""
+    """The slots that an update covers: those with a wanted task, or with no restarts left."""
 
     count: int
     #: the outdated slots, in order; a quiet slot is represented by its task
@@ -31,47 +31,54 @@ class Work(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def dirty_count(self) -> int:
-        """How many are left to be replaced."""
+        """The number of slots that remain to be replaced."""
         return len(self.quiet) + len(self.slots)
 
 
 def work_of(view: View, service: Service, clean: Cleanliness, now: Timestamp) -> Work:
     """The work that is left for an update of the service."""
-    listed = roster(view, service)
-    slots = [s for s in listed.slots.values() if s.wanted or is_given_up(view, service, s, now)]
+    service_roster = roster(view, service)
+    slots = [
+        s for s in service_roster.slots.values() if s.wanted or is_given_up(view, service, s, now)
+    ]
     version = service.spec_version
     quiet = [
         task
-        for task in listed.quiet_tasks()
+        for task in service_roster.quiet_tasks()
         if task.spec_version != version
         and not clean.is_clean(task)
-        and not _is_closed(view, service, task.node_id)
+        and not _is_node_skipped(view, service, task.node_id)
     ]
-    if quiet:  # the history is long
-        tried = _tried(view, service, now)
-        quiet = [task for task in quiet if key_of(task) not in tried]
-    untried = {version for version, one in view.specs_of(service.id).items() if one.is_untried}
-    reached = [alone(task) for task in quiet if task.spec_version in untried]
+    if quiet:  # scanning the history is expensive
+        failed_slots = _find_failed_slots(view, service, now)
+        quiet = [task for task in quiet if key_of(task) not in failed_slots]
+    untried = {
+        version for version, stored in view.specs_of(service.id).items() if stored.is_untried
+    }
+    untried_slots = [alone(task) for task in quiet if task.spec_version in untried]
     return Work(
-        count=listed.quiet_count + len(slots),
+        count=service_roster.quiet_count + len(slots),
         quiet=sorted(
             (task for task in quiet if task.spec_version not in untried),
             key=lambda task: (task.slot, task.node_id),
         ),
         slots=[
             slot
-            for slot in sorted((*slots, *reached), key=in_order)
+            for slot in sorted((*slots, *untried_slots), key=in_order)
             if _is_dirty(slot, clean)
-            # What was begun there is finished.
-            and (not _is_closed(view, service, slot.key) or any(map(clean.is_clean, slot.wanted)))
+            # A replacement that has begun on a skipped node is still finished.
+            and (
+                not _is_node_skipped(view, service, slot.key)
+                or any(map(clean.is_clean, slot.wanted))
+            )
         ],
     )
 
 
-def _tried(view: View, service: Service, now: Timestamp) -> Container[SlotKey]:
-    """Slots whose new task failed in this update and is followed by none.
+def _find_failed_slots(view: View, service: Service, now: Timestamp) -> Container[SlotKey]:
+    """The slots whose new task failed in this update and will not be restarted.
 
-    What a start-first update leaves running there serves until the next one.
+    An old task that a start-first update leaves running there serves until the next update.
     """
     status = service.update_status
     if status is None:
@@ -80,7 +87,7 @@ def _tried(view: View, service: Service, now: Timestamp) -> Container[SlotKey]:
     for task in roster(view, service).history:
         if task.spec_version == service.spec_version and task.created_at >= status.started_at:
             last = newest.setdefault(key_of(task), task)
-            newest[key_of(task)] = min(last, task, key=lambda one: -one.created_at)
+            newest[key_of(task)] = min(last, task, key=lambda candidate: -candidate.created_at)
     return {
         key
         for key, task in newest.items()
@@ -88,17 +95,17 @@ def _tried(view: View, service: Service, now: Timestamp) -> Container[SlotKey]:
     }
 
 
-def _is_closed(view: View, service: Service, node_id: str) -> bool:
-    """Whether a global service's task on this node stays as it is, or is to be followed by none.
+def _is_node_skipped(view: View, service: Service, node_id: str) -> bool:
+    """Whether an update skips a global service's task on this paused or ineligible node.
 
-    An update waits for no such node: once it is open again, another update brings it in line.
+    An update waits for no such node: once it accepts tasks again, another update covers it.
     """
     spec, node = view.spec(service), view.node(node_id)
     return spec.mode.kind.is_per_node and node is not None and not takes_updates(spec, node)
 
 
-def _is_dirty(slot: Slot, clean: Cleanliness) -> bool:
+def _is_dirty(slot: Slot, cleanliness: Cleanliness) -> bool:
     if len(slot.wanted) > 1:
-        # Two as the spec says are one that moves (`drain`).
-        return not all(map(clean.is_clean, slot.wanted))
-    return not clean.is_clean(slot.wanted[0] if slot.wanted else slot.newest)
+        # Two up-to-date tasks in a slot are a move in progress (`drain`).
+        return not all(map(cleanliness.is_clean, slot.wanted))
+    return not cleanliness.is_clean(slot.wanted[0] if slot.wanted else slot.newest)

@@ -63,7 +63,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """What a round decided."""
 
     changes: tuple[Change, ...]
-    #: service → when to look at it again though nothing touched it
+    #: service → when to process it again even if nothing changes
     wakes: dict[ServiceID, Timestamp]
     #: services with tasks that found no place or no address, or that wait for their turn to move
     waiting: frozenset[ServiceID]
@@ -87,7 +87,7 @@ class DirtySet(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
-    """One round over the services of the dirty set, in their order."""
+    """Run one round over the services of the dirty set, in their order."""
     dirty = dirty_set.services
     draft = Draft(view, now)
     draft.after.contact = dirty_set.contact
@@ -107,29 +107,31 @@ def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
     return Plan(
         changes=tuple(draft.changes()),
         wakes={i: step.wake_at for i, step in steps.items() if step.wake_at is not None},
-        waiting=frozenset(i for i in dirty if steps[i].is_waiting or _has_waiting(draft.after, i)),
+        waiting=frozenset(
+            i for i in dirty if steps[i].is_waiting or _has_unplaced_tasks(draft.after, i)
+        ),
         unfinished=frozenset(i for i in dirty if steps[i].is_unfinished or not placed[i]),
         needs_usage=dirty_set.usage is None and any(needs_usage(draft.after, s) for s in services),
     )
 
 
 def _reconcile(draft: Draft, dirty_set: DirtySet, service_id: ServiceID, now: Timestamp) -> Step:
-    """Run the row of one service; the combined verdict, its changes made."""
+    """Apply one service's passes to the draft; return their combined wake-up time and flags."""
     step = orphan(draft.after, draft.after.tasks_of(service_id).values(), now)
     draft.add(step.changes)
     service = draft.after.service(service_id)
     if service is None:
-        gone = reap_gone(draft.after, service_id)
-        draft.add(gone.changes)
-        unfinished = step.is_unfinished or gone.is_unfinished
+        reaped = reap_gone(draft.after, service_id)
+        draft.add(reaped.changes)
+        unfinished = step.is_unfinished or reaped.is_unfinished
         return Step(wake_at=step.wake_at, is_unfinished=unfinished)
     wake, is_waiting = step.wake_at, False
-    for one in (enforce_options, *_row(draft.after, service)):
+    for run_pass in (enforce_options, *_select_passes(draft.after, service)):
         if step.is_unfinished:
             break  # the next pass would see a service that is half done
-        if one is schedule and not dirty_set.starts_runs:
+        if run_pass is schedule and not dirty_set.starts_runs:
             continue
-        step = one(draft.after, service, now)
+        step = run_pass(draft.after, service, now)
         if step.changes:
             draft.add(step.changes)
             service = draft.after.services()[service_id]  # `update` writes the record
@@ -139,17 +141,17 @@ def _reconcile(draft: Draft, dirty_set: DirtySet, service_id: ServiceID, now: Ti
     return Step(wake_at=wake, is_unfinished=step.is_unfinished, is_waiting=is_waiting)
 
 
-def _row(view: View, service: Service) -> tuple[Pass, ...]:
+def _select_passes(view: View, service: Service) -> tuple[Pass, ...]:
     if service.is_stopped:
         return (stop_tasks, end_unplaced, reap)
-    ordered = (stop_tasks, start_tasks) if service.order else ()
+    order_passes = (stop_tasks, start_tasks) if service.order else ()
     spec = view.spec(service)
     if is_one_off(spec.labels) and spec.mode.replicated:  # nothing may replace its task
-        return (enforce, restart, replicated, *ordered, end_unplaced, reap)
-    return (*ordered, *_row_of_mode(view, service))
+        return (enforce, restart, replicated, *order_passes, end_unplaced, reap)
+    return (*order_passes, *_passes_for_mode(view, service))
 
 
-def _row_of_mode(view: View, service: Service) -> tuple[Pass, ...]:
+def _passes_for_mode(view: View, service: Service) -> tuple[Pass, ...]:
     tidy = (end_unplaced, release)
     match kind := view.spec(service).mode.kind:
         case ModeKind.REPLICATED:
@@ -168,7 +170,7 @@ def _row_of_mode(view: View, service: Service) -> tuple[Pass, ...]:
 def _allocate_and_place(
     draft: Draft, service_id: ServiceID, now: Timestamp, usage: Usage | None
 ) -> bool:
-    """Whether all that could be done was done."""
+    """Allocate addresses and place the service's tasks; False if the round's limit was reached."""
     service = draft.after.service(service_id)
     if service is None:
         return True
@@ -184,13 +186,13 @@ def _allocate_and_place(
         draft.add(preempt(draft.after, service, now))
     draft.add(settle_spared(draft.after, service))
     draft.add(bind_homes(draft.after, service, now))
-    for node_id in _newcomers(draft.after, service_id):
+    for node_id in _find_nodes_without_address(draft.after, service_id):
         draft.add(allocate_node(draft.after, node_id))
     return len(allocated) < CHANGE_TASKS and placed < CHANGE_TASKS
 
 
-def _newcomers(view: View, service_id: ServiceID) -> list[NodeID]:
-    """Nodes to which a task came, and that have no address of their own in one of its networks."""
+def _find_nodes_without_address(view: View, service_id: ServiceID) -> list[NodeID]:
+    """The nodes with a newly assigned task that lack an address in one of its networks."""
     needed: dict[NodeID, dict[NetworkID, None]] = {}
     for task in view.tasks_of(service_id).values():
         if task.attachments and task.status.state is TaskState.ASSIGNED:
@@ -205,7 +207,7 @@ def _newcomers(view: View, service_id: ServiceID) -> list[NodeID]:
     ]
 
 
-def _has_waiting(view: View, service_id: ServiceID) -> bool:
+def _has_unplaced_tasks(view: View, service_id: ServiceID) -> bool:
     new, pending = TaskState.NEW, TaskState.PENDING
     tasks = view.tasks_of(service_id).values()
     return any(task.is_wanted for task in tasks if task.status.state in (new, pending))

@@ -11,12 +11,12 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from swarmd.dispatcher.control.addresses import free_subnet
 from swarmd.model.network import IPAMConfig
 
-#: The ingress network's, as large as it gets.  Swarm's /24 is exhausted by 250 nodes, services and
-#: tasks together.
-_INGRESS_LENGTH = 16
-#: It has an eighth of its pool at the most; a subnet of fewer addresses than /29 has is of no use.
-_EIGHTH = 3
-_SMALLEST = 29
+#: The prefix length of the largest ingress network.  Swarm's /24 is exhausted by 250 nodes,
+#: services and tasks together.
+_MIN_INGRESS_LENGTH = 16
+#: Ingress takes at most an eighth of its pool, but a subnet smaller than /29 is useless.
+_INGRESS_SHARE_BITS = 3
+_MAX_USEFUL_LENGTH = 29
 
 
 def subnet_beside(
@@ -46,26 +46,26 @@ def avoiding_claims(
     no prefix length, are never dropped: other nodes refuse a network around them.
     """
     claims = set(map(frozenset, nodes))
-    everything = frozenset[str]().union(*claims)
-    if found := find(everything):
+    all_claims = frozenset[str]().union(*claims)
+    if found := find(all_claims):
         return found
-    addresses = [claim for claim in everything if "/" not in claim]
+    addresses = [claim for claim in all_claims if "/" not in claim]
     if not find(addresses):
         return None
     costs = {
         pair
-        for ranges in {own.difference(addresses) for own in claims}
-        for pair in _costs(ranges, lengths)
+        for ranges in {node_claims.difference(addresses) for node_claims in claims}
+        for pair in _range_costs(ranges, lengths)
     }
 
-    def within(limit: int) -> IPAMConfig | None:
+    def find_within(limit: int) -> IPAMConfig | None:
         return find([*addresses, *(claim for claim, cost in costs if cost <= limit)])
 
     limits = sorted({0, *(cost for _, cost in costs)}, reverse=True)
-    return within(limits[bisect.bisect(limits, 0, key=lambda limit: bool(within(limit)))])
+    return find_within(limits[bisect.bisect(limits, 0, key=lambda limit: bool(find_within(limit)))])
 
 
-def _costs(ranges: Iterable[str], lengths: Mapping[str, int]) -> Iterator[tuple[str, int]]:
+def _range_costs(ranges: Iterable[str], lengths: Mapping[str, int]) -> Iterator[tuple[str, int]]:
     """One node's ranges in the pools, each with its cost.
 
     The cost is the number of subnets blocked by all of the node's ranges that are no wider.  So
@@ -88,11 +88,11 @@ def _costs(ranges: Iterable[str], lengths: Mapping[str, int]) -> Iterator[tuple[
 
 def ingress_subnet(pools: Sequence[str], hosts: Collection[str]) -> str:
     """The largest subnet that the ingress network of a new swarm may have."""
-    shares = {pool: _share(ipaddress.ip_network(pool).prefixlen) for pool in pools}
-    for spared in _spared(hosts, pools):
-        for length in range(_INGRESS_LENGTH, 33):
+    shares = {pool: _share_length(ipaddress.ip_network(pool).prefixlen) for pool in pools}
+    for avoided in _ranges_to_avoid(hosts, pools):
+        for length in range(_MIN_INGRESS_LENGTH, 33):
             fitting = [pool for pool, share in shares.items() if share <= length]
-            if found := free_subnet(fitting, length, spared):
+            if found := free_subnet(fitting, length, avoided):
                 return found.subnet
     raise AssertionError("a pool has room for nothing, though nothing is taken")
 
@@ -101,16 +101,18 @@ def network_length(pools: Sequence[str], wished: int) -> int:
     """The prefix length of new networks: `wished`, or longer if none fits beside ingress."""
     lengths = [ipaddress.ip_network(pool).prefixlen for pool in pools]
     has_room = sum(1 << max(0, wished - length) for length in lengths) > 1
-    return wished if has_room else _share(max(lengths))
+    return wished if has_room else _share_length(max(lengths))
 
 
-def _share(length: int) -> int:
-    """The prefix length of an eighth of a pool, or of what is useful of it."""
-    return max(_INGRESS_LENGTH, min(length + _EIGHTH, max(length, _SMALLEST)))
+def _share_length(length: int) -> int:
+    """The prefix length of an eighth of a pool, kept between /16 and /29 if the pool allows."""
+    return max(
+        _MIN_INGRESS_LENGTH, min(length + _INGRESS_SHARE_BITS, max(length, _MAX_USEFUL_LENGTH))
+    )
 
 
-def _spared(hosts: Collection[str], pools: Sequence[str]) -> Iterator[Collection[str]]:
-    """What is to be left alone: as much as possible first."""
+def _ranges_to_avoid(hosts: Collection[str], pools: Sequence[str]) -> Iterator[Collection[str]]:
+    """Yield ever smaller sets of host ranges to avoid, from all to none."""
     yield hosts
     rest = avoidable(hosts, pools)
     yield rest
@@ -126,13 +128,13 @@ def _spared(hosts: Collection[str], pools: Sequence[str]) -> Iterator[Collection
 
 def avoidable(hosts: Collection[str], pools: Sequence[str]) -> list[str]:
     """The hosts' ranges, without those that cover a whole pool."""
-    whole = [ipaddress.ip_network(pool) for pool in pools]
+    pool_networks = [ipaddress.ip_network(pool) for pool in pools]
     networks = {host: ipaddress.ip_network(host, strict=False) for host in hosts}
     return [
         host
         for host, network in networks.items()
         if not any(
             network.version == pool.version and network.supernet_of(pool)  # type: ignore[arg-type]  # of one version
-            for pool in whole
+            for pool in pool_networks
         )
     ]

@@ -42,7 +42,7 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask, level_of
 from swarmd.store.view import View
 
-#: Tasks of one service that room is made for at a time.
+#: The maximum number of one service's tasks for which room is made at a time.
 MOST_NOMINEES = 64
 
 #: The victims' highest priority, their number, the service's tasks on the node.  The lowest wins.
@@ -54,16 +54,16 @@ def preempt(view: View, service: Service, now: Timestamp) -> list[Change]:
     if not priority_of(view, service.id) or level_of(view.cluster) < PLACEMENT_LEVEL:
         return []
     groups: dict[tuple[int, int, NodeID], list[Task]] = {}
-    for task in _unplaceable(view, service):
-        bound = task.slot if homes(view, task) or old_copies(view, task) else 0
-        groups.setdefault((bound, task.spec_version, task.node_id), []).append(task)
-    search = _Search(view, service, now)
+    for task in _list_unschedulable(view, service):
+        bound_slot = task.slot if homes(view, task) or old_copies(view, task) else 0
+        groups.setdefault((bound_slot, task.spec_version, task.node_id), []).append(task)
+    search = _VictimSearch(view, service, now)
     for group in groups.values():
         search.nominate(group)
     return list(search.changes())
 
 
-def _unplaceable(view: View, service: Service) -> list[Task]:
+def _list_unschedulable(view: View, service: Service) -> list[Task]:
     """The pending tasks that wait for nothing but a node."""
     pending = [
         task
@@ -81,46 +81,46 @@ def _unplaceable(view: View, service: Service) -> list[Task]:
 
 
 def _holds_data(view: View, task: Task) -> bool:
-    """Whether it has a volume, by its node's report, or a writable bind mount."""
+    """Whether the task has a writable bind mount or, by its node's report, a volume."""
     status, container = task.status.container, view.spec_of(task).task_template.container_spec
     mounts = container.mounts if container else ()
     has_bind = any(mount.type == "bind" and not mount.read_only for mount in mounts)
     return has_bind or bool(status and status.has_volumes)
 
 
-class _Search:
+class _VictimSearch:
     """Chooses nodes and victims for one service in one round."""
 
     def __init__(self, view: View, service: Service, now: Timestamp) -> None:
         self._view, self._service, self._now = view, service, now
         self._priority = priority_of(view, service.id)
-        self._own = own_counts(view, service.id)
+        self._own_counts = own_counts(view, service.id)
         self._nominees: defaultdict[NodeID, list[Task]] = defaultdict(list)
-        self._left = MOST_NOMINEES
+        self._nominations_left = MOST_NOMINEES
         self._victims: dict[str, Task] = {}
         self._budgets: dict[ServiceID, float] = {}
 
     def nominate(self, group: Sequence[Task]) -> None:
         """Find the cheapest node for each of these tasks, which have the same filters."""
-        like, waiting = group[0], list(group[: self._left])
-        filters, nodes = pipeline(self._view, like), self._view.nodes()
-        ids = [like.node_id] if like.node_id else nodes
+        sample, waiting = group[0], list(group[: self._nominations_left])
+        filters, nodes = pipeline(self._view, sample), self._view.nodes()
+        ids = [sample.node_id] if sample.node_id else nodes
         heap = sorted(((-1, 0, 0), node_id) for node_id in ids if node_id in nodes)
         while heap and waiting:
-            known, node_id = heapq.heappop(heap)
-            victims = self._victims_on(nodes[node_id], like, filters)
+            known_cost, node_id = heapq.heappop(heap)
+            victims = self._find_victims(nodes[node_id], sample, filters)
             if victims is None:
                 continue
             cost = self._cost(node_id, victims)
             heapq.heappush(heap, (cost, node_id))
-            if cost <= known:  # otherwise another node may be cheaper
-                self._take(nodes[node_id], waiting.pop(0), victims, filters)
+            if cost <= known_cost:  # otherwise another node may be cheaper
+                self._record_nomination(nodes[node_id], waiting.pop(0), victims, filters)
 
     def changes(self) -> Iterator[Change]:
         """Replace the victims, and store the nominees."""
         view, own = self._view, self._view.tasks_of(self._service.id)
         for task in self._victims.values():
-            yield from because(Reason(Cause.PREEMPTED, self._service.name), self._replaced(task))
+            yield from because(Reason(Cause.PREEMPTED, self._service.name), self._evict(task))
         for node in view.nodes().values():
             others = (i for i in node.nominees if i not in own and view.task(i))
             nominees = tuple(sorted((*others, *(task.id for task in self._nominees[node.id]))))
@@ -128,7 +128,7 @@ class _Search:
                 changed = msgspec.structs.replace(node, nominees=nominees)
                 yield PutNode(record=changed, reason=Reason(Cause.ALLOCATION))
 
-    def _replaced(self, task: Task) -> Iterator[Change]:
+    def _evict(self, task: Task) -> Iterator[Change]:
         yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
         for put in replacement(self._view, self._view.services()[task.service_id], task, self._now):
             assert isinstance(put, PutTask)
@@ -136,50 +136,52 @@ class _Search:
                 record=msgspec.structs.replace(put.record, preempted_by=self._service.name)
             )
 
-    def _take(self, node: Node, task: Task, victims: list[Task], filters: list[Filter]) -> None:
+    def _record_nomination(
+        self, node: Node, task: Task, victims: list[Task], filters: list[Filter]
+    ) -> None:
         self._nominees[node.id].append(task)
-        self._own[node.id] += not task.node_id
-        self._left -= 1
+        self._own_counts[node.id] += not task.node_id
+        self._nominations_left -= 1
         for victim in victims:
             self._victims[victim.id] = victim
             self._budgets[victim.service_id] -= 1
-        for one in filters:
-            if one.on_placed:
-                one.on_placed(node)
+        for node_filter in filters:
+            if node_filter.on_placed:
+                node_filter.on_placed(node)
 
     def _cost(self, node_id: NodeID, victims: list[Task]) -> _Cost:
         highest = max((priority_of(self._view, task.service_id) for task in victims), default=-1)
-        return highest, len(victims), self._own[node_id]
+        return highest, len(victims), self._own_counts[node_id]
 
-    def _victims_on(self, node: Node, like: Task, filters: list[Filter]) -> list[Task] | None:
-        """Tasks whose end makes room on the node, each of them needed; None if there are none."""
+    def _find_victims(self, node: Node, sample: Task, filters: list[Filter]) -> list[Task] | None:
+        """A minimal set of tasks whose eviction makes room on the node; None if there is none."""
         view = self._view
         tasks = view.tasks_on(node.id).values()
         staying = [t for t in tasks if t.takes_room and t.is_wanted and t.id not in self._victims]
 
         def fits(without: Sequence[Task]) -> bool:
             gone = {task.id for task in without}
-            one = candidate_among(view, node, {t.id: t for t in staying if t.id not in gone})
-            one.own = self._own[node.id] - bool(like.node_id)
+            candidate = candidate_among(view, node, {t.id: t for t in staying if t.id not in gone})
+            candidate.own = self._own_counts[node.id] - bool(sample.node_id)
             for nominee in self._nominees[node.id]:
-                one = with_task(one, view.spec_of(nominee))
-            return first_no(filters, one) is None
+                candidate = with_task(candidate, view.spec_of(nominee))
+            return first_no(filters, candidate) is None
 
         if not fits(staying):
             return None
         victims: list[Task] = []
-        stoppable = self._stoppable(staying)
+        evictable = self._iter_evictable(staying)
         while not fits(victims):
-            if (task := next(stoppable, None)) is None:
+            if (task := next(evictable, None)) is None:
                 return None
             victims.append(task)
         for task in reversed(victims[:-1]):
-            if fits(fewer := [one for one in victims if one is not task]):
+            if fits(fewer := [victim for victim in victims if victim is not task]):
                 victims = fewer
         return victims
 
-    def _stoppable(self, tasks: Sequence[Task]) -> Iterator[Task]:
-        """Those of a node's tasks that may all be stopped: lowest priority, then newest, first."""
+    def _iter_evictable(self, tasks: Sequence[Task]) -> Iterator[Task]:
+        """Yield tasks that may be evicted together: lowest priority first, then newest."""
         view, counts = self._view, Counter[ServiceID]()
         shared = {partner.task_id for task in tasks for partner in task.partners}
         for task in sorted(
@@ -189,7 +191,7 @@ class _Search:
             if service is None or task.id in shared:
                 continue
             if service.id not in self._budgets:
-                self._budgets[service.id] = self._budget(service)
+                self._budgets[service.id] = self._eviction_budget(service)
             if counts[service.id] < self._budgets[service.id] and self._is_replaceable(
                 service, task
             ):
@@ -197,7 +199,7 @@ class _Search:
                 yield task
 
     def _is_replaceable(self, service: Service, task: Task) -> bool:
-        """It holds resources, is not being replaced already, and would get a replacement with its data."""
+        """Whether the task holds resources, is alone in its slot, and can return with its data."""
         if _holds_data(self._view, task) and not homes(self._view, task):
             return False
         slot = roster(self._view, service).slots.get(key_of(task))
@@ -208,13 +210,13 @@ class _Search:
             and (service.job is None or service.job.iteration == task.job_iteration)
         )
 
-    def _budget(self, other: Service) -> float:
+    def _eviction_budget(self, other: Service) -> float:
         """How many tasks of another service may be stopped."""
         view, spec = self._view, self._view.spec(self._service)
         is_needed = other.name.lower() in (*awaited_names(spec), *neighbour_names(spec))
         if is_needed or priority_of(view, other.id) >= self._priority:
             return 0
-        listed, theirs = roster(view, other), view.scaled_spec(other)
-        wanted = listed.quiet_count + sum(bool(slot.wanted) for slot in listed.slots.values())
-        least = min_running(theirs.labels, theirs.replicas if theirs.mode.replicated else wanted)
-        return running_count(listed) - least if least else math.inf
+        tasks, scaled = roster(view, other), view.scaled_spec(other)
+        wanted = tasks.quiet_count + sum(bool(slot.wanted) for slot in tasks.slots.values())
+        minimum = min_running(scaled.labels, scaled.replicas if scaled.mode.replicated else wanted)
+        return running_count(tasks) - minimum if minimum else math.inf

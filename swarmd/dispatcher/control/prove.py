@@ -31,28 +31,30 @@ from swarmd.store.view import View
 
 #: A task that seems to run this long has lasted, even if its engine dropped the event of a crash:
 #: its node inspects all containers every 30 seconds.
-_CRASH_NOTICED = UPDATE_MONITOR + 30 * SECOND
+_CRASH_DETECTION_DELAY = UPDATE_MONITOR + 30 * SECOND
 
 
 def prove(view: View, service: Service, now: Timestamp) -> Step:
-    """Record the current version once it has worked; without any good one, an earlier that did."""
+    """Mark the current version proven once it has worked, or an earlier one if none is good yet."""
     good, current = last_good(view, service), view.current(service)
     if good is current and list_failed_releases(view, service):
-        return _proven(current, now)  # the service has returned from them
+        return _mark_proven(current, now)  # the service has rolled back from those releases
     if good is current or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
         return NOTHING
     if good is not None and current.proven_at and is_equivalent(good.spec, current.spec):
-        return _proven(current, now)  # a rollback of labels or replicas: no task has to show it
+        return _mark_proven(
+            current, now
+        )  # a rollback of labels or replicas: no task has to show it
     status = service.update_status
     is_updating = status and (status.state.is_under_way or status.state.is_paused)
-    is_judged = not (is_updating or is_scheduled(current.spec.labels))
+    is_provable = not (is_updating or is_scheduled(current.spec.labels))
     has_passed = current.check_state is CheckState.PASSED
-    step = evidence(view, service, now) if is_judged and has_passed else NOTHING
+    step = evidence(view, service, now) if is_provable and has_passed else NOTHING
     if step is None:
-        return _proven(_record_answer(current, current_tasks(view, service)), now)
+        return _mark_proven(_record_answer(current, current_tasks(view, service)), now)
     if good is not None or service.job is not None or len(view.specs_of(service.id)) == 1:
         return step
-    earlier = _earlier(view, service, now)
+    earlier = _prove_earlier_version(view, service, now)
     return (
         earlier
         if earlier.changes
@@ -70,7 +72,7 @@ def prove_before_canary(view: View, service: Service, now: Timestamp) -> Step:
         return NOTHING
     if level_of(view.cluster) < CANARY_LEVEL or len(view.specs_of(service.id)) == 1:
         return NOTHING
-    earlier = _earlier(view, service, now)
+    earlier = _prove_earlier_version(view, service, now)
     if earlier.changes:
         return earlier
     put = PutSpec(record=replace(current, is_promoted=True), reason=Reason(Cause.NO_CANARY))
@@ -78,7 +80,7 @@ def prove_before_canary(view: View, service: Service, now: Timestamp) -> Step:
 
 
 def evidence(view: View, service: Service, now: Timestamp) -> Step | None:
-    """None if the tasks show that the current version works; else when to look again."""
+    """Return None if the tasks prove the current version, else a step that checks again later."""
     spec, tasks = view.spec(service), current_tasks(view, service)
     has_exited = any(task.state is TaskState.COMPLETE for task in tasks)
     if has_exited and is_exit_success(view, service) and has_completed(view, service):
@@ -88,27 +90,30 @@ def evidence(view: View, service: Service, now: Timestamp) -> Step | None:
         return NOTHING
     monitor = update_config(spec, is_rollback=False).monitor
     period = min(UPDATE_MONITOR, UPDATE_MONITOR if monitor is None else monitor)
-    lasted = [task for task in running if task.running_at + period <= now]
-    if any(is_confirmed(view, task) for task in lasted):
+    stable = [task for task in running if task.running_at + period <= now]
+    if any(is_confirmed(view, task) for task in stable):
         return None
-    later = (at for task in running if (at := task.running_at + period) > now)
-    return Step(wake_at=min(later, default=None), is_waiting=bool(lasted))
+    due_times = (at for task in running if (at := task.running_at + period) > now)
+    return Step(wake_at=min(due_times, default=None), is_waiting=bool(stable))
 
 
-def _earlier(view: View, service: Service, now: Timestamp) -> Step:
+def _prove_earlier_version(view: View, service: Service, now: Timestamp) -> Step:
     """Record the newest outdated version whose tasks worked."""
-    clean, specs = Cleanliness(view, service), view.specs_of(service.id)
+    cleanliness, specs = Cleanliness(view, service), view.specs_of(service.id)
     by_version: dict[Version, list[Task]] = {}
     for task in view.tasks_of(service.id).values():
-        if not clean.is_clean(task):
+        if not cleanliness.is_clean(task):
             by_version.setdefault(task.spec_version, []).append(task)
     worked = [v for v, tasks in by_version.items() if _have_worked(specs[v], tasks, now)]
     if worked:
-        return _proven(_record_answer(specs[max(worked)], by_version[max(worked)]), now)
-    lasts = (
-        t.running_at + _CRASH_NOTICED for ts in by_version.values() for t in ts if t.is_running
+        return _mark_proven(_record_answer(specs[max(worked)], by_version[max(worked)]), now)
+    due_times = (
+        t.running_at + _CRASH_DETECTION_DELAY
+        for tasks in by_version.values()
+        for t in tasks
+        if t.is_running
     )
-    return Step(wake_at=min((at for at in lasts if at > now), default=None))
+    return Step(wake_at=min((at for at in due_times if at > now), default=None))
 
 
 def _have_worked(stored: StoredSpec, tasks: Sequence[Task], now: Timestamp) -> bool:
@@ -118,18 +123,19 @@ def _have_worked(stored: StoredSpec, tasks: Sequence[Task], now: Timestamp) -> b
     has_lasted = any(
         not task.ended_within(UPDATE_MONITOR)
         if task.is_terminal
-        else now - task.running_at >= _CRASH_NOTICED
+        else now - task.running_at >= _CRASH_DETECTION_DELAY
         for task in started
     )
     return bool(started) and (has_lasted or not any(task.has_failed for task in tasks))
 
 
 def _record_answer(stored: StoredSpec, tasks: Sequence[Task]) -> StoredSpec:
+    """Note in the version whether the port of any of its tasks was open."""
     has_answered = any(task.status.port_state is PortState.OPEN for task in tasks)
     return replace(stored, has_answered=has_answered)
 
 
-def _proven(stored: StoredSpec, now: Timestamp) -> Step:
+def _mark_proven(stored: StoredSpec, now: Timestamp) -> Step:
     put = PutSpec(
         record=replace(stored, proven_at=now, answers=None), reason=Reason(Cause.VERSION_PROVEN)
     )

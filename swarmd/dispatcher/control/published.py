@@ -25,9 +25,9 @@ def taken_port(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
     A port of another service is taken on every node, or on a node that this one may use.
     """
     wanted = {(p.protocol, p.published_port): p for p in spec.ports if p.published_port}
-    for other, port in _published(view, wanted, identity):
-        own = wanted.get((port.protocol, port.published_port))
-        if own is not None and (own.is_ingress or port.is_ingress):
+    for other, port in _iter_published_ports(view, wanted, identity):
+        requested = wanted.get((port.protocol, port.published_port))
+        if requested is not None and (requested.is_ingress or port.is_ingress):
             kind = "an ingress port" if port.is_ingress else "a host-published port"
             return (
                 f"port '{port.published_port}' is already in use by service "
@@ -43,12 +43,12 @@ def taken_route(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
     """
     if not (routes := routes_of(spec)):
         return ""
-    hosts = {one.host for one in routes}
-    addresses = {one.address for one in routes if not one.is_vague}
+    hosts = {route.host for route in routes}
+    addresses = {route.address for route in routes if not route.is_vague}
     for other in view.services().values():
-        theirs = view.spec(other)
-        for route in routes_of(theirs) if other.id != identity else ():
-            stack = theirs.labels.get(NAMESPACE_LABEL, "")
+        other_spec = view.spec(other)
+        for route in routes_of(other_spec) if other.id != identity else ():
+            stack = other_spec.labels.get(NAMESPACE_LABEL, "")
             if route.host in hosts and stack != spec.labels.get(NAMESPACE_LABEL, ""):
                 owner = f"stack {stack}" if stack else f"service {other.name}, which is in no stack"
                 return f"host {route.host} belongs to {owner}: remove its routes there first"
@@ -62,15 +62,15 @@ def own_port(view: View, before: Collection[PortConfig], spec: ServiceSpec) -> s
 
     Ports that the service had `before` are allowed, so that it can still be updated.
     """
-    own, had = own_ports(view), {(port.protocol, port.published_port) for port in before}
+    reserved, previous = own_ports(view), {(port.protocol, port.published_port) for port in before}
     for port in spec.ports:
         wanted = (port.protocol, port.published_port)
-        if wanted in own and wanted not in had:
+        if wanted in reserved and wanted not in previous:
             return (
                 f"port {port.published_port}/{port.protocol} cannot be published: swarmd uses it "
                 "for traffic between nodes. Publish another port"
             )
-        if wanted not in (("tcp", HTTP_PORT), ("tcp", HTTPS_PORT)) or wanted in had:
+        if wanted not in (("tcp", HTTP_PORT), ("tcp", HTTPS_PORT)) or wanted in previous:
             continue
         if reads_traefik(view.cluster) and _TRAEFIK.search(spec.image):
             return (
@@ -78,7 +78,7 @@ def own_port(view: View, before: Collection[PortConfig], spec: ServiceSpec) -> s
                 f"swarm does Traefik's work there. Remove the service {spec.name} from its file; "
                 "to keep its middlewares, give it no ports and 0 replicas"
             )
-        if port.is_ingress and any(map(routes_of, (spec, *_specs(view)))):
+        if port.is_ingress and any(map(routes_of, (spec, *_current_specs(view)))):
             return (
                 f"port {port.published_port}/tcp cannot be published: the swarm's routes answer "
                 f"there. Use --route or the label {ROUTE}, or publish another port. {_RESET_HINT}"
@@ -95,9 +95,11 @@ def list_route_ports(spec: ServiceSpec) -> list[int]:
 def find_route_blockers(view: View) -> list[Service]:
     """The services that keep the routes' proxy from one of its ports."""
     ids = {
-        key for port in (HTTP_PORT, HTTPS_PORT) for key in view.publishers().get(("tcp", port), ())
+        service_id
+        for port in (HTTP_PORT, HTTPS_PORT)
+        for service_id in view.publishers().get(("tcp", port), ())
     }
-    services = (view.services()[key] for key in sorted(ids))
+    services = (view.services()[service_id] for service_id in sorted(ids))
     return [service for service in services if list_route_ports(view.spec(service))]
 
 
@@ -111,7 +113,7 @@ def describe_blocked_route(old: ServiceSpec, new: ServiceSpec) -> str:
     )
 
 
-def _specs(view: View) -> Iterator[ServiceSpec]:
+def _current_specs(view: View) -> Iterator[ServiceSpec]:
     return map(view.spec, view.services().values())
 
 
@@ -122,13 +124,13 @@ def own_ports(view: View) -> Collection[tuple[str, int]]:
     """
     members = [node.member for node in view.nodes_marked(MANAGING) if node.member is not None]
     found = {("tcp", split_address(Address(member.address))[1]) for member in members}
-    # Where they differ, a published port is left to swarmd on one node, and the others answer.
+    # If managers' ports differ, swarmd keeps a published port on one node, and the others answer.
     common = found if len(found) == 1 else set()
     vxlan_port = view.cluster.data_path_port if view.cluster else VXLAN_PORT
     return {*common, ("udp", GOSSIP_PORT), ("udp", vxlan_port)}
 
 
-def _published(
+def _iter_published_ports(
     view: View, wanted: Collection[PortKey], excluding: ServiceID
 ) -> Iterator[tuple[Service, PortConfig]]:
     """The ports, allocated or asked for, of the other services that have one of `wanted`."""

@@ -27,33 +27,41 @@ from swarmd.store.view import View
 
 def reap(view: View, service: Service, _now: Timestamp) -> Step:
     """Delete tasks marked REMOVE, history beyond the limit, and unused specs."""
-    asked = [t for t in view.tasks_of(service.id).values() if t.desired_state is TaskState.REMOVE]
-    gone = _deleted(itertools.chain(filter(_may_go, asked), _beyond_history(view, service)))
-    if gone.is_unfinished:
-        return gone
-    # The newest stays, in force or not: its number must not be given to another spec.
+    marked = [t for t in view.tasks_of(service.id).values() if t.desired_state is TaskState.REMOVE]
+    deletions = _delete_tasks(
+        itertools.chain(filter(_is_deletable, marked), _find_excess_history(view, service))
+    )
+    if deletions.is_unfinished:
+        return deletions
+    # The newest version stays even if it is not current: its number must not be reused.
     newest = max(view.specs_of(service.id))
-    kept = (*_needed(view, service), newest)
-    specs = _without(_unused_specs(view, service.id, gone, kept))
-    return Step(changes=(*gone.changes, *because(Reason(Cause.UNUSED), specs)))
+    kept = (*_needed_versions(view, service), newest)
+    specs = _delete_specs(_unused_specs(view, service.id, deletions, kept))
+    return Step(changes=(*deletions.changes, *because(Reason(Cause.UNUSED), specs)))
 
 
 def reap_gone(view: View, service_id: ServiceID) -> Step:
     """Remove the remaining tasks and specs of a removed service."""
     tasks = view.tasks_of(service_id).values()
-    told, reason = Portion(), Reason(Cause.SERVICE_REMOVED)
+    portion, reason = Portion(), Reason(Cause.SERVICE_REMOVED)
     for task in tasks:
         if (
             task.desired_state is not TaskState.REMOVE
             and task.state is not TaskState.ORPHANED
-            and not told.takes([PatchTask(id=task.id, desired_state=TaskState.REMOVE)], reason)
+            and not portion.takes([PatchTask(id=task.id, desired_state=TaskState.REMOVE)], reason)
         ):
-            return told.step()
-    gone = _deleted(t for t in tasks if _may_go(t) or t.state is TaskState.ORPHANED)
-    specs = () if gone.is_unfinished else _without(_unused_specs(view, service_id, gone))
+            return portion.step()
+    deletions = _delete_tasks(t for t in tasks if _is_deletable(t) or t.state is TaskState.ORPHANED)
+    specs = (
+        () if deletions.is_unfinished else _delete_specs(_unused_specs(view, service_id, deletions))
+    )
     return Step(
-        changes=(*told.step().changes, *gone.changes, *because(Reason(Cause.UNUSED), specs)),
-        is_unfinished=gone.is_unfinished,
+        changes=(
+            *portion.step().changes,
+            *deletions.changes,
+            *because(Reason(Cause.UNUSED), specs),
+        ),
+        is_unfinished=deletions.is_unfinished,
     )
 
 
@@ -62,30 +70,30 @@ def outlived(view: View, service: Service) -> list[Change]:
 
     One that names secrets or configs is left to `reap`: older revisions may go with it.
     """
-    unused = _unused_specs(view, service.id, kept=_needed(view, service))
-    return _without(stored for stored in unused if not payload_ids(stored.spec))
+    unused = _unused_specs(view, service.id, kept=_needed_versions(view, service))
+    return _delete_specs(stored for stored in unused if not payload_ids(stored.spec))
 
 
-def _needed(view: View, service: Service) -> tuple[Version | None, ...]:
+def _needed_versions(view: View, service: Service) -> tuple[Version | None, ...]:
     """The versions that the service runs, or may return to."""
     good = last_good(view, service)
     versions = (service.spec_version, service.previous_spec_version, service.task_version)
-    # One of each for `find_data_owner`: scaling makes further versions of a release.
+    # Keep one version of each failed release for `find_data_owner`; scaling makes more.
     releases = reversed(list_failed_releases(view, service))
     failed = {stored.answers_failed_at: stored.version for stored in releases}
     return (*versions, good.version if good else None, *failed.values())
 
 
-def _may_go(task: Task) -> bool:
+def _is_deletable(task: Task) -> bool:
     return task.desired_state is TaskState.REMOVE and _has_no_container(task)
 
 
 def _has_no_container(task: Task) -> bool:
-    """Never reached its agent, or ended there."""
+    """Whether the task has ended, or never reached an agent."""
     return task.is_terminal or task.state.rank < TaskState.ASSIGNED.rank
 
 
-def _beyond_history(view: View, service: Service) -> Iterable[Task]:
+def _find_excess_history(view: View, service: Service) -> Iterable[Task]:
     """Ended tasks of a slot beyond the retention limit, which counts the live one too.
 
     All attempts that a restart policy allows stay visible, and the task that they followed.
@@ -95,29 +103,29 @@ def _beyond_history(view: View, service: Service) -> Iterable[Task]:
         return
     attempts = restart_policy(view.spec(service)).max_attempts or 0
     limit = max(1, limit, attempts + 1 if attempts else 0)
-    listed = roster(view, service)
-    for slot in _slots_longer_than(limit, listed):
+    service_roster = roster(view, service)
+    for slot in _slots_longer_than(limit, service_roster):
         excess = len(slot.tasks) - limit
-        for task in reversed(slot.tasks[1:]):  # oldest first; the newest tells the slot's story
+        for task in reversed(slot.tasks[1:]):  # oldest first; the newest holds the slot's state
             if excess <= 0:
                 break
             if is_completion(service, task):
-                continue  # forgotten, it would be done again
+                continue  # without this record, the work would be done again
             if not task.is_wanted and _has_no_container(task):
                 excess -= 1
                 yield task
 
 
-def _slots_longer_than(count: int, listed: Roster) -> Iterator[Slot]:
-    """In no order that matters: each is cut by itself."""
-    yield from (slot for slot in listed.slots.values() if len(slot.tasks) > count)
-    lengths = Counter(map(key_of, listed.history))
+def _slots_longer_than(count: int, service_roster: Roster) -> Iterator[Slot]:
+    """Yield the slots with more than `count` tasks, in any order: each is trimmed by itself."""
+    yield from (slot for slot in service_roster.slots.values() if len(slot.tasks) > count)
+    lengths = Counter(map(key_of, service_roster.history))
     if lengths and max(lengths.values()) >= count:
-        quiet = [alone(t) for t in listed.quiet_tasks() if lengths[key_of(t)] >= count]
-        yield from listed.whole(quiet)
+        quiet = [alone(t) for t in service_roster.quiet_tasks() if lengths[key_of(t)] >= count]
+        yield from service_roster.whole(quiet)
 
 
-def _deleted(tasks: Iterable[Task]) -> Step:
+def _delete_tasks(tasks: Iterable[Task]) -> Step:
     portion = Portion()
     for task in tasks:
         if not portion.takes([Delete(kind=Kind.TASK, id=task.id)], Reason(Cause.UNUSED)):
@@ -126,16 +134,16 @@ def _deleted(tasks: Iterable[Task]) -> Step:
 
 
 def _unused_specs(
-    view: View, service_id: ServiceID, gone: Step = NOTHING, kept: Container[int | None] = ()
+    view: View, service_id: ServiceID, deletions: Step = NOTHING, kept: Container[int | None] = ()
 ) -> list[StoredSpec]:
-    """Versions that neither the service nor a task refers to once the tasks of `gone` are gone."""
+    """The versions that neither the service nor a task refers to after `deletions`."""
     old = [stored for stored in view.specs_of(service_id).values() if stored.version not in kept]
     if not old:
         return []
-    ids = {change.id for change in gone.changes if isinstance(change, Delete)}
+    ids = {change.id for change in deletions.changes if isinstance(change, Delete)}
     used = {t.spec_version for t in view.tasks_of(service_id).values() if t.id not in ids}
     return [stored for stored in old if stored.version not in used]
 
 
-def _without(specs: Iterable[StoredSpec]) -> list[Change]:
+def _delete_specs(specs: Iterable[StoredSpec]) -> list[Change]:
     return [Delete(kind=Kind.SPEC, id=spec_id(stored)) for stored in specs]

@@ -55,14 +55,14 @@ _Path = tuple[str, ...]
 
 def rebalance(view: View, service: Service, now: Timestamp) -> Step:
     """Start the best move, if the budget allows one.  Its commit causes the next round."""
-    budget = _budget(view, service)
+    budget = _max_moves(view, service)
     if not budget or level_of(view.cluster) < SCALING_LEVEL:
         return NOTHING
     if not obstacle(view, service, now):
         moving = len(roster(view, service).slots)
-        move = _best_move(view, service, now) if moving < budget else None
+        move = _find_best_move(view, service, now) if moving < budget else None
         if move is not None:
-            others = list(islice(_other_moves(view, service, now), budget - moving))
+            others = list(islice(_other_move_deadlines(view, service, now), budget - moving))
             if moving + len(others) >= budget:
                 return Step(wake_at=min(others), is_waiting=True)
             old, node = move
@@ -79,21 +79,21 @@ def rebalance(view: View, service: Service, now: Timestamp) -> Step:
     return Step(wake_at=earliest(now + PAUSE, *(at for at in ready if at > now)))
 
 
-def _budget(view: View, service: Service) -> int:
+def _max_moves(view: View, service: Service) -> int:
     return rebalance_moves(view.spec(service).labels) or int(service.is_rebalancing)
 
 
-def _other_moves(view: View, service: Service, now: Timestamp) -> Iterator[Timestamp]:
+def _other_move_deadlines(view: View, service: Service, now: Timestamp) -> Iterator[Timestamp]:
     """When each move of another service stops counting: one that hangs must not block the rest."""
     for other in view.services().values():
-        if other.id != service.id and _budget(view, other):
+        if other.id != service.id and _max_moves(view, other):
             for slot in roster(view, other).slots.values():
                 for task in slot.wanted[:-1]:
                     if task.choice == _CHOICE and task.created_at + PAUSE > now:
                         yield task.created_at + PAUSE
 
 
-def _never_moved(spec: ServiceSpec) -> str:
+def _explain_immovable(spec: ServiceSpec) -> str:
     """Why tasks of this spec are never moved; empty if they may be."""
     container = spec.task_template.container_spec
     for mount in container.mounts if container else ():
@@ -117,7 +117,10 @@ def _never_moved(spec: ServiceSpec) -> str:
 
 
 def followed_by(view: View) -> dict[str, str]:
-    """Why services stay that others are placed NEAR or APART from, by lower-case name."""
+    """Map each service that others are placed NEAR or APART from to the reason why it stays.
+
+    The keys are lower-case names.
+    """
     return {
         name: f"the placement of {other.name} depends on it"
         for other in view.services().values()
@@ -127,22 +130,27 @@ def followed_by(view: View) -> dict[str, str]:
 
 def obstacle(view: View, service: Service, now: Timestamp) -> str:
     """Why no move of this service may start now; empty if one may."""
-    if why := _never_moved(view.spec(service)):
-        return why
-    status, listed = service.update_status, roster(view, service)
+    if reason := _explain_immovable(view.spec(service)):
+        return reason
+    status, service_roster = service.update_status, roster(view, service)
     if status and (status.state.is_under_way or status.state.is_paused):
         return "its update has not finished"
-    if any(_failed_early(task) and now - task.observed_at < PAUSE for task in listed.history):
+    if any(
+        _failed_early(task) and now - task.observed_at < PAUSE for task in service_roster.history
+    ):
         return "one of its new tasks failed in the last five minutes"
-    if not all(one.is_ready for one in listed.quiet_tasks()) or not all(
-        slot.is_running for slot in listed.slots.values()
+    if not all(task.is_ready for task in service_roster.quiet_tasks()) or not all(
+        slot.is_running for slot in service_roster.slots.values()
     ):
         return "some of its tasks are not running"
-    return _image_volumes(listed.quiet_tasks()) or unmet(view, service, now)
+    return _explain_image_volumes(service_roster.quiet_tasks()) or unmet(view, service, now)
 
 
-def _image_volumes(tasks: Iterable[Task]) -> str:
-    """Only the nodes know whether the image declares a volume, which a move would delete."""
+def _explain_image_volumes(tasks: Iterable[Task]) -> str:
+    """Why volumes of the image forbid a move; empty if they do not.
+
+    Only the nodes know whether the image declares a volume, which a move would delete.
+    """
     reports = {task.status.container.has_volumes for task in tasks if task.status.container}
     if True in reports:
         return "it may hold data in a VOLUME of its image"
@@ -155,15 +163,17 @@ def _image_volumes(tasks: Iterable[Task]) -> str:
 
 
 def _failed_early(task: Task) -> bool:
-    """Also true of a move's new task that got no address or no room on its node."""
+    """Whether the task failed within PAUSE, or got no address or room on a move's target."""
     has_error = task.has_failed or (bool(task.status.err) and not task.status.is_interrupted)
     return has_error and bool(task.node_id) and task.ended_within(PAUSE)
 
 
-def _best_move(view: View, service: Service, now: Timestamp) -> tuple[Task, Node] | None:
+def _find_best_move(view: View, service: Service, now: Timestamp) -> tuple[Task, Node] | None:
     quiet, spread = roster(view, service).quiet, _Spread(view, service)
-    targets = _targets(view, service, now)
-    if spread.best(list(quiet), targets) is None or service.name.lower() in followed_by(view):
+    targets = _list_target_nodes(view, service, now)
+    if spread.find_best_pair(list(quiet), targets) is None or service.name.lower() in followed_by(
+        view
+    ):
         return None
     # Only now is it worth reading the other services' tasks on these nodes.
     movable: dict[NodeID, Task] = {}
@@ -173,11 +183,11 @@ def _best_move(view: View, service: Service, now: Timestamp) -> tuple[Task, Node
         shared = {partner.task_id for task in others for partner in task.partners}
         if free := [task for task in tasks if task.id not in shared]:
             movable[node_id] = max(free, key=lambda task: task.slot)
-    best = spread.best(list(movable), targets)
+    best = spread.find_best_pair(list(movable), targets)
     return None if best is None else (movable[best[0]], view.nodes()[best[1]])
 
 
-def _targets(view: View, service: Service, now: Timestamp) -> list[NodeID]:
+def _list_target_nodes(view: View, service: Service, now: Timestamp) -> list[NodeID]:
     spec, own = view.spec(service), own_counts(view, service.id)
     filters, needs = pipeline(view, new_task(view, service, now)), Needs.of(spec)
     return [
@@ -199,21 +209,24 @@ class _Spread:
 
     def __init__(self, view: View, service: Service) -> None:
         placement = view.spec(service).task_template.placement or Placement()
-        keys = [one.spread.spread_descriptor for one in placement.preferences if one.spread]
+        keys = [pref.spread.spread_descriptor for pref in placement.preferences if pref.spread]
         terms = groupings(view.spec(service))
         self._paths: dict[NodeID, _Path] = {
             i: (*(domain(term, node) for term in terms), *(label(key, node) for key in keys), i)
             for i, node in view.nodes().items()
         }
         self._depths = range(1, len(terms) + len(keys) + 2)
-        listed = roster(view, service)
-        tasks = (*listed.quiet_tasks(), *(slot.wanted[0] for slot in listed.slots.values()))
+        service_roster = roster(view, service)
+        tasks = (
+            *service_roster.quiet_tasks(),
+            *(slot.wanted[0] for slot in service_roster.slots.values()),
+        )
         paths = (self._paths[task.node_id] for task in tasks if task.node_id in self._paths)
         self._counts = Counter(path[:depth] for path in paths for depth in self._depths)
-        #: the tasks of all services
+        #: node → the number of tasks of all services
         self.totals = {node_id: view.usage(node_id).active for node_id in self._paths}
 
-    def best(
+    def find_best_pair(
         self, sources: Sequence[NodeID], targets: Sequence[NodeID]
     ) -> tuple[NodeID, NodeID] | None:
         """The source and target with the largest gain; None if no move has one."""

@@ -1,6 +1,6 @@
 """Replicated services: as many filled slots as the spec asks for.
 
-Filled = a wanted task, or one that its restart policy gave up.  Missing slots get the lowest free
+A slot is filled if it has a wanted task, or no restarts left.  Missing slots get the lowest free
 numbers; surplus ones are chosen in Swarm's order (`victims`).
 
 Source: swarmkit orchestrator/replicated/services.go.
@@ -37,16 +37,16 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
     """Fill missing slots, and remove surplus and dead ones."""
     filled: list[Slot] = []
     dead: list[Slot] = []
-    listed = roster(view, service)
-    for slot in listed.slots.values():
+    service_roster = roster(view, service)
+    for slot in service_roster.slots.values():
         is_filled = slot.wanted or is_given_up(view, service, slot, now)
         (filled if is_filled else dead).append(slot)
     wanted = view.scaled_spec(service).replicas
-    missing = wanted - len(filled) - listed.quiet_count
+    missing = wanted - len(filled) - service_roster.quiet_count
     portion = Portion()
     surplus: Iterable[Slot] = ()
     if missing > 0:
-        taken = (*(t.slot for t in listed.quiet_tasks()), *(slot.number for slot in filled))
+        taken = (*(t.slot for t in service_roster.quiet_tasks()), *(slot.number for slot in filled))
         new = list(itertools.islice(_free_numbers(taken), missing))
         version = slot_version(view, service, None)
         is_held = is_one_off(view.spec(service).labels)  # until its client has attached
@@ -58,17 +58,21 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
         reused = frozenset(new)
         dead = [slot for slot in dead if slot.number not in reused]
     if missing < 0 and is_stateful(view.spec(service).labels):
-        surplus = _highest(view, service, [*filled, *map(alone, listed.quiet_tasks())], -missing)
+        surplus = _iter_highest_slots(
+            view, service, [*filled, *map(alone, service_roster.quiet_tasks())], -missing
+        )
     elif missing < 0:
-        surplus = victims(filled, listed, wanted, _grouping(view, service))
-    going = [*dead, *itertools.islice(surplus, CHANGE_TASKS)]
-    for slot in listed.whole(going):
+        surplus = victims(filled, service_roster, wanted, _grouping(view, service))
+    to_remove = [*dead, *itertools.islice(surplus, CHANGE_TASKS)]
+    for slot in service_roster.whole(to_remove):
         if not portion.takes(removal(slot), Reason(Cause.SURPLUS_REPLICA)):
             break
     return portion.step()
 
 
-def _highest(view: View, service: Service, slots: list[Slot], count: int) -> Iterator[Slot]:
+def _iter_highest_slots(
+    view: View, service: Service, slots: list[Slot], count: int
+) -> Iterator[Slot]:
     """Yield the highest slots.  In an ordered service, each waits until the one above has stopped."""
     is_serial = is_ordered(view.spec(service).labels)
     tasks = view.tasks_of(service.id).values()
@@ -92,21 +96,23 @@ def victims(
     """
     rows: list[tuple[bool, int, str, Task | Slot]]
     rows = [(not task.is_ready, task.slot, group(task), task) for task in listed.quiet_tasks()]
-    rows.extend((not slot.is_running, slot.number, _place_of(slot, group), slot) for slot in slots)
+    rows.extend(
+        (not slot.is_running, slot.number, _slot_group(slot, group), slot) for slot in slots
+    )
     rows.sort(key=itemgetter(0, 1))
     copies: dict[str, int] = {NO_NODE: len(rows)}
     ranked: list[tuple[int, int]] = []
-    for position, (_, _, place, _) in enumerate(rows):
-        copy = copies[place] = copies.get(place, 0) + 1
+    for position, (_, _, group_key, _) in enumerate(rows):
+        copy = copies[group_key] = copies.get(group_key, 0) + 1
         ranked.append((copy, position))
     ranked.sort()
     for _, position in reversed(ranked[keep:]):
-        one = rows[position][3]
-        yield alone(one) if isinstance(one, Task) else one
+        victim = rows[position][3]
+        yield alone(victim) if isinstance(victim, Task) else victim
 
 
 def _grouping(view: View, service: Service) -> Callable[[Task], str]:
-    """What a scale-down keeps balanced: partners, the domains of GROUP_BY, or else nodes."""
+    """The key that a scale-down keeps balanced: a task's partner, GROUP_BY domain, or else node."""
     terms = groupings(view.spec(service))
 
     def group(task: Task) -> str:
@@ -118,8 +124,8 @@ def _grouping(view: View, service: Service) -> Callable[[Task], str]:
     return group
 
 
-def _place_of(slot: Slot, group: Callable[[Task], str]) -> str:
-    """The group in which it counts as a copy; none for a slot in transition."""
+def _slot_group(slot: Slot, group: Callable[[Task], str]) -> str:
+    """The group in which the slot counts as a copy; none for a slot in transition."""
     return group(slot.wanted[0]) if len(slot.wanted) == 1 else NO_NODE
 
 

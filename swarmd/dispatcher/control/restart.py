@@ -59,7 +59,7 @@ from swarmd.store.view import View
 KEPT_WITHOUT_LIMIT = 1
 #: Longest delay after an interruption.  In it the node reports its other tasks, which the new one
 #: may depend on.
-_AFTER_INTERRUPTION = SECOND
+_MAX_INTERRUPTION_DELAY = SECOND
 
 
 def restart(view: View, service: Service, now: Timestamp) -> Step:
@@ -70,15 +70,15 @@ def restart(view: View, service: Service, now: Timestamp) -> Step:
     """
     portion = Portion()
     wake: Wake = None
-    listed = roster(view, service)
+    service_roster = roster(view, service)
     lost = [
         alone(task)
-        for node_id, tasks in listed.quiet.items()
+        for node_id, tasks in service_roster.quiet.items()
         if _is_lost_node(view, node_id)
         for task in tasks
         if not is_leaving(view, service, (task,), task)
     ]
-    for slot in sorted((*lost, *listed.slots.values()), key=in_order):
+    for slot in sorted((*lost, *service_roster.slots.values()), key=in_order):
         ended = []
         for task in slot.wanted:
             if is_leaving(view, service, slot.wanted, task):
@@ -89,20 +89,20 @@ def restart(view: View, service: Service, now: Timestamp) -> Step:
                 ended.append(task)
         if not ended:
             continue
-        changes = _spare(view, service, slot, ended[0], now)
+        changes = _spare_task(view, service, slot, ended[0], now)
         if changes is None:
-            changes = list(_replacement(view, service, slot, ended, now))
+            changes = list(_replace_ended(view, service, slot, ended, now))
         if not changes:
             continue
-        if not portion.takes(changes, _reason(view, service, ended[0], now)):
+        if not portion.takes(changes, _restart_reason(view, service, ended[0], now)):
             break
     return portion.step(wake)
 
 
-def _spare(
+def _spare_task(
     view: View, service: Service, slot: Slot, task: Task, now: Timestamp
 ) -> list[Change] | None:
-    """The successor that a spared task still lacks; None if the task has to stop."""
+    """Add a spared task's successor if it has none yet; None if the task has to stop."""
     if not is_spared(view, service, slot.wanted, task):
         return None
     if len(slot.wanted) > 1:
@@ -115,29 +115,36 @@ def _spare(
     return successors if successors or view.nodes()[task.node_id].status.is_host_up else None
 
 
-def _reason(view: View, service: Service, task: Task, now: Timestamp) -> Reason:
+def _restart_reason(view: View, service: Service, task: Task, now: Timestamp) -> Reason:
     if not task.is_terminal or task.state is TaskState.ORPHANED:
         return node_reason(view, task.node_id, Cause.NODE_DOWN)
-    if _permits(_spec(view, service, _version_after(view, service, task)), task, now):
+    if _permits_restart(
+        _get_spec(view, service, _replacement_version(view, service, task)), task, now
+    ):
         return Reason(Cause.TASK_ENDED, task.id)
     return Reason(Cause.RESTART_FORBIDDEN)
 
 
-def _replacement(
+def _replace_ended(
     view: View, service: Service, slot: Slot, ended: list[Task], now: Timestamp
 ) -> Iterator[Change]:
-    """During a start-first update a slot has two versions, and each is restarted by itself.
+    """Stop a slot's ended tasks of one version, and create their replacement.
 
+    During a start-first update a slot has two versions, and each is restarted by itself.
     If both have ended, the next round replaces the second.
     """
-    clean = Cleanliness(view, service)
-    is_new = clean.is_clean(ended[0])
-    like = [task for task in slot.wanted if clean.is_clean(task) is is_new]
-    yield from (PatchTask(id=t.id, desired_state=TaskState.SHUTDOWN) for t in ended if t in like)
+    cleanliness = Cleanliness(view, service)
+    is_new = cleanliness.is_clean(ended[0])
+    same_version = [task for task in slot.wanted if cleanliness.is_clean(task) is is_new]
+    yield from (
+        PatchTask(id=t.id, desired_state=TaskState.SHUTDOWN) for t in ended if t in same_version
+    )
     if find_successor(slot.wanted, ended[0]):
         return
     is_last_of_old = not is_new and slot_version(view, service, ended[0]) == service.task_version
-    if ended[0] is like[0] and not (is_last_of_old and len(like) < len(slot.wanted)):
+    if ended[0] is same_version[0] and not (
+        is_last_of_old and len(same_version) < len(slot.wanted)
+    ):
         yield from replacement(view, service, ended[0], now)
 
 
@@ -197,19 +204,19 @@ def is_given_up(view: View, service: Service, slot: Slot, now: Timestamp) -> boo
 
 
 def given_up_task(view: View, service: Service) -> Task | None:
-    """A failed task of the current version or run that nothing will follow; None if there is none."""
-    clean, done = Cleanliness(view, service), completed(view, service)
+    """A failed task of the current version or run that will not be restarted, or None."""
+    cleanliness, done = Cleanliness(view, service), completed(view, service)
     for key, slot in roster(view, service).slots.items():
         task = slot.newest
         if slot.wanted or key in done or (not task.slot and is_lost(view, task)):
             continue
-        if clean.is_clean(task) and has_given_up(view, service, task):
+        if cleanliness.is_clean(task) and has_given_up(view, service, task):
             return task
     return None
 
 
 def has_given_up(view: View, service: Service, task: Task) -> bool:
-    """Whether the task failed and its restart policy lets none follow."""
+    """Whether the task failed and its restart policy forbids another."""
     has_failed = task.state in FAILED_STATES or task.is_overdue
     return has_failed and is_last(view, service, task, task.observed_at)
 
@@ -218,7 +225,7 @@ def is_last(view: View, service: Service, task: Task, now: Timestamp) -> bool:
     """Whether the restart policy forbids replacing this ended or lost task."""
     if _is_retried(view, service, task):
         return False
-    return not _permits(view.spec_of(task), task, task.observed_at or now)
+    return not _permits_restart(view.spec_of(task), task, task.observed_at or now)
 
 
 def _is_retried(view: View, service: Service, task: Task) -> bool:
@@ -238,58 +245,58 @@ def replacement(
 
     It waits until `old` has stopped, unless it `is_first`.
     """
-    version = _version_after(view, service, old)
-    spec = _spec(view, service, version)
+    version = _replacement_version(view, service, old)
+    spec = _get_spec(view, service, version)
     policy = restart_policy(spec)
-    if not _permits(spec, old, now):
+    if not _permits_restart(spec, old, now):
         return []
     if service.job and old.job_iteration != service.job.iteration:
         return []  # only the newest run gets new tasks
     if not old.slot and is_lost(view, old):
         return []  # a global service's slot ends with its node
-    delay = _delay(view, service, policy, old)
-    before = None if is_first else blocker(view, old)
+    delay = _backoff_delay(view, service, policy, old)
+    predecessor = None if is_first else blocker(view, old)
     task = new_task(
         view,
         service,
         now,
         slot=old.slot,
         node_id=NO_NODE if old.slot else old.node_id,
-        is_held=bool(delay or before),
+        is_held=bool(delay or predecessor),
     )
     task = msgspec.structs.replace(
         in_version(view, task, version),
         not_before=now + delay,
-        replaces=before,
+        replaces=predecessor,
     )
-    # The first task of a version restarts none of it: an update watches it as one of its own.
+    # A version's first task is not a restart: an update watches it as one of its own.
     is_restart = old.spec_version == version
     return [PutTask(record=_with_attempts(view, policy, old, task) if is_restart else task)]
 
 
-def _version_after(view: View, service: Service, old: Task) -> Version:
+def _replacement_version(view: View, service: Service, old: Task) -> Version:
     is_clean = Cleanliness(view, service).is_clean(old)
     return service.task_version if is_clean else slot_version(view, service, old)
 
 
-def _spec(view: View, service: Service, version: Version) -> ServiceSpec:
+def _get_spec(view: View, service: Service, version: Version) -> ServiceSpec:
     return view.specs_of(service.id)[version].spec
 
 
 def _is_attempt(task: Task) -> bool:
     """Whether the task ended by itself, and not with its node or engine."""
-    is_lost_too = task.state is TaskState.ORPHANED or task.status.is_interrupted
-    return task.is_terminal and not is_lost_too
+    was_lost = task.state is TaskState.ORPHANED or task.status.is_interrupted
+    return task.is_terminal and not was_lost
 
 
-def _delay(view: View, service: Service, policy: RestartPolicy, old: Task) -> int:
+def _backoff_delay(view: View, service: Service, policy: RestartPolicy, old: Task) -> int:
     """The policy's delay.  Under `swarmd.restart-max-delay` it doubles with each early end."""
     delay = restart_delay(policy)
-    most: int = value(view.spec(service).labels, RESTART_MAX_DELAY) or 0
+    max_delay: int = value(view.spec(service).labels, RESTART_MAX_DELAY) or 0
     if not _is_attempt(old):
-        return min(delay, _AFTER_INTERRUPTION) if old.status.is_interrupted else 0
-    if most > delay and old.restarts and old.ended_within(most):
-        return min(most, max(delay, SECOND, 2 * (old.not_before - old.created_at)))
+        return min(delay, _MAX_INTERRUPTION_DELAY) if old.status.is_interrupted else 0
+    if max_delay > delay and old.restarts and old.ended_within(max_delay):
+        return min(max_delay, max(delay, SECOND, 2 * (old.not_before - old.created_at)))
     return delay
 
 
@@ -298,11 +305,13 @@ def _with_attempts(view: View, policy: RestartPolicy, old: Task, task: Task) -> 
     if not _is_attempt(old):
         return msgspec.structs.replace(task, restarts=old.restarts)
     restarts = (*old.restarts, task.created_at)[-(policy.max_attempts or KEPT_WITHOUT_LIMIT) :]
-    # A server that ran for a while has worked; work that ends has not, however long it ran.
-    is_in_a_row = view.spec_of(old).runs_to_completion or old.ended_within(UPDATE_MONITOR)
+    # A server that ran for a while has worked; a one-shot task has not, however long it ran.
+    is_consecutive = view.spec_of(old).runs_to_completion or old.ended_within(UPDATE_MONITOR)
     since = old.tried_since or old.running_at or old.observed_at
-    is_stored = is_in_a_row and level_of(view.cluster) >= ATTEMPTS_LEVEL
-    return msgspec.structs.replace(task, restarts=restarts, tried_since=since if is_stored else 0)
+    should_store = is_consecutive and level_of(view.cluster) >= ATTEMPTS_LEVEL
+    return msgspec.structs.replace(
+        task, restarts=restarts, tried_since=since if should_store else 0
+    )
 
 
 def blocker(view: View, old: Task) -> TaskID | None:
@@ -313,20 +322,20 @@ def blocker(view: View, old: Task) -> TaskID | None:
 
 def awaited(view: View, old: Task) -> TaskID:
     """The id of `old`, or of its predecessor if that is still stopping and `old` has not started."""
-    before = view.task(old.replaces or "")
+    predecessor = view.task(old.replaces or "")
     has_started = old.running_at if old.is_terminal else old.state.rank >= TaskState.STARTING.rank
-    if not has_started and before is not None and may_run(view, before):
-        return before.id
+    if not has_started and predecessor is not None and may_run(view, predecessor):
+        return predecessor.id
     return old.id
 
 
-def _permits(spec: ServiceSpec, task: Task, now: Timestamp) -> bool:
+def _permits_restart(spec: ServiceSpec, task: Task, now: Timestamp) -> bool:
     """Whether the spec's policy lets another task follow `task`, which ended or was lost at `now`."""
     policy = restart_policy(spec)
     if task.is_overdue or is_one_off(spec.labels):
         return False
     if task.status.is_interrupted and spec.runs_to_completion:
-        return True  # its work is done once, and this was not an attempt at it
+        return True  # its work must be done once, and an interruption is not an attempt
     if policy.condition is RestartCondition.NONE:
         return False
     is_success = task.state is TaskState.COMPLETE
@@ -341,39 +350,39 @@ def _permits(spec: ServiceSpec, task: Task, now: Timestamp) -> bool:
 def release(view: View, service: Service, now: Timestamp) -> Step:
     """Let READY tasks run whose delay has passed and whose predecessor has stopped."""
     portion = Portion()
-    later: list[Timestamp] = []
-    listed = roster(view, service)
-    wanted = (task for slot in listed.slots.values() for task in slot.wanted)
+    wake_times: list[Timestamp] = []
+    service_roster = roster(view, service)
+    wanted = (task for slot in service_roster.slots.values() for task in slot.wanted)
     unquiet = (task for task in wanted if not task.is_terminal)
     ready = TaskState.READY
-    waiting = [t for t in (*listed.quiet_tasks(), *unquiet) if t.desired_state is ready]
-    blockers = _blockers(view, service.id, waiting)
-    waits: dict[Version, int] = {}
+    waiting = [t for t in (*service_roster.quiet_tasks(), *unquiet) if t.desired_state is ready]
+    blockers = _find_blockers(view, service.id, waiting)
+    timeouts: dict[Version, int] = {}
     for task in waiting:
-        at = task.not_before
+        release_at = task.not_before
         old = blockers.get(task.replaces)
         if old is not None:
-            if old.spec_version not in waits:
-                waits[old.spec_version] = _longest_wait(view.spec_of(old))
-            at = max(at, task.created_at + waits[old.spec_version])
-        if at > now:
-            later.append(at)
+            if old.spec_version not in timeouts:
+                timeouts[old.spec_version] = _predecessor_timeout(view.spec_of(old))
+            release_at = max(release_at, task.created_at + timeouts[old.spec_version])
+        if release_at > now:
+            wake_times.append(release_at)
         elif not portion.takes(
             [PatchTask(id=task.id, desired_state=goal(task.job_iteration))], Reason(Cause.WAIT_OVER)
         ):
             break
-    return portion.step(min(later, default=None))
+    return portion.step(min(wake_times, default=None))
 
 
-def _blockers(
+def _find_blockers(
     view: View, service_id: ServiceID, waiting: Sequence[Task]
 ) -> dict[TaskID | None, Task]:
-    """The tasks for whose end some of these wait (see `may_run`), by id."""
+    """The predecessors of the waiting tasks that may still run (see `may_run`), by id."""
     if not waiting:
         return {}
     tasks = view.tasks_of(service_id)
-    olds = [tasks.get(task.replaces) for task in waiting if task.replaces]
-    return {old.id: old for old in olds if old is not None and may_run(view, old)}
+    predecessors = [tasks.get(task.replaces) for task in waiting if task.replaces]
+    return {old.id: old for old in predecessors if old is not None and may_run(view, old)}
 
 
 def end_unplaced(view: View, service: Service, now: Timestamp) -> Step:
@@ -389,7 +398,7 @@ def end_unplaced(view: View, service: Service, now: Timestamp) -> Step:
     return portion.step()
 
 
-def _longest_wait(spec: ServiceSpec) -> int:
+def _predecessor_timeout(spec: ServiceSpec) -> int:
     """Nanoseconds that a task waits for its predecessor of this spec to stop."""
     before_signal = request_limit(spec) + pre_stop_limit(spec)
     return max(OLD_TASK_WAIT, before_signal + stop_grace(spec) + STOP_MARGIN)

@@ -45,9 +45,9 @@ def renew(view: View, service: Service, now: Timestamp) -> Step:
     }
     if not newer:
         return Step()
-    came = max(new.meta.created_at for new in newer.values())
-    first = min(new.ahead_since or new.meta.created_at for new in newer.values())
-    due = min(came + GRACE, first + LONGEST_GRACE)
+    newest_at = max(new.meta.created_at for new in newer.values())
+    oldest_at = min(new.ahead_since or new.meta.created_at for new in newer.values())
+    due = min(newest_at + GRACE, oldest_at + LONGEST_GRACE)
     if service.meta.spec_version == PROPOSED:
         due = max(due, now + SECOND)  # a client's update is on its way into the log
     if now < due:
@@ -80,7 +80,7 @@ def renewed(
 
 
 def _is_updating(service: Service) -> bool:
-    """Whether an update to the present spec has not come to its end: the one before stays the previous."""
+    """Whether the update to the current spec is unfinished, so that the previous spec must stay."""
     status = service.update_status
     return (
         service.previous_spec_version is not None
@@ -90,7 +90,7 @@ def _is_updating(service: Service) -> bool:
 
 
 def ahead_since(view: View, newest: Payload, now: Timestamp) -> Timestamp:
-    """The `ahead_since` value for the revision that follows `newest`."""
+    """Since when the name has had data that no service uses, for the revision after `newest`."""
     return now if view.users(newest.id) else newest.ahead_since or newest.meta.created_at
 
 
@@ -112,57 +112,59 @@ def choose(
     even if the older one is gone.  A client that switches to an older revision long after the
     newest was created gets the older one.
     """
-    had: tuple[str, ...] = ()
+    current_ids: tuple[str, ...] = ()
     declined: tuple[str, ...] = ()
     is_behind = False
     if service is not None:
-        had, declined = payload_ids(view.spec(service)), service.declined
+        current_ids, declined = payload_ids(view.spec(service)), service.declined
         is_behind = seen < service.meta.spec_version
-    followed = _gone(view, spec)
+    new_ids = _resolve_deleted(view, spec)
     kept: list[str] = []
     for old, new in outdated(view, spec).items():
-        is_meant = old not in had and not is_behind and new.meta.created_at + LONGEST_GRACE < now
-        if new.id in declined or is_meant:
+        is_deliberate = (
+            old not in current_ids and not is_behind and new.meta.created_at + LONGEST_GRACE < now
+        )
+        if new.id in declined or is_deliberate:
             kept.append(new.id)
         else:
-            followed[old] = new.id
-    return Chosen(spec=with_ids(spec, followed), declined=tuple(dict.fromkeys(kept)))
+            new_ids[old] = new.id
+    return Chosen(spec=with_ids(spec, new_ids), declined=tuple(dict.fromkeys(kept)))
 
 
-def _gone(view: View, spec: ServiceSpec) -> dict[str, str]:
-    """Ids of a spec that there are no more → what their names lead to."""
+def _resolve_deleted(view: View, spec: ServiceSpec) -> dict[str, str]:
+    """Map the ids of the spec's deleted secrets and configs to the newest of the same name."""
     return {
-        one.id: newest.id
-        for one in payload_references(spec.task_template.container_spec)
-        if view.secret(one.id) is None
-        and view.config(one.id) is None
-        and (newest := find_newest(view, Kind(one.kind), one.name)) is not None
+        reference.id: newest.id
+        for reference in payload_references(spec.task_template.container_spec)
+        if view.secret(reference.id) is None
+        and view.config(reference.id) is None
+        and (newest := find_newest(view, Kind(reference.kind), reference.name)) is not None
     }
 
 
 def unused(before: View, after: View, deletes: Iterable[Delete]) -> list[Change]:
     """Deletions of older revisions that only the specs in `deletes` referred to."""
-    named: dict[str, None] = {}
+    referenced: dict[str, None] = {}
     for delete in deletes:
         stored = before.stored_spec(*spec_key(delete.id)) if delete.kind is Kind.SPEC else None
         if stored is not None:
-            named.update(dict.fromkeys(payload_ids(stored.spec)))
+            referenced.update(dict.fromkeys(payload_ids(stored.spec)))
     return [
-        Delete(kind=kind, id=identity, reason=Reason(Cause.UNUSED))
-        for identity in named
+        Delete(kind=kind, id=payload_id, reason=Reason(Cause.UNUSED))
+        for payload_id in referenced
         for kind, payload in (
-            (Kind.SECRET, after.secret(identity)),
-            (Kind.CONFIG, after.config(identity)),
+            (Kind.SECRET, after.secret(payload_id)),
+            (Kind.CONFIG, after.config(payload_id)),
         )
-        if payload is not None and not after.users(identity) and after.newest(payload) != payload
+        if payload is not None and not after.users(payload_id) and after.newest(payload) != payload
     ]
 
 
 def outdated(view: View, spec: ServiceSpec) -> dict[str, Payload]:
     """Map each outdated revision in the spec to the newest revision of the same name."""
     found: dict[str, Payload] = {}
-    for identity in payload_ids(spec):
-        payload = view.secret(identity) or view.config(identity)
-        if payload is not None and (newest := view.newest(payload)).id != identity:
-            found[identity] = newest
+    for payload_id in payload_ids(spec):
+        payload = view.secret(payload_id) or view.config(payload_id)
+        if payload is not None and (newest := view.newest(payload)).id != payload_id:
+            found[payload_id] = newest
     return found

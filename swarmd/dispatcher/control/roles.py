@@ -36,9 +36,9 @@ class Promote(msgspec.Struct, frozen=True, tag=True):
 
 
 class NoteVote(msgspec.Struct, frozen=True, tag=True):
-    """Note in the node's record that its member has its vote.
+    """Record in the node that its member has become a voter.
 
-    A step of its own: the leader that gave the vote may be gone before it could.
+    This is a separate step: the leader that promoted the member may fail before it records that.
     """
 
     node_id: NodeID
@@ -72,13 +72,16 @@ RoleChange: TypeAlias = Grant | Promote | NoteVote | AddLearner | Remove | StepD
 def roles(
     view: View, voters: Collection[str], learners: Collection[str], own: str
 ) -> RoleChange | None:
-    """The next change; `voters` and `learners` are raft ids as Raft has them, `own` the leader's."""
+    """Return the next change of membership, role or feature level; None if none is needed.
+
+    `voters` and `learners` are the ids in Raft's configuration, and `own` is the leader's.
+    """
     members = {n.member.raft_id: n for n in view.nodes_marked(MANAGING) if n.member is not None}
     for raft_id in sorted((*voters, *learners)):
         if raft_id not in members and raft_id != own:
             return Remove(raft_id)
     for node in view.nodes_marked(MANAGING):
-        change = _of_node(node, voters, learners, own)
+        change = _next_change_for(node, voters, learners, own)
         if change is not None:
             return change
     return raise_level(view)
@@ -92,11 +95,11 @@ def raise_level(view: View) -> RaiseLevel | None:
     return RaiseLevel(min(levels))
 
 
-def _of_node(
-    node: Node, voters: Collection[str], learners: Collection[str], own: str
+def _next_change_for(
+    node: Node, voters: Collection[str], learners: Collection[str], leader_id: str
 ) -> RoleChange | None:
-    wanted, member = node.spec.role, node.member
-    if wanted is Role.MANAGER:
+    desired_role, member = node.spec.role, node.member
+    if desired_role is Role.MANAGER:
         if node.role is not Role.MANAGER:
             return Grant(node.id, Role.MANAGER)
         if member is not None and member.raft_id not in voters:
@@ -104,7 +107,7 @@ def _of_node(
             return Promote(member.raft_id) if is_known else AddLearner(member.raft_id)
         return NoteVote(node.id) if member is not None and member.is_learner else None
     if member is not None and member.raft_id in (*voters, *learners):
-        return StepDown() if member.raft_id == own else Remove(member.raft_id)
+        return StepDown() if member.raft_id == leader_id else Remove(member.raft_id)
     if node.role is not Role.WORKER or member is not None:
         return Grant(node.id, Role.WORKER)
     return None

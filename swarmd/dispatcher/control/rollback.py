@@ -53,9 +53,9 @@ def rolled_back(
         update_status=None if job else status,
         job=job,
         scaling=service.scaling if policy_of(to.spec) else None,
-        # The older data belongs to what is brought back.
+        # The older secrets and configs are part of the restored version.
         declined=tuple(dict.fromkeys(new.id for new in outdated(view, to.spec).values())),
-        # What takes back no more than the leader's own change is no conflict either.
+        # Undoing only the leader's own change must not conflict with a client's update either.
         client_version=service.client_version if is_same and not is_manual else None,
     )
     return with_other_logins(view, changed, registry)
@@ -65,10 +65,12 @@ def obstacle(view: View, service: Service, to: StoredSpec | None) -> str:
     """Why a service cannot go back to one of its versions; empty if it can."""
     if to is None:
         return "no previous spec is available"
-    if gone := missing(view, to.spec):
-        which = "previous" if to.version == service.previous_spec_version else "last good"
-        return f"the {which} spec needs what was removed: {', '.join(gone)}"
+    if removed := missing(view, to.spec):
+        target = "previous" if to.version == service.previous_spec_version else "last good"
+        return f"the {target} spec needs what was removed: {', '.join(removed)}"
     if to.spec.reads_traefik and not reads_traefik(view.cluster):
         return "that spec has routes from Traefik's labels, which the swarm no longer reads"
-    taken = taken_port(view, service.id, to.spec) or taken_route(view, service.id, to.spec)
-    return taken or cycle_problem(view, to.spec) or explain_empty_start(view.current(service), to)
+    conflict = taken_port(view, service.id, to.spec) or taken_route(view, service.id, to.spec)
+    return (
+        conflict or cycle_problem(view, to.spec) or explain_empty_start(view.current(service), to)
+    )

@@ -80,8 +80,8 @@ class Roster(msgspec.Struct, frozen=True, kw_only=True):
 
     def whole(self, slots: Collection[Slot]) -> list[Slot]:
         """The same slots, each with its history, which `alone` leaves out."""
-        history = _by_slot(self.history, {key_of(slot.newest) for slot in slots})
-        return [_slot(slot.wanted, history.get(key_of(slot.newest), ())) for slot in slots]
+        history = _group_by_slot(self.history, {key_of(slot.newest) for slot in slots})
+        return [_make_slot(slot.wanted, history.get(key_of(slot.newest), ())) for slot in slots]
 
 
 def running_count(listed: Roster) -> int:
@@ -104,12 +104,12 @@ _RUNNABLE = frozenset((TaskState.RUNNING, TaskState.READY))
 
 def roster(view: View, service: Service) -> Roster:
     """The service's roster, cached until one of its tasks is written."""
-    return view.derived(service.id, lambda: _roster(view, service))
+    return view.derived(service.id, lambda: _build_roster(view, service))
 
 
-def _roster(view: View, service: Service) -> Roster:
+def _build_roster(view: View, service: Service) -> Roster:
     wanted: dict[SlotKey, Task] = {}
-    more: dict[SlotKey, list[Task]] = {}
+    extra_wanted: dict[SlotKey, list[Task]] = {}
     history: list[Task] = []
     for task in view.tasks_of(service.id).values():
         if task.desired_state not in _RUNNABLE and not task.is_wanted:
@@ -119,56 +119,59 @@ def _roster(view: View, service: Service) -> Roster:
         if key not in wanted:
             wanted[key] = task
         else:
-            more.setdefault(key, []).append(task)
+            extra_wanted.setdefault(key, []).append(task)
     history = [task for task in history if task.desired_state is not TaskState.REMOVE]
     quiet: dict[NodeID, list[Task]] = {}
-    open_: dict[SlotKey, tuple[Task, ...]] = {
+    unquiet: dict[SlotKey, tuple[Task, ...]] = {
         key: () for task in history if (key := task.slot or task.node_id) not in wanted
     }
     for key, task in wanted.items():
         is_placed = task.status.state in PLACED and task.desired_state in _RUNNABLE
-        if not is_placed or key in more:
-            open_[key] = (task, *more.get(key, ()))
+        if not is_placed or key in extra_wanted:
+            unquiet[key] = (task, *extra_wanted.get(key, ()))
         elif task.node_id in quiet:
             quiet[task.node_id].append(task)
         else:
             quiet[task.node_id] = [task]
-    old = _by_slot(history, open_) if open_ else {}
-    slots = sorted((_slot(tasks, old.get(key, ())) for key, tasks in open_.items()), key=in_order)
+    slot_history = _group_by_slot(history, unquiet) if unquiet else {}
+    slots = sorted(
+        (_make_slot(tasks, slot_history.get(key, ())) for key, tasks in unquiet.items()),
+        key=in_order,
+    )
     return Roster(quiet=quiet, slots={key_of(s.newest): s for s in slots}, history=history)
 
 
-def _by_slot(tasks: Iterable[Task], keys: Container[SlotKey]) -> dict[SlotKey, list[Task]]:
-    found: dict[SlotKey, list[Task]] = {}
+def _group_by_slot(tasks: Iterable[Task], keys: Container[SlotKey]) -> dict[SlotKey, list[Task]]:
+    groups: dict[SlotKey, list[Task]] = {}
     for task in tasks:
         if (key := key_of(task)) in keys:
-            found.setdefault(key, []).append(task)
-    return found
+            groups.setdefault(key, []).append(task)
+    return groups
 
 
-def _slot(wanted: Sequence[Task], history: Sequence[Task]) -> Slot:
+def _make_slot(wanted: Sequence[Task], history: Sequence[Task]) -> Slot:
     tasks = (*wanted, *history)
     if len(tasks) > 1:
-        tasks = tuple(sorted(tasks, key=_age))
+        tasks = tuple(sorted(tasks, key=_newest_first))
         wanted = [task for task in tasks if task.is_wanted]
     newest = tasks[0]
     return Slot(key=newest.slot_key, number=newest.slot, tasks=tasks, wanted=tuple(wanted))
 
 
-def _age(task: Task) -> tuple[Timestamp, TaskID]:
+def _newest_first(task: Task) -> tuple[Timestamp, TaskID]:
     return (-task.created_at, task.id)
 
 
 def in_order(slot: Slot) -> tuple[int, str]:
-    """The order of slots: by number, or by the node's id."""
+    """The sort key of slots: by number, or by node id."""
     return (slot.number, slot.key)
 
 
 def slots_of(view: View, service: Service) -> dict[SlotKey, Slot]:
     """All slots, in order."""
-    listed = roster(view, service)
-    quiet = listed.whole([alone(task) for task in listed.quiet_tasks()])
-    slots = sorted((*quiet, *listed.slots.values()), key=in_order)
+    service_roster = roster(view, service)
+    quiet = service_roster.whole([alone(task) for task in service_roster.quiet_tasks()])
+    slots = sorted((*quiet, *service_roster.slots.values()), key=in_order)
     return {key_of(slot.newest): slot for slot in slots}
 
 
@@ -204,14 +207,14 @@ def new_task(
 ) -> Task:
     """A fresh task of the service's present spec; its id follows from the view and the slot.
 
-    One that is held is prepared, and runs once `release` lets it.
+    A held task is prepared, and runs once `release` lets it.
     """
     key, count = str(slot) if slot else node_id, 0
-    while view.task(identity := task_id(view.index, service.id, key, count)) is not None:
+    while view.task(new_id := task_id(view.index, service.id, key, count)) is not None:
         count += 1
     iteration = None if service.job is None else service.job.iteration
     return Task(
-        id=identity,
+        id=new_id,
         service_id=service.id,
         spec_version=service.task_version,
         slot=slot,
@@ -232,7 +235,7 @@ def in_version(view: View, task: Task, version: Version) -> Task:
 
 
 def _default_log_driver(view: View, spec: ServiceSpec) -> Driver | None:
-    """The cluster's, for a spec that names none (swarmkit orchestrator/task.go)."""
+    """The cluster's log driver, if the spec names none (swarmkit orchestrator/task.go)."""
     if view.cluster is None or spec.task_template.log_driver is not None:
         return None
     return view.cluster.spec.task_defaults.log_driver
@@ -262,7 +265,7 @@ class Cleanliness:
         if task.spec_version == self._service.spec_version:
             return True
         if task.spec_version not in self._compared:
-            self._compared[task.spec_version] = _compare(self._view.spec_of(task), self._spec)
+            self._compared[task.spec_version] = _compare_specs(self._view.spec_of(task), self._spec)
         equal, equal_but_placement = self._compared[task.spec_version]
         if equal or not equal_but_placement:
             return equal
@@ -277,19 +280,19 @@ def current_tasks(view: View, service: Service) -> list[Task]:
     A task that another version followed in its slot is of an earlier release, even if the same spec
     was deployed again since.
     """
-    clean, tasks = Cleanliness(view, service), view.tasks_of(service.id).values()
-    followed: dict[SlotKey, Timestamp] = {}
-    for task in itertools.filterfalse(clean.is_clean, tasks):
-        followed[key_of(task)] = max(followed.get(key_of(task), 0), task.created_at)
+    cleanliness, tasks = Cleanliness(view, service), view.tasks_of(service.id).values()
+    superseded_at: dict[SlotKey, Timestamp] = {}
+    for task in itertools.filterfalse(cleanliness.is_clean, tasks):
+        superseded_at[key_of(task)] = max(superseded_at.get(key_of(task), 0), task.created_at)
     return [
         task
-        for task in filter(clean.is_clean, tasks)
-        if task.is_wanted or task.created_at >= followed.get(key_of(task), 0)
+        for task in filter(cleanliness.is_clean, tasks)
+        if task.is_wanted or task.created_at >= superseded_at.get(key_of(task), 0)
     ]
 
 
-def _compare(old: ServiceSpec, new: ServiceSpec) -> tuple[bool, bool]:
-    """(equal, equal but for placement) of what a task is made from."""
+def _compare_specs(old: ServiceSpec, new: ServiceSpec) -> tuple[bool, bool]:
+    """Return whether the specs make equal tasks, and whether they do apart from placement."""
     if is_in_mesh(old) != is_in_mesh(new):
         return False, False
     old, new = in_one_order(old), in_one_order(new)

@@ -41,8 +41,8 @@ def is_spared(view: View, service: Service, wanted: Sequence[Task], task: Task) 
         return False
     if spec.runs_to_completion or is_one_off(spec.labels):
         return False
-    is_followed = any(other.node_id for other in wanted if other.id != task.id)
-    if is_followed or not Cleanliness(view, service).is_clean(task):
+    has_placed_successor = any(other.node_id for other in wanted if other.id != task.id)
+    if has_placed_successor or not Cleanliness(view, service).is_clean(task):
         return False
     if spec.mode.kind.is_per_node:
         return node.status.is_host_up and _is_only_node(view, spec, node)
@@ -50,11 +50,13 @@ def is_spared(view: View, service: Service, wanted: Sequence[Task], task: Task) 
 
 
 def _may_return(node: Node) -> bool:
-    is_given_up = node.status.has_left or node.spec.availability is Availability.DRAIN
-    return node.status.state is NodeState.DOWN and not is_given_up
+    """Whether the node is down, but has neither left nor been drained."""
+    is_retired = node.status.has_left or node.spec.availability is Availability.DRAIN
+    return node.status.state is NodeState.DOWN and not is_retired
 
 
 def _is_only_node(view: View, spec: ServiceSpec, node: Node) -> bool:
+    """Whether this node meets the constraints, and no available one does."""
     others = (other for other in view.nodes().values() if not other.is_invalid)
     return matches(spec.constraints, node) and not any(
         matches(spec.constraints, other) for other in others
@@ -62,7 +64,10 @@ def _is_only_node(view: View, spec: ServiceSpec, node: Node) -> bool:
 
 
 def _is_home_without_lease(view: View, service: Service, task: Task, node: Node) -> bool:
-    """A slot with a lease is about to move, which would lose the writes that it takes now."""
+    """Whether the node is the slot's home, and the slot has no lease.
+
+    A slot with a lease is about to move, which would lose the writes that it accepts now.
+    """
     labels = view.spec(service).labels
     label = home_label(*home_slot(labels, service.name, task.slot))
     failover = view.failovers().get(label)

@@ -34,9 +34,9 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
 
     changes: tuple[Change, ...] = ()
     wake_at: Wake = None
-    #: there is more to do than one round may do: look again at once
+    #: work remains beyond this round's limit: run again at once
     is_unfinished: bool = False
-    #: look again when a task of any service has ended
+    #: run again when a task of any service has ended
     is_waiting: bool = False
 
 

@@ -1,7 +1,7 @@
 """Stops, starts and restarts a service on a user's order.
 
-The spec does not change, so the replicas, the autoscaler's target and the way back stay as they
-are.  Stopped tasks remain in their slots' history, with their logs.
+The spec does not change, so the replicas, the autoscaler's target and the rollback target are
+kept.  Stopped tasks remain in their slots' history, with their logs.
 """
 
 from msgspec.structs import replace
@@ -61,8 +61,8 @@ def _start_slot(view: View, service: Service, slot: Slot, now: Timestamp) -> lis
         return []
     if not old.slot and not ((node := view.node(old.node_id)) and takes_updates(spec, node)):
         return []
-    before, node_id = blocker(view, old), NO_NODE if old.slot else old.node_id
-    task = new_task(view, service, now, slot=old.slot, node_id=node_id, is_held=bool(before))
+    predecessor, node_id = blocker(view, old), NO_NODE if old.slot else old.node_id
+    task = new_task(view, service, now, slot=old.slot, node_id=node_id, is_held=bool(predecessor))
     if not Cleanliness(view, service).is_clean(old):
         task = in_version(view, task, slot_version(view, service, None if is_update else old))
-    return [PutTask(record=replace(task, replaces=before))]
+    return [PutTask(record=replace(task, replaces=predecessor))]

@@ -36,19 +36,26 @@ def succession(view: View, heard: Collection[str], now: Timestamp) -> Succeed | 
     if not wanted:
         return None
     managers = [node for node in view.nodes_marked(MANAGING) if node.spec.role is Role.MANAGER]
-    since = now - manager_grace(labels)
-    lost = [node.id for node in managers if _is_lost(node, heard, since)]
-    living = [node for node in managers if node.id not in lost]
-    if len(living) >= wanted:
+    cutoff = now - manager_grace(labels)
+    lost = [node.id for node in managers if _is_lost(node, heard, cutoff)]
+    alive = [node for node in managers if node.id not in lost]
+    if len(alive) >= wanted:
         return Succeed(None, lost[0]) if lost else None
-    successor = _best(standbys(view), living)
+    successor = _pick_standby(standbys(view), alive)
     return Succeed(successor.id, lost[0] if lost else None) if successor else None
 
 
-def _is_lost(node: Node, heard: Collection[str], since: Timestamp) -> bool:
-    """An engine that is away takes a node's tasks, and no manager's vote."""
-    is_heard = node.member is not None and node.member.raft_id in heard
-    return not is_heard and node.status.state is not NodeState.READY and node.status.since <= since
+def _is_lost(node: Node, reachable: Collection[str], cutoff: Timestamp) -> bool:
+    """Whether a manager is unreachable, and has not been READY since `cutoff`.
+
+    An engine outage alone costs a node its tasks, but not its vote.
+    """
+    is_reachable = node.member is not None and node.member.raft_id in reachable
+    return (
+        not is_reachable
+        and node.status.state is not NodeState.READY
+        and node.status.since <= cutoff
+    )
 
 
 def standbys(view: View) -> Sequence[Node]:
@@ -64,7 +71,7 @@ def standbys(view: View) -> Sequence[Node]:
 
 
 def shortage(view: View) -> str:
-    """What an operator has to do so that there are enough managers; empty: nothing."""
+    """Advice for the operator if too few managers are up and no standby exists; else empty."""
     wanted = wanted_managers(view.cluster.spec.labels) if view.cluster is not None else 0
     managers = [node for node in view.nodes_marked(MANAGING) if node.spec.role is Role.MANAGER]
     present = sum(node.status.state is not NodeState.DOWN for node in managers)
@@ -76,8 +83,8 @@ def shortage(view: View) -> str:
     )
 
 
-def _best(nodes: Sequence[Node], managers: Sequence[Node]) -> Node | None:
-    """One in the zone that has the fewest managers."""
+def _pick_standby(nodes: Sequence[Node], managers: Sequence[Node]) -> Node | None:
+    """Pick a node in the zone that has the fewest managers."""
     zones = Counter(manager.spec.labels.get(ZONE, "") for manager in managers)
     return min(
         nodes, key=lambda node: (zones[node.spec.labels.get(ZONE, "")], node.id), default=None
@@ -85,19 +92,19 @@ def _best(nodes: Sequence[Node], managers: Sequence[Node]) -> Node | None:
 
 
 def changes(view: View, step: Succeed) -> Sequence[Change]:
-    """What the step writes; the lost manager's record says why."""
+    """The node changes that carry out the step.  The lost manager's record gets the reason."""
     written: list[Change] = []
     message = "was lost as a manager"
     if step.successor is not None:
         successor = view.nodes()[step.successor]
-        written.append(PutNode(record=_as(successor, Role.MANAGER)))
+        written.append(PutNode(record=_with_role(successor, Role.MANAGER)))
         message += f", {successor.hostname} takes its place"
     if step.lost is not None:
-        lost = _as(view.nodes()[step.lost], Role.WORKER)
+        lost = _with_role(view.nodes()[step.lost], Role.WORKER)
         status = msgspec.structs.replace(lost.status, message=message)
         written.append(PutNode(record=msgspec.structs.replace(lost, status=status)))
     return written
 
 
-def _as(node: Node, role: Role) -> Node:
+def _with_role(node: Node, role: Role) -> Node:
     return msgspec.structs.replace(node, spec=msgspec.structs.replace(node.spec, role=role))

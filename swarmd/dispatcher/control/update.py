@@ -1,4 +1,4 @@
-"""Rolling update and rollback: slot by slot, tasks that are not as the spec says are replaced.
+"""Rolling update and rollback: replaces outdated tasks, slot by slot.
 
 An update's whole state is in the store: which tasks it made, when each first ran, and which failed
 (`monitor`).  So another leader can continue it.  A slot counts towards `parallelism` from its new
@@ -80,7 +80,7 @@ from swarmd.store.view import View
 
 
 def update(view: View, service: Service, now: Timestamp) -> Step:
-    """Begin, carry on, pause or complete the update of a service."""
+    """Start, continue, pause or complete the update of a service."""
     status = service.update_status
     if status is not None and status.state.is_paused:
         if not status.is_held or _has_failed_dependency(view, service, status):
@@ -100,42 +100,42 @@ def update(view: View, service: Service, now: Timestamp) -> Step:
             is_pulling=pulls,
             slots=work.dirty_count or work.count,
         )
-    elif not status.slots:  # a rollback, at the first look at it
+    elif not status.slots:  # the first round of a rollback
         status = msgspec.structs.replace(status, slots=work.dirty_count)
     return _Update(view, service, status, clean).step(work, now)
 
 
 def _has_failed_dependency(view: View, service: Service, status: UpdateStatus) -> bool:
-    return any(one.failure for one in waits(view, view.current(service), status.started_at))
+    return any(wait.failure for wait in waits(view, view.current(service), status.started_at))
 
 
 def _needs_watching(view: View, service: Service, now: Timestamp) -> bool:
-    """Whether tasks of an untried version start without an update, and there is a way back."""
+    """Whether tasks of an untried version start without an update, and a rollback is possible."""
     current, status = view.current(service), service.update_status
     if not current.is_untried or (status and (status.failed_tasks or status.state.is_rollback)):
         return False
-    back = way_back(view, service)
-    if back is None or is_equivalent(back.spec, current.spec):
+    target = way_back(view, service)
+    if target is None or is_equivalent(target.spec, current.spec):
         return False
     if status is None and find_pending_check(view, service):
         return True
-    began = status.completed_at if status else 0
+    since = status.completed_at if status else 0
     tasks = view.tasks_of(service.id).values()
-    is_starting = any(task.is_active and task.created_at > began for task in tasks)
+    is_starting = any(task.is_active and task.created_at > since for task in tasks)
     return is_starting and evidence(view, service, now) is not None
 
 
 class _Update:
-    """One look at one update that is under way; lives for one call."""
+    """One round of an update that is in progress; lives for one call."""
 
     def __init__(
         self, view: View, service: Service, status: UpdateStatus, clean: Cleanliness
     ) -> None:
         self._view, self._service, self._status, self._clean = view, service, status, clean
         self._is_rollback = status.state is UpdateState.ROLLBACK_STARTED
-        self._word = "rollback" if self._is_rollback else "update"
+        self._noun = "rollback" if self._is_rollback else "update"
         self._reason = Reason(Cause.ROLLBACK if self._is_rollback else Cause.SPEC_CHANGED)
-        self._completed = (
+        self._end_state = (
             UpdateState.ROLLBACK_COMPLETED if self._is_rollback else UpdateState.COMPLETED
         )
         self._config = update_config(view.spec(service), is_rollback=self._is_rollback)
@@ -145,56 +145,56 @@ class _Update:
         self._check = None if self._is_rollback else find_pending_check(view, service)
         is_doubted = self._check in (CheckState.DOUBTED, CheckState.FAILED)
         self._is_suspended = status.awaits is Awaited.RESUME or is_doubted
-        #: this look has stopped a task to make room
-        self._makes_room = False
+        #: this round has stopped a task to make room
+        self._made_room = False
         spec = view.scaled_spec(service)
-        #: so many slots run on; None: the service does not say
-        self._least = (
+        #: how many slots must keep running; None if the service sets no minimum
+        self._min_running = (
             None if spec.mode.kind.is_per_node else min_running(spec.labels, spec.replicas)
         )
-        if self._least is None and is_ordered(spec.labels) and self._config.parallelism:
+        if self._min_running is None and is_ordered(spec.labels) and self._config.parallelism:
             # A missing replica counts towards the parallelism, or the update could break a quorum.
-            self._least = spec.replicas - self._config.parallelism
+            self._min_running = spec.replicas - self._config.parallelism
         self._starts_first = self._config.order is UpdateOrder.START_FIRST or (
-            self._least is not None and 0 < spec.replicas <= self._least
+            self._min_running is not None and 0 < spec.replicas <= self._min_running
         )
 
     def step(self, work: Work, now: Timestamp) -> Step:
-        """What to do at `now`."""
+        """Decide the update's next changes and wake-up time."""
         status = self._status
         if failures := self._monitor.failures():
             status = msgspec.structs.replace(status, failed_tasks=(*status.failed_tasks, *failures))
-        if failed := self._failure(status, work, now):
+        if failed := self._check_failures(status, work, now):
             return failed
         if status.is_pulling:
             until = status.started_at + pre_pull_timeout(self._view.spec(self._service).labels)
             if now < until:
-                return Step(changes=self._put(status, self._reason), wake_at=until)
+                return Step(changes=self._put_status(status, self._reason), wake_at=until)
             status = status.after_pull()
         stalls_at, is_in_doubt = self._stalls_at(work), self._monitor.is_in_doubt
         if stalls_at is not None and stalls_at <= now and not is_in_doubt:
-            return self._fail(status, Reason(Cause.UPDATE_STALLED), self._stalled(), now)
+            return self._fail(status, Reason(Cause.UPDATE_STALLED), self._describe_stall(), now)
         if self._share is not None:
-            return self._with_canaries(status, work, stalls_at, now)
-        step = self._replace(work, now)
+            return self._step_canaries(status, work, stalls_at, now)
+        step = self._replace_slots(work, now)
         is_open = work.dirty_count or is_in_doubt or self._is_suspended or self._check
         done_at = None if is_open else self._monitor.done_at()
         if done_at is not None and done_at <= now:
-            message = f"{self._word} completed"
+            message = f"{self._noun} completed"
             status = msgspec.structs.replace(
-                status, state=self._completed, completed_at=now, message=message, is_held=False
+                status, state=self._end_state, completed_at=now, message=message, is_held=False
             )
         else:
             status = self._with_hold(status, work)
         reason = self._reason if status.state.is_under_way else Reason(Cause.UPDATE_DONE)
         return Step(
-            changes=(*self._put(status, reason), *step.changes),
+            changes=(*self._put_status(status, reason), *step.changes),
             wake_at=earliest(step.wake_at, *(at for at in (stalls_at, done_at) if at and at > now)),
             is_unfinished=step.is_unfinished,
             is_waiting=is_in_doubt or bool(self._waits),
         )
 
-    def _with_canaries(
+    def _step_canaries(
         self, status: UpdateStatus, work: Work, stalls_at: Wake, now: Timestamp
     ) -> Step:
         """Start the canaries.  Once they have shown that they work, await their promotion."""
@@ -209,7 +209,7 @@ class _Update:
             elif not status.awaits:
                 status = self._with_hold(status, work)
         return Step(
-            changes=(*self._put(status, self._reason), *step.changes),
+            changes=(*self._put_status(status, self._reason), *step.changes),
             wake_at=earliest(*(at for at in (stalls_at, done_at) if at and at > now)),
             is_unfinished=step.is_unfinished,
             is_waiting=is_in_doubt or bool(self._waits),
@@ -227,7 +227,7 @@ class _Update:
         message = f"update is {waiting_for(self._waits)}" if is_held else UPDATE_IN_PROGRESS
         return msgspec.structs.replace(status, is_held=is_held, message=message)
 
-    def _put(self, status: UpdateStatus, reason: Reason) -> tuple[Change, ...]:
+    def _put_status(self, status: UpdateStatus, reason: Reason) -> tuple[Change, ...]:
         if status == self._service.update_status:
             return ()
         service = msgspec.structs.replace(self._service, update_status=status)
@@ -235,22 +235,22 @@ class _Update:
 
     # ---- failures
 
-    def _failure(self, status: UpdateStatus, work: Work, now: Timestamp) -> Step | None:
-        """The end of an update whose tasks, pull or dependencies have failed; else None."""
-        if self._has_failed(status):
+    def _check_failures(self, status: UpdateStatus, work: Work, now: Timestamp) -> Step | None:
+        """Fail the update if its tasks, pull or dependencies have failed; else return None."""
+        if self._exceeds_failure_ratio(status):
             task = status.failed_tasks[-1]
             why = f"due to failure or early termination of task {task}"
             return self._fail(status, Reason(Cause.UPDATE_FAILED, task), why, now)
         if status.pull_error and self._config.failure_action is not FailureAction.CONTINUE:
             why = f"because the image could not be pulled on {status.pull_error}"
             return self._fail(status, Reason(Cause.PULL_FAILED), why, now)
-        failed = next((one for one in self._waits if one.failure), None)
+        failed = next((wait for wait in self._waits if wait.failure), None)
         if failed and self._is_held(work) and level_of(self._view.cluster) >= GOOD_VERSIONS_LEVEL:
             reason = Reason(Cause.DEPENDENCY_FAILED, failed.name)
             return self._fail(status, reason, f"because {failed.name} {failed.failure}", now)
         return None
 
-    def _has_failed(self, status: UpdateStatus) -> bool:
+    def _exceeds_failure_ratio(self, status: UpdateStatus) -> bool:
         if self._config.failure_action is FailureAction.CONTINUE or not status.failed_tasks:
             return False
         slots = status.slots if self._share is None else canary_count(self._share, status.slots)
@@ -261,26 +261,26 @@ class _Update:
 
         The time begins anew with a new leader, and when a host has stopped a task.
         """
-        deadline, made = (
+        deadline, watched = (
             progress_deadline(self._view.spec(self._service).labels),
             self._monitor.tasks,
         )
         if deadline is None or self._is_suspended:
             return None
-        waiting = [task.created_at for task in made if not has_run(task)]
+        waiting = [task.created_at for task in watched if not has_run(task)]
         if work.dirty_count and not self._status.awaits:
-            waiting += [task.created_at for task in made if _is_awaited(task)]
+            waiting += [task.created_at for task in watched if _is_awaited(task)]
         tasks = (task for slot in work.slots for task in slot.wanted)
         is_begun = self._share is None and any(map(self._clean.is_clean, tasks))
         if not (waiting or is_begun or self._is_held(work)):
-            return None  # what is begun next has all of the time before it
-        ran = [task.running_at + self._config.delay for task in made if task.running_at]
-        cut_off = [task.observed_at for task in made if task.status.is_interrupted]
-        began = (self._status.started_at, self._view.contact.since, min(waiting, default=0))
-        return max([*began, self._status.resumed_at, *ran, *cut_off]) + deadline
+            return None  # the next replacement gets the full deadline
+        ran = [task.running_at + self._config.delay for task in watched if task.running_at]
+        interrupted = [task.observed_at for task in watched if task.status.is_interrupted]
+        starts = (self._status.started_at, self._view.contact.since, min(waiting, default=0))
+        return max([*starts, self._status.resumed_at, *ran, *interrupted]) + deadline
 
-    def _stalled(self) -> str:
-        """Why, with what the first task that waits says."""
+    def _describe_stall(self) -> str:
+        """Explain a missed progress deadline, quoting the status of the oldest waiting task."""
         deadline = progress_deadline(self._view.spec(self._service).labels) or 0
         why = f"because no task started to run for {duration_text(deadline)}"
         waiting = min((t for t in self._monitor.tasks if _is_awaited(t)), default=None, key=_age)
@@ -289,28 +289,31 @@ class _Update:
         return f"{why}: task {waiting.id}: {waiting.status.err or waiting.status.message}"
 
     def _fail(self, status: UpdateStatus, reason: Reason, why: str, now: Timestamp) -> Step:
-        """Pause, or go back to the last good version."""
+        """Pause the update, or roll back to the last good version."""
         view, service = self._view, self._service
-        failure = self._recorded(status, reason, why)
+        failure = self._build_failure(status, reason, why)
         if self._config.failure_action is FailureAction.ROLLBACK and not self._is_rollback:
-            to = way_back(view, service)
-            blocker = obstacle(view, service, to) or self._worse_than_now()
-            if to is not None and not blocker:
+            target = way_back(view, service)
+            blocker = obstacle(view, service, target) or self._rollback_risk()
+            if target is not None and not blocker:
                 message = f"update rolled back {why}"
-                back = rolled_back(view, service, to, now, message=message, is_manual=False)
-                assert back.update_status is not None, "only a job has none"
-                if failure and (reopened := opened(view.spec(service), to.spec)):
+                reverted = rolled_back(view, service, target, now, message=message, is_manual=False)
+                assert reverted.update_status is not None, "only a job has none"
+                if failure and (reopened := opened(view.spec(service), target.spec)):
                     cause = f"{failure.cause} (after the rollback, {reopened[0]})"
                     failure = msgspec.structs.replace(failure, cause=cause)
-                told = msgspec.structs.replace(back.update_status, failure=failure)
-                back = msgspec.structs.replace(back, update_status=told)
+                with_failure = msgspec.structs.replace(reverted.update_status, failure=failure)
+                reverted = msgspec.structs.replace(reverted, update_status=with_failure)
                 return Step(
-                    changes=(PutService(record=back, reason=reason), *self._unplaced(reason))
+                    changes=(
+                        PutService(record=reverted, reason=reason),
+                        *self._stop_unplaced(reason),
+                    )
                 )
             why += f"; cannot roll back: {blocker}"
         state = UpdateState.ROLLBACK_PAUSED if self._is_rollback else UpdateState.PAUSED
         is_held = reason.cause is Cause.DEPENDENCY_FAILED
-        # Docker calls it so of a rollback, too.
+        # Docker says "update paused" of a rollback, too.
         paused = msgspec.structs.replace(
             status,
             state=state,
@@ -320,11 +323,11 @@ class _Update:
             failure=failure,
         )
         # Pending tasks give their slots back to the last good version.
-        dropped = self._unplaced(reason) if is_held and last_good(view, service) else ()
-        return Step(changes=(*self._put(paused, reason), *dropped))
+        dropped = self._stop_unplaced(reason) if is_held and last_good(view, service) else ()
+        return Step(changes=(*self._put_status(paused, reason), *dropped))
 
-    def _recorded(self, status: UpdateStatus, reason: Reason, why: str) -> Failure | None:
-        """The failure to store.  If a rollback fails, that is told after the update's cause."""
+    def _build_failure(self, status: UpdateStatus, reason: Reason, why: str) -> Failure | None:
+        """The failure to store.  A failed rollback's cause is appended to the update's."""
         if level_of(self._view.cluster) < GOOD_VERSIONS_LEVEL:
             return None
         failure = Failure(cause=why.removeprefix("because "))
@@ -335,11 +338,11 @@ class _Update:
             return Failure(cause=cause, task_id=first.task_id or failure.task_id)
         return failure
 
-    def _worse_than_now(self) -> str:
-        """Why the previous spec is no way back, for a service that has no other good version."""
+    def _rollback_risk(self) -> str:
+        """Why a rollback to an untried previous spec would make things worse; else empty."""
         view, service = self._view, self._service
-        to = way_back(view, service)
-        if to is None or not to.is_untried:
+        target = way_back(view, service)
+        if target is None or not target.is_untried:
             return ""
         if view.current(service).proven_at:
             return "the previous spec has never worked, and this one has"
@@ -348,7 +351,7 @@ class _Update:
             return "the previous spec has never worked, and some tasks of this one do"
         return ""
 
-    def _unplaced(self, reason: Reason) -> tuple[Change, ...]:
+    def _stop_unplaced(self, reason: Reason) -> tuple[Change, ...]:
         """Stop the new tasks that a failed dependency keeps pending."""
         if reason.cause is not Cause.DEPENDENCY_FAILED:
             return ()
@@ -359,12 +362,13 @@ class _Update:
 
     # ---- progress
 
-    def _replace(self, work: Work, now: Timestamp) -> Step:
-        busy, wake = self._busy(self._monitor.tasks, now)
+    def _replace_slots(self, work: Work, now: Timestamp) -> Step:
+        """Advance the slots in progress, and start as many others as the limits allow."""
+        busy, wake = self._busy_slots(self._monitor.tasks, now)
         portion = Portion()
         old: list[Slot] = []
         for slot in work.slots:
-            changes, reason = self._next(slot, now)
+            changes, reason = self._advance_slot(slot, now)
             if changes is None:
                 old.append(slot)
             elif changes and not portion.takes(changes, reason):
@@ -373,33 +377,33 @@ class _Update:
                 busy[slot.key] = None
         if self._is_suspended:
             return portion.step()
-        room = (self._config.parallelism or work.count) - len(busy)
-        spare = self._spare()
+        capacity = (self._config.parallelism or work.count) - len(busy)
+        stoppable = self._slack()
         # Slots that an unfinished update has reached go first: the others are known to work.
         reached = [slot for slot in old if any(map(self._is_untried, slot.wanted))]
         others = [slot for slot in old if not any(map(self._is_untried, slot.wanted))]
-        # A slot that fits on no node must not keep every later release from those.
+        # A slot that fits on no node must not block every later release in those slots.
         surplus = len({task.slot_key for task in self._monitor.tasks if self._is_surplus(task)})
         for slot in chain(reached, heapq.merge(others, map(alone, work.quiet), key=in_order)):
-            if room + (surplus if any(map(self._is_untried, slot.wanted)) else 0) <= 0:
+            if capacity + (surplus if any(map(self._is_untried, slot.wanted)) else 0) <= 0:
                 break
             stops_one = slot.is_running and not self._starts_first
-            # Its replacement could not start.
+            # The old task stays while a dependency keeps its replacement from starting.
             is_needed = self._waits and slot.wanted and not self._starts_first
-            if slot.key in busy or is_needed or (stops_one and spare <= 0):
+            if slot.key in busy or is_needed or (stops_one and stoppable <= 0):
                 continue
-            if not portion.takes(self._begin(slot, now, is_first=self._starts_first), self._reason):
+            if not portion.takes(self._start(slot, now, is_first=self._starts_first), self._reason):
                 break
-            room -= 1
-            spare -= stops_one
+            capacity -= 1
+            stoppable -= stops_one
         return portion.step(wake)
 
-    def _next(self, slot: Slot, now: Timestamp) -> tuple[list[Change] | None, Reason]:
-        """What happens in a slot whatever the parallelism; None if it waits for its turn."""
+    def _advance_slot(self, slot: Slot, now: Timestamp) -> tuple[list[Change] | None, Reason]:
+        """A slot's changes that `parallelism` does not limit; None if it must wait its turn."""
         new = next((task for task in slot.wanted if self._clean.is_clean(task)), None)
         obsolete = [task for task in slot.wanted if self._is_obsolete(task)]
         if new is None and obsolete and len(obsolete) == len(slot.wanted):
-            return self._begin(slot, now, is_first=False), self._reason
+            return self._start(slot, now, is_first=False), self._reason
         if obsolete:
             return _stop(obsolete), self._reason
         if new is None:
@@ -413,11 +417,11 @@ class _Update:
         )
 
     def _is_obsolete(self, task: Task) -> bool:
-        """Whether it belongs to a replaced version that never worked, and serves nobody."""
+        """Whether the task is of a superseded version that never worked, and is not running."""
         return self._is_untried(task) and not task.is_running and not self._clean.is_clean(task)
 
     def _is_surplus(self, task: Task) -> bool:
-        """Whether no node takes this new task, and it has displaced none that ran."""
+        """Whether this new task fits on no node, and has displaced no running task."""
         if not (task.is_wanted and task.state is TaskState.PENDING and task.status.err):
             return False
         slot = roster(self._view, self._service).slots[key_of(task)]
@@ -430,27 +434,27 @@ class _Update:
         """Whether a start-first task waits for room that only its predecessor can free."""
         view = self._view
         is_refused = new.state is TaskState.PENDING and new.status.err and not self._waits
-        if not is_refused or self._spare() <= 0 or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
+        if not is_refused or self._slack() <= 0 or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
             return False
-        if self._makes_room or any(may_run(view, t) for t in roster(view, self._service).history):
-            return False  # the end of that one may make room
-        self._makes_room = any(
+        if self._made_room or any(may_run(view, t) for t in roster(view, self._service).history):
+            return False  # a task that is still stopping may free enough room
+        self._made_room = any(
             old.takes_room and needs_room_of(view, self._service, new, old, now) for old in others
         )
-        return self._makes_room
+        return self._made_room
 
-    def _spare(self) -> float:
+    def _slack(self) -> float:
         """How many running slots may be stopped before others run again."""
-        if self._least is None:
+        if self._min_running is None:
             return math.inf
-        return running_count(roster(self._view, self._service)) - self._least
+        return running_count(roster(self._view, self._service)) - self._min_running
 
-    def _busy(self, made: Sequence[Task], now: Timestamp) -> tuple[dict[str, None], Wake]:
-        """Slots that take a place among the `parallelism`; when the first of them is free again."""
+    def _busy_slots(self, tasks: Sequence[Task], now: Timestamp) -> tuple[dict[str, None], Wake]:
+        """The slots that count towards `parallelism`, and when the first of them stops counting."""
         busy: dict[str, None] = {}
         wake: Wake = None
         delay = self._config.delay
-        for task in made:
+        for task in tasks:
             if _is_awaited(task):
                 busy[task.slot_key] = None
             elif (free_at := (task.running_at or task.observed_at) + delay) > now:
@@ -458,19 +462,20 @@ class _Update:
                 wake = earliest(wake, free_at)
         return busy, wake
 
-    def _begin(self, slot: Slot, now: Timestamp, *, is_first: bool) -> list[Change]:
+    def _start(self, slot: Slot, now: Timestamp, *, is_first: bool) -> list[Change]:
+        """Create a slot's new task.  Unless it starts first, stop the old ones."""
         old = slot.wanted[0] if slot.wanted else slot.newest
         start_first = is_first and not all(map(is_shut_out, slot.wanted))
-        before = None if start_first else blocker(self._view, old)
+        predecessor = None if start_first else blocker(self._view, old)
         task = new_task(
             self._view,
             self._service,
             now,
             slot=slot.number,
             node_id=NO_NODE if slot.number else old.node_id,
-            is_held=before is not None,
+            is_held=predecessor is not None,
         )
-        task = msgspec.structs.replace(task, replaces=before)
+        task = msgspec.structs.replace(task, replaces=predecessor)
         return [PutTask(record=task), *_stop(() if start_first else slot.wanted)]
 
 

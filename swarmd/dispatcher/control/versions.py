@@ -29,8 +29,8 @@ from swarmd.store.view import View
 
 def last_good(view: View, service: Service) -> StoredSpec | None:
     """The version that was last seen to work; None if none was."""
-    proven = (one for one in view.specs_of(service.id).values() if one.proven_at)
-    return max(proven, key=lambda one: (one.proven_at, one.version), default=None)
+    proven = (stored for stored in view.specs_of(service.id).values() if stored.proven_at)
+    return max(proven, key=lambda stored: (stored.proven_at, stored.version), default=None)
 
 
 def previous(view: View, service: Service) -> StoredSpec | None:
@@ -40,7 +40,7 @@ def previous(view: View, service: Service) -> StoredSpec | None:
 
 
 def way_back(view: View, service: Service) -> StoredSpec | None:
-    """Where a failed update leads: to the last good version, or without one to the previous."""
+    """The rollback target of a failed update: the last good version, or else the previous one."""
     good = last_good(view, service)
     if good is None or good.version == service.spec_version:
         return previous(view, service)
@@ -69,25 +69,28 @@ def find_data_owner(
 
 def canary_share(view: View, service: Service) -> int | None:
     """The percentage of connections for the current version while it is a canary; else None."""
-    return _share(view, service, view.current(service))
+    return _version_canary_share(view, service, view.current(service))
 
 
 def canary_shares(view: View, service: Service) -> dict[Version, int]:
     """`canary_share` of all versions that are canaries.  Those like the current one follow it."""
     versions = view.specs_of(service.id).values()
-    if not any(CANARY in one.spec.labels for one in versions):
+    if not any(CANARY in stored.spec.labels for stored in versions):
         return {}
     current = view.current(service)
     return {
-        one.version: share
-        for one in versions
-        for judged in [current if is_equivalent(one.spec, current.spec) else one]
-        if (share := _share(view, service, judged)) is not None
+        stored.version: share
+        for stored in versions
+        for effective in [current if is_equivalent(stored.spec, current.spec) else stored]
+        if (share := _version_canary_share(view, service, effective)) is not None
     }
 
 
-def _share(view: View, service: Service, stored: StoredSpec) -> int | None:
-    """A first version has nothing to run beside, and new data of a secret must not wait."""
+def _version_canary_share(view: View, service: Service, stored: StoredSpec) -> int | None:
+    """A version's share of connections; None if it is not a canary.
+
+    A first version has nothing to run beside, and a secret's new data must not wait.
+    """
     if CANARY not in stored.spec.labels or stored.is_promoted or not stored.is_untried:
         return None
     good = last_good(view, service)
@@ -105,35 +108,39 @@ def canary_count(share: int, replicas: int) -> int:
 
 
 def slot_version(view: View, service: Service, old: Task | None) -> Version:
-    """The version of a task that no update asks for.  `old` is the outdated task that it follows.
+    """The version for a task created outside an update.  `old` is the outdated task it replaces.
 
     Only the update brings an untried version into a slot, at the pace that its config allows.
     A new slot gets that version too, unless the update is paused or held, or it is a canary.
     """
     status = service.update_status
     is_canary = canary_share(view, service) is not None
-    is_going_back = status and status.state.is_rollback and not is_canary
-    if service.job or view.current(service).proven_at or is_going_back:
+    is_rolling_back = status and status.state.is_rollback and not is_canary
+    if service.job or view.current(service).proven_at or is_rolling_back:
         return service.task_version
     if old is None and not (
         is_canary or (status and (status.is_held or status.shown_state.is_paused))
     ):
         return service.task_version
-    own = view.stored_spec(service.id, old.spec_version) if old else None
-    kept = last_good(view, service) if own is None or own.is_untried else own
-    if kept and kept is not own:
-        kept = find_data_owner(view, service, kept)
+    old_version = view.stored_spec(service.id, old.spec_version) if old else None
+    fallback = (
+        last_good(view, service) if old_version is None or old_version.is_untried else old_version
+    )
+    if fallback and fallback is not old_version:
+        fallback = find_data_owner(view, service, fallback)
         has_crashed = status is not None and status.failed_tasks
-        newer = own or (view.current(service) if has_crashed else None)
-        kept = newer if newer and _may_have_migrated(newer, kept) else kept
+        newer = old_version or (view.current(service) if has_crashed else None)
+        fallback = newer if newer and _may_have_migrated(newer, fallback) else fallback
     if (
-        kept
-        and kept.migrated_by
+        fallback
+        and fallback.migrated_by
         and not is_canary
-        and _is_guarded_upgrade(view.current(service), kept)
+        and _is_guarded_upgrade(view.current(service), fallback)
     ):
         return service.task_version
-    return kept.version if kept and not missing(view, kept.spec) else service.task_version
+    return (
+        fallback.version if fallback and not missing(view, fallback.spec) else service.task_version
+    )
 
 
 def _may_have_migrated(newer: StoredSpec, older: StoredSpec) -> bool:
@@ -142,6 +149,7 @@ def _may_have_migrated(newer: StoredSpec, older: StoredSpec) -> bool:
 
 
 def _is_guarded_upgrade(newer: StoredSpec, older: StoredSpec) -> bool:
+    """Whether `newer` changes the image, and has automatic rollback or failed answers."""
     is_guarded = value(newer.spec.labels, AUTO_ROLLBACK) or newer.answers_failed_at
     return bool(is_guarded) and not is_same_image(newer, older)
 
@@ -163,28 +171,28 @@ def next_version(view: View, service: Service) -> Version:
 
 
 def untried(view: View, service_id: ServiceID, version: Version, spec: ServiceSpec) -> StoredSpec:
-    """A version of which nothing is known yet."""
-    is_recorded = level_of(view.cluster) >= GOOD_VERSIONS_LEVEL
+    """Create a version that is not proven yet."""
+    can_store = level_of(view.cluster) >= GOOD_VERSIONS_LEVEL
     return StoredSpec(
-        service_id=service_id, version=version, spec=spec, proven_at=0 if is_recorded else None
+        service_id=service_id, version=version, spec=spec, proven_at=0 if can_store else None
     )
 
 
 def successor(view: View, service: Service, spec: ServiceSpec) -> StoredSpec:
     """The service's next version.  For the same work it keeps the image, and for the same tasks the proof."""
-    made = untried(view, service.id, next_version(view, service), spec)
+    new = untried(view, service.id, next_version(view, service), spec)
     for source in (view.current(service), last_good(view, service)):
         if source is not None and is_equivalent(source.spec, spec):
             answers = _inherit_check(source, spec)
-            return replace(source, version=made.version, spec=spec, answers=answers)
+            return replace(source, version=new.version, spec=spec, answers=answers)
     current = view.current(service)
     if not is_same_work(current.spec, spec):
-        return replace(made, digest=current.digest) if _keeps_digest(current.spec, spec) else made
-    return replace(with_image_of(current, made), is_promoted=current.is_promoted)
+        return replace(new, digest=current.digest) if _keeps_digest(current.spec, spec) else new
+    return replace(with_image_of(current, new), is_promoted=current.is_promoted)
 
 
 def _inherit_check(source: StoredSpec, spec: ServiceSpec) -> AnswerCheck | None:
-    """Scaling keeps a verdict.  After any other write the same tasks are judged anew."""
+    """The new version's answer check.  Scaling keeps a verdict; any other write restarts it."""
     if (
         not (source.answers and routes_of(spec))
         or value(spec.labels, ANSWER_CHECK) == CheckMode.OFF
@@ -194,7 +202,7 @@ def _inherit_check(source: StoredSpec, spec: ServiceSpec) -> AnswerCheck | None:
 
 
 def _keeps_digest(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Whether nothing asks for another look at the tag."""
+    """Whether the new spec keeps the pinned digest, so that its tag is not resolved again."""
     is_forced = old.task_template.force_update != new.task_template.force_update
     is_pulled = value(new.labels, PULL_POLICY) == PullPolicy.ALWAYS
     return old.image == new.image and not (is_forced or is_pulled)

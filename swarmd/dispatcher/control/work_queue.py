@@ -23,11 +23,11 @@ from swarmd.store.view import View
 
 #: Tasks examined in one round, so that it does not block the event loop for long.
 LOOK_TASKS = 400
-#: Its services times the swarm's nodes, because placing one task may take a look at every node.
+#: Limits a round's services times the swarm's nodes: placing a task may examine every node.
 LOOK_NODES = 50_000
 
-#: Observed states between which no pass tells a difference: reports of them make nothing dirty.
-_UNREAD = (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.READY, TaskState.STARTING)
+#: Observed states that no pass distinguishes, so reports of them make nothing dirty.
+_IGNORED_STATES = (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.READY, TaskState.STARTING)
 
 
 class WorkQueue:
@@ -36,11 +36,11 @@ class WorkQueue:
     def __init__(self) -> None:
         #: in the order in which they became dirty
         self._dirty: dict[ServiceID, None] = {}
-        #: (when, service); entries that `_wakes` no longer has are void
-        self._queue: list[tuple[Timestamp, ServiceID]] = []
+        #: (when, service); entries that `_wakes` no longer has are stale
+        self._wake_heap: list[tuple[Timestamp, ServiceID]] = []
         self._wakes: dict[ServiceID, Timestamp] = {}
         self._waiting: set[ServiceID] = set()
-        #: since the current round began: it may have decided before the change that ends a wait
+        #: waiters were released during this round, which may have decided before that change
         self._was_released = False
         #: services with a priority that are waiting, or in the current round
         self._preemptors: set[ServiceID] = set()
@@ -56,24 +56,26 @@ class WorkQueue:
 
     def touched(self, view: View, touched: Sequence[Touched]) -> None:
         """Mark as dirty everything that a batch of entries affects."""
-        self._shared(view, {one.kind for one in touched})
-        self._preemption(view, touched)
-        changed = (one.service_id for one in touched if one.kind in (Kind.SERVICE, Kind.TASK))
+        self._mark_cluster_wide(view, {change.kind for change in touched})
+        self._mark_preemptors(view, touched)
+        changed = (
+            change.service_id for change in touched if change.kind in (Kind.SERVICE, Kind.TASK)
+        )
         self._dirty.update(self._dependents.take(view, changed))
-        for one in touched:
-            match one.kind:
+        for change in touched:
+            match change.kind:
                 case Kind.SERVICE | Kind.SPEC:
-                    self._dirty[one.service_id] = None
+                    self._dirty[change.service_id] = None
                 case Kind.TASK:
-                    self._task(view, one)
+                    self._on_task_change(view, change)
                 case Kind.NODE:
-                    for task in view.tasks_on(one.id).values():
+                    for task in view.tasks_on(change.id).values():
                         self._dirty[task.service_id] = None
                 case Kind.SECRET | Kind.CONFIG:
-                    self._payload(view, one)
+                    self._mark_payload_users(view, change)
                 case Kind.CONTAINER | Kind.OPERATION | Kind.LOSS:
-                    if one.is_deleted or one.kind is not Kind.CONTAINER:
-                        self.release_waiting()  # for its addresses, or for its slot
+                    if change.is_deleted or change.kind is not Kind.CONTAINER:
+                        self.release_waiting()  # a task may wait for its addresses or its slot
                 case (
                     Kind.CLUSTER
                     | Kind.FAILOVER
@@ -86,16 +88,16 @@ class WorkQueue:
                     | Kind.LOGIN
                     | Kind.RECEIVER
                 ):
-                    pass  # they concern no service more than others: see `_shared`
+                    pass  # these affect no particular service: see `_mark_cluster_wide`
                 case _:
-                    assert_never(one.kind)
+                    assert_never(change.kind)
 
-    def _shared(self, view: View, kinds: Collection[Kind]) -> None:
-        """What concerns more than one service; once for a batch, which may touch every node."""
+    def _mark_cluster_wide(self, view: View, kinds: Collection[Kind]) -> None:
+        """Handle changes that affect many services, once per batch: it may touch every node."""
         if Kind.CLUSTER in kinds:
             self.everything(view)
         if Kind.SERVICE in kinds and view.cluster is not None and view.cluster.quotas:
-            self.release_waiting()  # it may have given up room, though none of its tasks ends
+            self.release_waiting()  # a service may have freed quota, though no task ends
         if Kind.NODE in kinds:
             self._dirty.update(self._dependents.take_all())
             for service in view.services().values():
@@ -106,23 +108,23 @@ class WorkQueue:
             self._is_due = True
             self.release_waiting()
 
-    def _preemption(self, view: View, touched: Sequence[Touched]) -> None:
-        if self._preemptors and any(_affects_preemption(view, one) for one in touched):
+    def _mark_preemptors(self, view: View, touched: Sequence[Touched]) -> None:
+        if self._preemptors and any(_affects_preemption(view, change) for change in touched):
             self._dirty.update(dict.fromkeys(sorted(self._preemptors)))
-            if any(one.kind is Kind.SERVICE for one in touched):
+            if any(change.kind is Kind.SERVICE for change in touched):
                 self.release_waiting()  # with another priority, room may no longer be held
 
-    def _payload(self, view: View, one: Touched) -> None:
-        """A new revision concerns the services that have an older one."""
-        payload = ROW_OF[one.kind].find(view, one.id)
+    def _mark_payload_users(self, view: View, change: Touched) -> None:
+        """Mark the services dirty that use any revision of the changed secret or config."""
+        payload = ROW_OF[change.kind].find(view, change.id)
         for revision in view.revisions(payload) if payload else ():
             self._dirty.update(dict.fromkeys(service for service, _ in view.users(revision)))
 
-    def _task(self, view: View, one: Touched) -> None:
-        task = view.task(one.id)
-        if one.is_status and task is not None and task.state in _UNREAD:
+    def _on_task_change(self, view: View, change: Touched) -> None:
+        task = view.task(change.id)
+        if change.is_status and task is not None and task.state in _IGNORED_STATES:
             return
-        self._dirty[one.service_id] = None
+        self._dirty[change.service_id] = None
         if task is None or task.is_terminal:
             self.release_waiting()
 
@@ -136,28 +138,28 @@ class WorkQueue:
 
     def is_due(self, now: Timestamp) -> bool:
         """Whether there is work for a round now."""
-        self._wake(now)
+        self._mark_due(now)
         return bool(self._dirty) or self._is_due
 
     def take(self, view: View, now: Timestamp) -> DirtySet:
         """Take the work for the next round: oldest first, up to the limit of one round."""
-        self._wake(now)
+        self._mark_due(now)
         has_nodes, self._is_due = self._is_due, False
         self._was_released = False
-        taken: list[ServiceID] = []
-        size, most = 0, LOOK_NODES // max(1, len(view.nodes()))
+        batch: list[ServiceID] = []
+        size, max_services = 0, LOOK_NODES // max(1, len(view.nodes()))
         for service_id in self._dirty:
-            size += _size(view, service_id)
-            if taken and (size > LOOK_TASKS or len(taken) >= most):
+            size += _estimate_work(view, service_id)
+            if batch and (size > LOOK_TASKS or len(batch) >= max_services):
                 break
-            taken.append(service_id)
-        for service_id in taken:
+            batch.append(service_id)
+        for service_id in batch:
             del self._dirty[service_id]
             self._wakes.pop(service_id, None)
             self._waiting.discard(service_id)
             self._dependents.subscribe(view, service_id)
-        self._preemptors.update(i for i in taken if priority_of(view, i))
-        return DirtySet(services=tuple(taken), has_nodes=has_nodes)
+        self._preemptors.update(i for i in batch if priority_of(view, i))
+        return DirtySet(services=tuple(batch), has_nodes=has_nodes)
 
     def planned(self, plan: Plan) -> None:
         """Record the remaining work and the wake-up times of a committed plan."""
@@ -168,7 +170,7 @@ class WorkQueue:
         self._preemptors = {i for i in self._preemptors if i in self._waiting or i in self._dirty}
         for service_id, at in plan.wakes.items():
             self._wakes[service_id] = at
-            heapq.heappush(self._queue, (at, service_id))
+            heapq.heappush(self._wake_heap, (at, service_id))
 
     def failed(self, dirty_set: DirtySet) -> None:
         """Mark the dirty set dirty again, because its round was not committed."""
@@ -177,30 +179,30 @@ class WorkQueue:
 
     def next_wake(self) -> Timestamp | None:
         """When the next round is due if nothing changes."""
-        while self._queue and self._wakes.get(self._queue[0][1]) != self._queue[0][0]:
-            heapq.heappop(self._queue)
-        return self._queue[0][0] if self._queue else None
+        while self._wake_heap and self._wakes.get(self._wake_heap[0][1]) != self._wake_heap[0][0]:
+            heapq.heappop(self._wake_heap)
+        return self._wake_heap[0][0] if self._wake_heap else None
 
-    def _wake(self, now: Timestamp) -> None:
+    def _mark_due(self, now: Timestamp) -> None:
         while (at := self.next_wake()) is not None and at <= now:
-            _, service_id = heapq.heappop(self._queue)
+            _, service_id = heapq.heappop(self._wake_heap)
             del self._wakes[service_id]
             self._dirty[service_id] = None
 
 
-def _affects_preemption(view: View, one: Touched) -> bool:
+def _affects_preemption(view: View, change: Touched) -> bool:
     """Whether the change may alter a priority, the room on a node, or a budget."""
-    if not one.is_status or one.kind is not Kind.TASK:
-        return one.kind in (Kind.SERVICE, Kind.TASK, Kind.NODE)
-    task, service = view.task(one.id), view.service(one.service_id)
+    if not change.is_status or change.kind is not Kind.TASK:
+        return change.kind in (Kind.SERVICE, Kind.TASK, Kind.NODE)
+    task, service = view.task(change.id), view.service(change.service_id)
     return bool(task and task.is_running and service and MIN_RUNNING in view.spec(service).labels)
 
 
-def _size(view: View, service_id: ServiceID) -> int:
-    """Tasks that a look at the service has to do with, those not yet made included."""
+def _estimate_work(view: View, service_id: ServiceID) -> int:
+    """The number of tasks that processing the service involves, including those yet to be made."""
     service = view.service(service_id)
-    have = len(view.tasks_of(service_id))
+    task_count = len(view.tasks_of(service_id))
     if service is None:
-        return 1 + have
+        return 1 + task_count
     slots = view.scaled_spec(service).slots
-    return 1 + max(have, len(view.nodes()) if slots is None else slots)
+    return 1 + max(task_count, len(view.nodes()) if slots is None else slots)

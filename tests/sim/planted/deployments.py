@@ -80,7 +80,7 @@ def an_interruption_counted(patch: pytest.MonkeyPatch) -> None:
 @breaks("work that ends may exit with 0", stories.a_new_migration, "did its work, and failed")
 def a_migration_judged_like_a_server(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(monitor, "is_exit_success", lambda *_: False)
-    patch.setattr(monitor.Monitor, "_counts", lambda *_: True)
+    patch.setattr(monitor.Monitor, "_counts_as_failure", lambda *_: True)
 
 
 @breaks(

@@ -48,8 +48,8 @@ def a_busy_slot_left_out_of_the_count(patch: pytest.MonkeyPatch) -> None:
         def __len__(self) -> int:
             return max(0, super().__len__() - 1)
 
-    busy = jobs._busy
-    patch.setattr(jobs, "_busy", lambda view, service: OneLess(busy(view, service)))
+    busy = jobs._busy_slots
+    patch.setattr(jobs, "_busy_slots", lambda view, service: OneLess(busy(view, service)))
 
 
 @breaks(

@@ -46,7 +46,7 @@ def ports(*published: int) -> EndpointSpec:
     )
 
 
-def test_a_chosen_vxlan_id_is_given_and_leaves_the_turn_as_it_was() -> None:
+def test_a_requested_vni_is_used_and_does_not_move_the_cursor() -> None:
     cluster = Cluster()
     options = {VXLAN_IDS: "4097"}
     for name, chosen in (("own", options), ("a", {}), ("b", {})):
@@ -57,7 +57,7 @@ def test_a_chosen_vxlan_id_is_given_and_leaves_the_turn_as_it_was() -> None:
     assert vnis == {"ingress": 4096, "own": 4097, "a": 4098, "b": 4099}
 
 
-def test_a_vxlan_id_that_a_later_network_chose_is_given_to_no_earlier_one() -> None:
+def test_a_vni_requested_by_a_later_network_is_not_allocated_to_an_earlier_one() -> None:
     """Both were created since the leader last looked."""
     cluster = Cluster()
     for name, chosen in (("a", {}), ("own", {VXLAN_IDS: "4097"})):
@@ -68,7 +68,7 @@ def test_a_vxlan_id_that_a_later_network_chose_is_given_to_no_earlier_one() -> N
     assert vnis == {"ingress": 4096, "a": 4098, "own": 4097}
 
 
-def test_nodes_make_a_network_of_another_driver_and_the_swarm_gives_its_addresses() -> None:
+def test_the_swarm_allocates_the_addresses_of_a_node_local_network() -> None:
     cluster = Cluster()
     subnet = IPAMConfig(subnet="10.66.0.0/24", ip_range="10.66.0.64/30", gateway="10.66.0.1")
     shared = NetworkSpec(name="lan", labels={}, driver="macvlan", ipam_configs=(subnet,))
@@ -107,7 +107,7 @@ def test_networks_get_vnis_and_subnets_in_turn() -> None:
     assert own.subnets[0].gateway == "192.168.9.1"
 
 
-def test_a_network_made_anew_has_nothing_of_the_one_before_whose_containers_are_stopping() -> None:
+def test_a_recreated_network_reuses_nothing_while_old_containers_stop() -> None:
     """`stack rm` and `stack deploy` at once: both networks stand on a node for a while."""
     cluster = Cluster()
     with_network(cluster, "shop_default")
@@ -118,12 +118,12 @@ def test_a_network_made_anew_has_nothing_of_the_one_before_whose_containers_are_
     assert (again.vni, again.subnets[0].subnet) == (4098, "10.1.1.0/24")
 
 
-def test_a_vni_is_given_again_only_after_all_others() -> None:
+def test_a_freed_vni_is_reused_last() -> None:
     last = msgspec.structs.replace(NETWORK, vni=VNIS[-1])
     assert next_vni([last], after=VNIS[-2]) == VNIS[0]
 
 
-def test_a_subnet_is_given_again_only_after_all_others() -> None:
+def test_a_freed_subnet_is_reused_last() -> None:
     pool = ["10.0.0.0/29"]
     second = free_subnet(pool, 30, ["10.0.0.0/30"], after="10.0.0.0/30")
     assert second is not None
@@ -152,7 +152,7 @@ def test_a_subnet_overlaps_nothing_that_is_taken(taken: list[str], found: str) -
     assert (free.subnet if free else "") == found
 
 
-def test_a_subnet_is_of_the_first_pool_that_has_room() -> None:
+def test_a_subnet_comes_from_the_first_pool_with_room() -> None:
     free = free_subnet(
         ["10.0.0.0/24", "fd00::/64", "10.9.0.0/16"], 24, ["10.0.0.0/23", "fd00::/48"]
     )
@@ -169,7 +169,7 @@ def with_host(cluster: Cluster, node_id: str, *subnets: str) -> None:
     cluster.commit(PutNode(record=msgspec.structs.replace(node, description=description)))
 
 
-def test_networks_leave_the_nodes_the_subnets_of_their_own_links() -> None:
+def test_networks_avoid_the_subnets_of_the_hosts() -> None:
     """Hosts in a cloud's 10.1.0.0/16, one of them with a bridge of its own."""
     cluster = Cluster(nodes=2)
     with_host(cluster, "n1", "10.1.0.0/16")
@@ -179,7 +179,7 @@ def test_networks_leave_the_nodes_the_subnets_of_their_own_links() -> None:
     assert (subnet_of(cluster, "a"), subnet_of(cluster, "b")) == ("10.2.0.0/24", "10.2.2.0/24")
 
 
-def test_a_node_that_has_yet_to_describe_itself_is_left_its_address() -> None:
+def test_networks_avoid_the_address_of_a_node_without_a_description() -> None:
     cluster = Cluster(nodes=1)
     node = cluster.tables.node("n1")
     assert node is not None
@@ -190,7 +190,7 @@ def test_a_node_that_has_yet_to_describe_itself_is_left_its_address() -> None:
     assert subnet_of(cluster, "a") == "10.1.1.0/24"
 
 
-def test_a_link_as_large_as_the_pool_leaves_networks_to_the_other_nodes() -> None:
+def test_a_host_subnet_that_covers_the_pool_does_not_block_allocation() -> None:
     """A road warrior's tunnel cannot be left alone; another node's link can."""
     cluster = Cluster(nodes=2)
     with_host(cluster, "n1", "10.0.0.0/8")
@@ -270,14 +270,14 @@ def test_a_dynamic_port_is_kept_over_updates_and_unique() -> None:
     assert [p.published_port for p in again.ports] == [30001, 30002]
 
 
-def test_a_dynamic_port_is_none_that_the_same_service_has() -> None:
+def test_a_dynamic_port_avoids_the_other_ports_of_its_service() -> None:
     cluster = Cluster()
     cluster.deploy(spec(1, endpoint_spec=ports(0)))
     service = cluster.deploy(spec(1, endpoint_spec=ports(0, 0, 30001)))
     assert [p.published_port for p in service.ports] == [30000, 30002, 30001]
 
 
-def test_a_dynamic_port_is_none_that_swarmd_has_on_every_node() -> None:
+def test_a_dynamic_port_avoids_the_ports_of_swarmd() -> None:
     cluster = Cluster()
     cluster.change_node("n1", member=Member(raft_id="r1", address="[2001:db8::1]:30000"))
     first = cluster.deploy(spec(1, name="first", endpoint_spec=ports(0)))
@@ -303,7 +303,7 @@ def test_addresses_come_from_the_range_that_the_user_names() -> None:
     assert next(free_addresses(used, {})) == "10.9.0.130"
 
 
-def test_what_a_user_sets_aside_is_given_to_nobody() -> None:
+def test_reserved_addresses_are_never_allocated() -> None:
     """Of a macvlan network: machines that the swarm does not know."""
     router = {"router": "10.9.0.129"}
     wished = IPAMConfig(subnet="10.9.0.0/24", ip_range="10.9.0.128/30", auxiliary=router)
@@ -331,7 +331,7 @@ def test_only_nodes_that_can_encrypt_get_tasks_of_an_encrypted_network() -> None
     assert cluster.nodes_of() == ["n2", "n2"]
 
 
-def test_an_ipv6_address_follows_from_the_other() -> None:
+def test_an_ipv6_address_is_derived_from_the_ipv4_address() -> None:
     """In a subnet that the user chose, or in one that nobody else has."""
     cluster = Cluster()
     chosen = (IPAMConfig(subnet="fd00:7::/64"), IPAMConfig(subnet="10.9.0.0/24"))
@@ -362,7 +362,7 @@ def test_addresses_continue_in_the_next_subnet_and_wrap_around(driver: str, supe
     assert list(free) == [f"10.9.0.{n}" for n in (5, 6, 10, 12, 13, 14, 2, 3, 4)]
 
 
-def test_of_subnets_that_form_no_block_the_first_is_used() -> None:
+def test_only_the_first_subnet_is_used_if_they_form_no_block() -> None:
     """An engine makes a bridge with one; in the others tasks were rejected."""
     cluster = Cluster()
     configs = tuple(IPAMConfig(subnet=f"10.9.{n}.0/29") for n in (1, 2))

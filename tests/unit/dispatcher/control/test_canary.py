@@ -94,7 +94,7 @@ def test_a_canary_runs_beside_a_first_version_that_has_only_just_started() -> No
     assert (scene.runs(), scene.awaits()) == ("v1 v1 v1 v2 v2 v2", "promotion")
 
 
-def test_without_a_version_that_has_worked_an_update_is_no_canary() -> None:
+def test_a_canary_needs_a_proven_version() -> None:
     scene = Trial()
     scene.write(decide_service.remove("web"))
     scene.pass_time(100)
@@ -239,7 +239,7 @@ def test_a_paused_update_replaces_no_more_tasks_even_after_scaling() -> None:
 
 
 @pytest.mark.parametrize("verb", ["pause", "resume", "promote", "abort"])
-def test_without_an_update_there_is_nothing_to_steer(verb: str) -> None:
+def test_update_controls_are_refused_without_an_update(verb: str) -> None:
     with pytest.raises(PreconditionError, match="service web has no"):
         Trial().say(verb)
 

@@ -64,7 +64,7 @@ def _least(cluster: Cluster) -> int:
         (4, FIRST, "", 4),
     ],
 )
-def test_so_many_run_on_while_their_node_is_drained(
+def test_the_minimum_keeps_running_during_a_drain(
     replicas: int, order: UpdateConfig | None, label: str, least: int
 ) -> None:
     labels = {MIN_RUNNING: label} if label else {}
@@ -86,7 +86,7 @@ def test_tasks_that_find_no_other_node_are_stopped_as_in_docker(order: UpdateCon
     assert cluster.running() == []
 
 
-def test_tasks_that_none_may_follow_are_not_kept_for_that() -> None:
+def test_a_drain_stops_tasks_that_get_no_replacement() -> None:
     once = RestartPolicy(condition=RestartCondition.NONE)
     cluster = crowded(spec(3, restart_policy=once))
     cluster.change_node("n1", availability=Availability.DRAIN)
@@ -94,7 +94,7 @@ def test_tasks_that_none_may_follow_are_not_kept_for_that() -> None:
     assert cluster.running() == []
 
 
-def test_a_node_keeps_what_must_run_and_finds_no_other() -> None:
+def test_min_running_keeps_a_task_that_fits_on_no_other_node() -> None:
     here = constraints("node.hostname==host-n1")
     cluster = crowded(spec(3, placement=here, labels={MIN_RUNNING: "2"}))
     cluster.change_node("n1", availability=Availability.DRAIN)
@@ -104,7 +104,7 @@ def test_a_node_keeps_what_must_run_and_finds_no_other() -> None:
     assert "no suitable node" in waiting.status.err
 
 
-def test_a_drain_that_is_called_off_leaves_one_task_in_each_slot() -> None:
+def test_a_cancelled_drain_leaves_one_task_in_each_slot() -> None:
     cluster = crowded(spec(2, update_config=FIRST))
     cluster.change_node("n1", availability=Availability.DRAIN)
     cluster.think()
@@ -131,7 +131,7 @@ def test_a_new_task_that_fails_keeps_the_old_one_until_another_runs() -> None:
     ("replicas", "label", "least"),
     [(4, "", 0), (4, "3", 3), (4, "50%", 2), (1, "1", 1), (2, "2", 2)],
 )
-def test_so_many_run_on_during_an_update_of_all_at_once(
+def test_the_minimum_keeps_running_during_a_fully_parallel_update(
     replicas: int, label: str, least: int
 ) -> None:
     at_once = UpdateConfig(parallelism=0, max_failure_ratio=0.0)
@@ -146,7 +146,7 @@ def test_so_many_run_on_during_an_update_of_all_at_once(
     assert len(cluster.running()) == replicas
 
 
-def test_an_update_replaces_tasks_that_do_not_run_whatever_must_run_on() -> None:
+def test_min_running_does_not_block_replacing_tasks_that_are_not_running() -> None:
     """The version before crashes: nothing would run as long as it is kept."""
     cluster = Cluster()
     cluster.deploy(spec(2, labels={MIN_RUNNING: "1"}))
@@ -156,7 +156,7 @@ def test_an_update_replaces_tasks_that_do_not_run_whatever_must_run_on() -> None
 
 
 @pytest.mark.parametrize("text", ["many", "-1", "1.5", "101%", "%", "²", "9" * 99])
-def test_a_label_that_means_nothing_is_refused(text: str) -> None:
+def test_an_invalid_label_is_rejected(text: str) -> None:
     with pytest.raises(InvalidArgumentError, match=r"label swarmd\.min-running: "):
         check_settings({MIN_RUNNING: text})
     assert min_running({MIN_RUNNING: text}, 4) is None

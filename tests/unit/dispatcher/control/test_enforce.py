@@ -29,7 +29,7 @@ def zoned(restart_policy: RestartPolicy | None = None) -> tuple[Cluster, Task]:
     return cluster, task
 
 
-def test_a_task_leaves_a_node_whose_label_changed_and_is_told_why() -> None:
+def test_a_label_change_evicts_a_task_with_a_reason() -> None:
     cluster, task = zoned()
     cluster.change_node("n1", labels={"zone": "b"})
     cluster.think()
@@ -80,7 +80,7 @@ def test_a_node_that_shrank_keeps_as_many_tasks_as_fit(resources: Resources, sta
 
 
 @pytest.mark.parametrize("is_deleted", [True, False])
-def test_a_lost_nodes_tasks_are_given_up_when_it_is_removed_or_after_a_day(
+def test_tasks_are_orphaned_when_their_node_is_removed_or_down_for_a_day(
     is_deleted: bool,
 ) -> None:
     cluster, task = zoned()
@@ -103,7 +103,7 @@ def test_a_lost_nodes_tasks_are_given_up_when_it_is_removed_or_after_a_day(
     assert cluster.tables.usage(NodeID("n1")).active == 0
 
 
-def test_the_tasks_of_a_node_that_left_are_given_up_when_it_has_removed_them() -> None:
+def test_tasks_of_a_node_that_left_are_orphaned_after_its_cleanup() -> None:
     cluster, task = zoned()
     cluster.commit(*left(cluster.tables, NodeID("n1"), cluster.now))
     cluster.pass_time(59)
@@ -114,7 +114,7 @@ def test_the_tasks_of_a_node_that_left_are_given_up_when_it_has_removed_them() -
     assert given_up.status.message == "Task belonged to a node that has left the swarm"
 
 
-def test_a_node_that_is_back_within_a_day_keeps_the_word_about_its_tasks() -> None:
+def test_tasks_are_not_orphaned_if_their_node_returns_within_a_day() -> None:
     cluster, task = zoned()
     cluster.down("n1")
     cluster.settle()

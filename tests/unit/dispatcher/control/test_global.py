@@ -84,7 +84,7 @@ def test_a_label_that_changes_moves_nothing_but_starts_and_stops_tasks() -> None
     assert cluster.nodes_of() == ["n2"]
 
 
-def test_the_tasks_of_a_node_that_is_removed_go_with_it() -> None:
+def test_removing_a_node_removes_its_tasks() -> None:
     cluster = everywhere()
     cluster.down("n2")
     cluster.settle()
@@ -93,7 +93,7 @@ def test_the_tasks_of_a_node_that_is_removed_go_with_it() -> None:
     assert {task.node_id for task in cluster.tasks()} == {"n1", "n3"}
 
 
-def test_a_task_that_fails_is_followed_on_its_node() -> None:
+def test_a_failed_task_is_restarted_on_its_node() -> None:
     cluster = everywhere()
     [task] = [task for task in cluster.running() if task.node_id == "n2"]
     cluster.set_status(task, TaskState.FAILED)

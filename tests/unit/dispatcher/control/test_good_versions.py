@@ -38,7 +38,7 @@ def good_image(scene: Scene) -> str | None:
 
 @both_orders
 @pytest.mark.parametrize("second", ["slow2", "slow3"])
-def test_a_rollback_passes_over_releases_that_never_worked(order: UpdateOrder, second: str) -> None:
+def test_a_rollback_skips_releases_that_never_worked(order: UpdateOrder, second: str) -> None:
     scene = Scene(release("v1"))
     for image in ("slow2", second):
         scene.ship(release(image, action=ROLLBACK, order=order))
@@ -93,7 +93,7 @@ def test_deploying_a_broken_release_again_and_again_costs_no_further_replica() -
 
 
 @both_orders
-def test_replicas_that_fit_on_no_node_keep_no_release_from_the_others(order: UpdateOrder) -> None:
+def test_unschedulable_replicas_do_not_block_the_update_of_others(order: UpdateOrder) -> None:
     one_each = Placement(max_replicas=1)
     scene = Scene(release("v1", 5, placement=one_each))
     for image in ("v2", "v3", "v4"):

@@ -43,7 +43,7 @@ def test_interrupted_work_runs_again_even_if_it_is_never_retried(kind: str) -> N
 
 
 @pytest.mark.parametrize("is_interrupted", [False, True])
-def test_an_end_keeps_its_cause_although_its_host_went_down_before_it_had_noted_that(
+def test_a_task_keeps_its_exit_cause_if_its_host_fails_before_saving_it(
     is_interrupted: bool,
 ) -> None:
     scene = Scene(release("v1", 1))
@@ -95,7 +95,7 @@ def test_a_power_cut_does_not_count_towards_the_progress_deadline_of_a_held_upda
     assert scene.service().was_rolled_back
 
 
-def test_a_jobs_time_begins_anew_after_a_power_cut() -> None:
+def test_a_power_cut_resets_the_time_limit_of_a_job() -> None:
     scene = Scene(migration("work", "job", labels={TIME_LIMIT: "1m"}))
     scene.power_cut(3600)
     scene.boot("n1", "n2", "n3")

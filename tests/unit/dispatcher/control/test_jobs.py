@@ -93,7 +93,7 @@ def begun(wanted: ServiceSpec, nodes: int = 3) -> Cluster:
         (3, 0, []),
     ],
 )
-def test_so_many_run_at_once_until_all_have_completed(
+def test_a_job_runs_at_its_concurrency_limit_until_all_slots_complete(
     total: int, at_once: int, rounds: list[int]
 ) -> None:
     cluster = begun(job(total, at_once))
@@ -104,7 +104,7 @@ def test_so_many_run_at_once_until_all_have_completed(
     assert len(cluster.tasks()) == sum(rounds), "what is done stays done"
 
 
-def test_docker_counts_slots_of_a_job_from_nothing() -> None:
+def test_job_slots_are_zero_based_in_the_docker_api() -> None:
     """Its client looks for the slots 0 to 4 of five."""
     cluster = begun(job(2))
     first, second = cluster.tasks()
@@ -114,7 +114,7 @@ def test_docker_counts_slots_of_a_job_from_nothing() -> None:
 
 
 @pytest.mark.parametrize("condition", [RestartCondition.ANY, RestartCondition.ON_FAILURE])
-def test_a_task_that_fails_is_followed_and_one_that_completes_is_not(
+def test_a_failed_task_is_retried_and_a_completed_one_is_not(
     condition: RestartCondition,
 ) -> None:
     cluster = begun(job(restart_policy=no_delay(condition=condition)))
@@ -126,7 +126,7 @@ def test_a_task_that_fails_is_followed_and_one_that_completes_is_not(
     assert counts(cluster) == (0, 2, 5)
 
 
-def test_a_failed_task_waits_its_delay_and_keeps_its_place_among_those_at_once() -> None:
+def test_a_delayed_retry_counts_towards_the_concurrency_limit() -> None:
     cluster = begun(job(restart_policy=no_delay(delay=10 * 10**9)))
     finish(cluster, cluster.running()[0], state=TaskState.FAILED)
     assert len(cluster.running()) == 1
@@ -138,7 +138,7 @@ def test_a_failed_task_waits_its_delay_and_keeps_its_place_among_those_at_once()
 @pytest.mark.parametrize(
     ("policy", "attempts"), [({"condition": RestartCondition.NONE}, 1), ({"max_attempts": 2}, 3)]
 )
-def test_a_slot_that_its_policy_gives_up_does_not_hold_the_others(
+def test_a_slot_without_retries_left_does_not_block_the_others(
     policy: dict[str, object], attempts: int
 ) -> None:
     cluster = begun(job(3, 1, restart_policy=no_delay(**policy)))
@@ -166,7 +166,7 @@ def test_what_a_lost_node_had_completed_is_not_done_again(change: dict[str, obje
     assert len([task for task in cluster.tasks() if task.slot == done.slot]) == 1
 
 
-def test_a_task_that_completes_on_a_node_given_up_for_lost_counts_and_its_successor_goes() -> None:
+def test_a_completion_on_a_lost_node_counts_and_stops_its_replacement() -> None:
     cluster = begun(job(2, 2))
     task, other = cluster.running()
     cluster.down(task.node_id)
@@ -184,7 +184,7 @@ def test_a_task_that_completes_on_a_node_given_up_for_lost_counts_and_its_succes
     assert not cluster.running()
 
 
-def test_a_node_that_is_deleted_takes_no_completion_with_it() -> None:
+def test_deleting_a_node_keeps_its_completions() -> None:
     cluster = begun(job(2, 2))
     node_id = cluster.running()[0].node_id
     finish(cluster)
@@ -211,7 +211,7 @@ def labelled(wanted: ServiceSpec) -> ServiceSpec:
     ],
     ids=["labels", "completions", "at once", "force", "image"],
 )
-def test_only_another_task_or_force_runs_a_job_again(
+def test_only_a_changed_task_template_or_force_reruns_a_job(
     change: Callable[[ServiceSpec], ServiceSpec], iteration: int
 ) -> None:
     cluster = begun(job())
@@ -227,7 +227,7 @@ def test_only_another_task_or_force_runs_a_job_again(
     assert len(cluster.tasks()) == (10 if iteration else total)
 
 
-def test_another_run_waits_for_the_containers_of_the_one_before() -> None:
+def test_a_new_run_waits_for_the_containers_of_the_previous_run() -> None:
     """Never more than two at once, those that are still stopping included."""
     cluster = begun(job())
     before = cluster.running()
@@ -242,7 +242,7 @@ def test_another_run_waits_for_the_containers_of_the_one_before() -> None:
     assert finish_all(cluster) == [2, 2, 1]
 
 
-def test_fewer_completions_end_what_is_too_much_and_more_add_what_is_missing() -> None:
+def test_changing_total_completions_stops_or_adds_tasks() -> None:
     cluster = begun(job(6, 3))
     finish(cluster)
     cluster.ask(job(2, 3))
@@ -254,7 +254,7 @@ def test_fewer_completions_end_what_is_too_much_and_more_add_what_is_missing() -
     assert counts(cluster) == (0, 3, 5), "the third had been done"
 
 
-def test_what_completes_though_it_was_cut_off_is_not_done_again() -> None:
+def test_a_task_that_completes_while_being_stopped_is_not_rerun() -> None:
     """Nor is what was cut off given up, whatever the restart policy."""
     policy = no_delay(condition=RestartCondition.NONE)
     cluster = begun(job(3, 3, restart_policy=policy))
@@ -269,7 +269,7 @@ def test_what_completes_though_it_was_cut_off_is_not_done_again() -> None:
     assert counts(cluster) == (0, 3, 3)
 
 
-def test_a_rollback_runs_the_task_before() -> None:
+def test_a_rollback_runs_the_previous_task_template() -> None:
     cluster = begun(job())
     finish_all(cluster)
     for iteration, wanted in ((1, job(force_update=1)), (1, labelled(job(force_update=1)))):
@@ -320,7 +320,7 @@ def test_history_keeps_the_last_tasks_of_each_slot_and_every_completion_of_this_
 # ---- global jobs
 
 
-def test_every_node_does_it_once_those_that_join_later_too() -> None:
+def test_a_global_job_runs_once_on_each_node_including_late_joiners() -> None:
     cluster = begun(everywhere())
     assert counts(cluster) == (3, 3, 0)
     finish(cluster, cluster.running()[0])

@@ -100,7 +100,7 @@ def test_a_stored_spec_beyond_the_limits_can_be_replaced_and_removed(problem: st
     assert not list(cluster.tables.tasks())
 
 
-def test_what_people_bring_is_accepted() -> None:
+def test_realistic_specs_are_accepted() -> None:
     check(variables(500, "{{.Service.Name}}"))
     check(variables(2000, "x" * 200))
     check(placed(f"node.hostname in ({', '.join(f'worker-{n}.example' for n in range(1000))})"))
@@ -163,6 +163,6 @@ def test_too_many_stored_constraints_are_never_evaluated_and_stop_no_task(
     assert "the limit is 512: label the nodes" in waiting.status.err
 
 
-def test_too_long_a_stored_timetable_is_not_followed() -> None:
+def test_an_oversized_stored_schedule_is_ignored() -> None:
     assert policy_of(timetable(50))
     assert policy_of(timetable(51)) is None

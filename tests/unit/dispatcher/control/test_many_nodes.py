@@ -42,7 +42,9 @@ def calls(nodes: int, event: Callable[[Cluster], object]) -> int:
 
 
 @pytest.mark.parametrize("event", EVENTS)
-def test_more_nodes_make_no_more_calls(event: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_number_of_calls_does_not_grow_with_the_nodes(
+    event: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(place, "COUNTED_NODES", 5)
     assert calls(230, EVENTS[event]) < calls(30, EVENTS[event]) + 100
 

@@ -51,7 +51,7 @@ def test_a_pool_of_one_subnet_has_room_for_networks_too(
     assert subnet_beside((), pools, length, [ingress]) is not None
 
 
-def test_families_do_not_meet() -> None:
+def test_ipv4_and_ipv6_ranges_do_not_conflict() -> None:
     found = subnet_beside([["::/0", "2001:db8::/64"]], ["10.0.0.0/8"], 24)
     assert found is not None
     assert found.subnet == "10.0.0.0/24"

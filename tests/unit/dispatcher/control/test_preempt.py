@@ -80,7 +80,7 @@ def test_the_room_is_held_until_the_last_victim_has_ended() -> None:
     assert "web preempted" in explain_task(cluster.tables, cluster.running("low")[3]).placement[0]
 
 
-def test_the_lowest_priority_goes_and_needless_victims_stay() -> None:
+def test_only_the_needed_victims_of_lowest_priority_are_evicted() -> None:
     others = sized("mid", 1, 8, 5), sized("low", 1, 6, 1), sized("small", 1, 2)
     cluster = having(2, *others, sized("web", 1, 6, 10))
     assert cluster.nodes_of() == ["n2"]
@@ -109,7 +109,9 @@ def test_min_running_limits_the_victims(replicas: int | None) -> None:
         ),
     ],
 )
-def test_nothing_is_stopped_in_vain_or_for_good(low: ServiceSpec, web: ServiceSpec) -> None:
+def test_no_task_is_evicted_needlessly_or_without_a_replacement(
+    low: ServiceSpec, web: ServiceSpec
+) -> None:
     cluster = having(1, low, web)
     assert cluster.running("low") == cluster.tasks("low")
 

@@ -32,13 +32,13 @@ def state_after(cluster: Cluster, seconds: float) -> UpdateState:
     return status(cluster).state
 
 
-def test_it_waits_for_ever_unless_a_service_says_how_long() -> None:
+def test_an_update_has_no_deadline_by_default() -> None:
     cluster = deployed()
     cluster.deploy(nowhere(""))
     assert state_after(cluster, 24 * 3600) is UpdateState.UPDATING
 
 
-def test_it_pauses_after_the_deadline_and_says_what_it_waited_for() -> None:
+def test_a_missed_deadline_pauses_the_update_with_a_reason() -> None:
     cluster = deployed()
     cluster.deploy(nowhere("10m"))
     assert state_after(cluster, 599) is UpdateState.UPDATING
@@ -48,14 +48,14 @@ def test_it_pauses_after_the_deadline_and_says_what_it_waited_for() -> None:
     assert "no suitable node (unsupported platform on 3 nodes)" in message
 
 
-def test_it_goes_back_after_the_deadline_if_it_is_to() -> None:
+def test_a_missed_deadline_rolls_back_if_configured() -> None:
     cluster = deployed()
     cluster.deploy(nowhere("1m", config(failure_action=FailureAction.ROLLBACK)))
     assert state_after(cluster, 90) is UpdateState.ROLLBACK_COMPLETED
     assert images(cluster) == ["v1"] * 3
 
 
-def test_each_task_that_runs_begins_the_time_anew_and_the_delay_does_not_count() -> None:
+def test_each_started_task_resets_the_deadline_and_the_delay_does_not_count() -> None:
     cluster = deployed()
     slow = version("v2", update_config=config(delay=60 * SECOND))
     cluster.deploy(msgspec.structs.replace(slow, labels={PROGRESS_DEADLINE: "30s"}))
@@ -64,7 +64,7 @@ def test_each_task_that_runs_begins_the_time_anew_and_the_delay_does_not_count()
 
 
 @pytest.mark.parametrize("replicas", [3, None])
-def test_a_node_that_goes_or_comes_while_the_update_is_watched_gets_the_whole_time(
+def test_a_node_that_leaves_or_joins_during_an_update_gets_the_full_deadline(
     replicas: int | None,
 ) -> None:
     """Long after the last task began to run, another one begins."""
@@ -86,6 +86,6 @@ def test_a_node_that_goes_or_comes_while_the_update_is_watched_gets_the_whole_ti
 
 
 @pytest.mark.parametrize("text", ["soon", "10", "-5m", "0s"])
-def test_a_deadline_that_means_nothing_is_refused(text: str) -> None:
+def test_an_invalid_deadline_is_rejected(text: str) -> None:
     with pytest.raises(InvalidArgumentError, match=r"label swarmd\.progress-deadline: "):
         check_settings({PROGRESS_DEADLINE: text})

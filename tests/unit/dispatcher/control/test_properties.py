@@ -133,7 +133,9 @@ def happen_to_node(cluster: Cluster, what: str, node: str) -> None:
 
 @given(EVENTS)
 @settings(max_examples=60)
-def test_looking_at_what_is_dirty_is_enough(events: list[tuple[str, int, int]]) -> None:
+def test_processing_dirty_services_equals_processing_all(
+    events: list[tuple[str, int, int]],
+) -> None:
     """After every event a look at everything finds nothing that a look at the dirty left undone."""
     cluster = Cluster()
     for event in events:

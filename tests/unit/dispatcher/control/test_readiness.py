@@ -52,7 +52,7 @@ def test_an_update_waits_while_a_new_task_is_not_ready() -> None:
     assert (scene.images(), scene.state()) == (["v2"] * 3, UpdateState.COMPLETED)
 
 
-def test_the_progress_deadline_takes_such_an_update_back() -> None:
+def test_the_progress_deadline_rolls_back_an_update_that_never_gets_ready() -> None:
     scene = Scene(release("v1"))
     begun(scene, action=FailureAction.ROLLBACK, labels={PROGRESS_DEADLINE: "1m"})
     scene.pass_time(120)
@@ -60,7 +60,7 @@ def test_the_progress_deadline_takes_such_an_update_back() -> None:
     assert WHY in explain(scene.tables.view(), scene.service()).rollback_cause
 
 
-def test_min_running_keeps_no_update_from_mending_tasks_that_are_not_ready() -> None:
+def test_min_running_does_not_block_replacing_unready_tasks() -> None:
     scene = Scene(release("v1", labels={MIN_RUNNING: "2"}))
     report(scene, *scene.running()[1:])
     scene.ship(release("v2", labels={MIN_RUNNING: "2"}))
@@ -133,6 +133,6 @@ def test_older_nodes_get_no_task_with_a_probe() -> None:
 
 
 @pytest.mark.parametrize("kind", ["job", "one-shot"])
-def test_work_that_ends_has_no_readiness(kind: str) -> None:
+def test_tasks_that_run_to_completion_have_no_readiness(kind: str) -> None:
     with pytest.raises(InvalidArgumentError, match=r"remove swarmd\.ready"):
         check_options(migration("done", kind, container_spec=PROBED))

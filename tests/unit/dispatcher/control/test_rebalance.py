@@ -77,7 +77,7 @@ def test_services_with_one_task_do_not_all_move():
         {"container_spec": ContainerSpec(image="db", mounts=(Mount(type="bind", target="/d"),))},
     ],
 )
-def test_what_must_stay_is_not_moved(parts):
+def test_immovable_services_are_not_rebalanced(parts):
     assert starting(crowded(spec(4, **{"labels": ON, **parts}))) == []
 
 

@@ -42,7 +42,7 @@ def test_a_scale_down_takes_from_the_nodes_with_most_copies() -> None:
     assert len(cluster.tasks()) == 2
 
 
-def test_a_scale_down_takes_first_what_does_not_run_and_last_the_lowest_slots() -> None:
+def test_a_scale_down_removes_unplaced_slots_first_and_the_lowest_last() -> None:
     """Swarm's order: without a node, then the highest copies on a node, not running, high slots."""
     cluster = Cluster(nodes=0)
     cluster.add_node("n1", cpus=3)
@@ -66,7 +66,7 @@ def test_a_scale_down_takes_first_what_does_not_run_and_last_the_lowest_slots() 
     assert scaled(1) == {(min(low), "n1" if low[0] == min(low) else "n2")}, "the higher slot"
 
 
-def test_a_scale_down_spares_what_runs_at_the_cost_of_what_has_yet_to() -> None:
+def test_a_scale_down_removes_starting_tasks_before_running_ones() -> None:
     """On one node, the lower slot is still being started."""
     cluster = Cluster(nodes=1)
     cluster.deploy(spec(2))
@@ -100,7 +100,7 @@ def test_a_service_that_is_removed_leaves_nothing_behind() -> None:
     assert cluster.tables.usage(NodeID("n1")).active == 0
 
 
-def test_a_failed_task_is_followed_after_the_delay() -> None:
+def test_a_failed_task_is_restarted_after_the_delay() -> None:
     cluster = Cluster()
     cluster.deploy(spec())
     cluster.settle()
@@ -116,7 +116,7 @@ def test_a_failed_task_is_followed_after_the_delay() -> None:
     assert [t.id for t in cluster.running()] == [new.id]
 
 
-def test_a_task_that_fails_while_it_waits_is_followed_once_per_delay() -> None:
+def test_a_task_that_fails_while_waiting_is_restarted_once_per_delay() -> None:
     """An image that cannot be pulled: tasks are prepared, and rejected, during their delay."""
     cluster = Cluster()
     cluster.deploy(spec())
@@ -132,7 +132,7 @@ def test_a_task_that_fails_while_it_waits_is_followed_once_per_delay() -> None:
             cluster.pass_time(0.2)
 
 
-def test_attempts_are_counted_per_slot_and_end() -> None:
+def test_attempts_are_counted_and_limited_per_slot() -> None:
     cluster = Cluster()
     cluster.deploy(spec(restart_policy=no_delay(max_attempts=2)))
     for _ in range(3):
@@ -175,7 +175,7 @@ def test_attempts_outside_the_window_do_not_count() -> None:
         (RestartCondition.NONE, TaskState.REJECTED, False),
     ],
 )
-def test_the_condition_says_which_ends_are_followed(
+def test_the_restart_condition_decides_which_exits_are_restarted(
     condition: RestartCondition, end: TaskState, is_followed: bool
 ) -> None:
     cluster = Cluster()
@@ -188,7 +188,7 @@ def test_the_condition_says_which_ends_are_followed(
 
 
 @pytest.mark.parametrize("condition", list(RestartCondition))
-def test_a_task_that_is_lost_with_its_node_is_followed_unless_nothing_ever_is(
+def test_a_lost_task_is_replaced_unless_the_restart_condition_is_none(
     condition: RestartCondition,
 ) -> None:
     """`none` means once and never again, as Docker has it."""
@@ -262,7 +262,7 @@ def test_history_is_kept_to_the_limit_the_live_task_included() -> None:
     ("limit", "max_attempts", "kept"),
     [(1, 0, 1), (3, 0, 3), (0, 0, 1), (-1, 0, 9), (3, 8, 9), (5, 2, 3)],
 )
-def test_history_is_as_long_as_the_operator_wants(limit: int, max_attempts: int, kept: int) -> None:
+def test_the_history_limit_is_configurable(limit: int, max_attempts: int, kept: int) -> None:
     """`swarm update --task-history-limit`; a negative one keeps everything.
 
     Every attempt that a policy allows is kept, so that `service ps` tells the whole story.

@@ -56,7 +56,7 @@ def test_a_service_gets_new_data_ten_seconds_after_it_came() -> None:
     assert cluster.tables.config("c1"), "the previous spec names it"
 
 
-def test_data_that_changes_again_and_again_is_one_update_and_comes_within_a_minute() -> None:
+def test_repeated_data_changes_cause_one_update_within_a_minute() -> None:
     cluster = running()
     versions = {service(cluster).spec_version}
     for number in range(2, 12):
@@ -96,7 +96,7 @@ def test_an_update_of_something_else_brings_the_new_data_with_it() -> None:
     assert service(cluster).spec_version == version
 
 
-def test_what_the_leader_did_makes_no_client_fail_and_is_not_undone() -> None:
+def test_a_renewal_neither_conflicts_with_a_client_update_nor_is_undone_by_it() -> None:
     cluster = running()
     read = cluster.tables.index
     cluster.edit("c2")
@@ -110,7 +110,7 @@ def test_what_the_leader_did_makes_no_client_fail_and_is_not_undone() -> None:
         update(cluster, web("c2"), read)
 
 
-def test_who_goes_back_to_an_older_revision_keeps_it_until_a_newer_one_comes() -> None:
+def test_a_reverted_revision_is_kept_until_a_newer_one_is_created() -> None:
     cluster = running()
     cluster.edit("c2")
     cluster.pass_time(90)
@@ -138,7 +138,7 @@ def test_a_client_that_read_a_name_just_before_the_newest_came_gets_the_newest()
     assert config.config_id == "c2"
 
 
-def test_a_revision_goes_when_no_spec_previous_spec_or_task_names_it() -> None:
+def test_an_unreferenced_revision_is_deleted() -> None:
     cluster = running()
     for identity, left in (("c2", {"c1", "c2"}), ("c3", {"c2", "c3"}), ("c4", {"c3", "c4"})):
         cluster.edit(identity)
@@ -159,7 +159,7 @@ def test_the_previous_spec_is_the_one_with_the_earlier_revision() -> None:
     assert stored.spec.task_template.container_spec.configs[0].config_id == "c1"
 
 
-def test_services_without_payloads_are_not_looked_at_for_new_data() -> None:
+def test_new_data_does_not_mark_services_without_payloads_dirty() -> None:
     cluster = Cluster()
     cluster.deploy(spec(1, name="other"))
     cluster.pass_time(10)

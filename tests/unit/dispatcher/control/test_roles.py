@@ -71,7 +71,7 @@ def test_each_step_follows_from_the_record_and_the_members(
         ([], 1, None),
     ],
 )
-def test_the_feature_level_is_the_least_that_a_manager_understands(
+def test_the_feature_level_is_the_minimum_of_all_managers(
     levels: list[int], in_force: int, change: RoleChange | None
 ) -> None:
     """Managers are upgraded one after the other; a worker's swarmd does not count."""

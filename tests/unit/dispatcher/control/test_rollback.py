@@ -50,7 +50,7 @@ def roll_back(cluster: Cluster) -> None:
     cluster.commit(*decide(cluster.tables.view(), cluster.now))
 
 
-def test_an_update_that_fails_goes_back_by_itself() -> None:
+def test_a_failed_update_rolls_back_automatically() -> None:
     cluster = deployed()
     cluster.deploy(version("bad", update_config=BACK))
     task = fail(cluster, "bad")
@@ -67,7 +67,7 @@ def test_an_update_that_fails_goes_back_by_itself() -> None:
     assert service(cluster).previous_spec_version is None, "what failed is not gone back to"
 
 
-def test_only_what_was_replaced_is_replaced_again() -> None:
+def test_a_rollback_replaces_only_the_updated_tasks() -> None:
     cluster = deployed(replicas=5)
     untouched = {task.id for task in cluster.running()}
     cluster.deploy(version("bad", 5, update_config=BACK))
@@ -76,7 +76,7 @@ def test_only_what_was_replaced_is_replaced_again() -> None:
     assert len(untouched & {task.id for task in cluster.running()}) == 4
 
 
-def test_a_rollback_goes_by_its_own_config_and_is_never_rolled_back() -> None:
+def test_a_rollback_uses_its_own_config_and_is_never_rolled_back() -> None:
     cluster = Cluster()
     slowly = config(delay=10 * SECOND, failure_action=FailureAction.ROLLBACK)
     cluster.deploy(_with_rollback(version("v1"), slowly))
@@ -114,7 +114,7 @@ def test_a_first_deployment_has_nothing_to_go_back_to_and_pauses() -> None:
         roll_back(cluster)
 
 
-def test_a_user_goes_back_and_forth() -> None:
+def test_a_second_manual_rollback_undoes_the_first() -> None:
     cluster = deployed()
     cluster.deploy(version("v2"))
     cluster.pass_time(30)
@@ -142,7 +142,7 @@ def test_a_rollback_keeps_the_newest_login_for_the_same_registry() -> None:
     assert service(cluster).registry_auth == "new"
 
 
-def test_a_service_keeps_its_credentials_and_shows_them_only_to_the_registry_they_are_for() -> None:
+def test_credentials_are_kept_and_sent_only_to_their_registry() -> None:
     cluster = deployed()
 
     def update(image: str, auth: str = "", auth_from: str = "spec") -> tuple[str, str]:
@@ -166,7 +166,7 @@ def test_a_service_keeps_its_credentials_and_shows_them_only_to_the_registry_the
     assert update("c.example/app", auth_from="previous-spec") == ("for b", "b.example")
 
 
-def test_the_older_data_of_a_config_comes_back_and_stays() -> None:
+def test_a_rollback_restores_and_keeps_the_older_config_data() -> None:
     cluster = Cluster()
     cluster.edit("c1")
     cluster.deploy(web("c1"))
@@ -182,7 +182,7 @@ def test_the_older_data_of_a_config_comes_back_and_stays() -> None:
     assert revisions(cluster) == {"c3": 2}
 
 
-def test_a_port_that_another_service_has_by_now_cannot_come_back() -> None:
+def test_a_rollback_is_refused_if_another_service_took_its_port() -> None:
     cluster = Cluster()
     ports = EndpointSpec(ports=(PortConfig(target_port=80, published_port=8080, protocol="tcp"),))
     cluster.deploy(version("v1"))
@@ -195,7 +195,7 @@ def test_a_port_that_another_service_has_by_now_cannot_come_back() -> None:
         roll_back(cluster)
 
 
-def test_what_was_removed_since_cannot_come_back() -> None:
+def test_a_rollback_is_refused_if_it_needs_a_removed_object() -> None:
     cluster = Cluster()
     cluster.edit("c1")
     cluster.deploy(web("c1"))
@@ -215,7 +215,7 @@ def test_what_was_removed_since_cannot_come_back() -> None:
     assert "cannot roll back: the previous spec needs" in status(cluster).message
 
 
-def test_the_number_of_a_version_that_failed_is_given_to_no_other() -> None:
+def test_the_number_of_a_failed_version_is_not_reused() -> None:
     """Agents know specs, their images and digests by it."""
     cluster = deployed()
     cluster.deploy(version("bad", update_config=BACK))
@@ -230,7 +230,7 @@ def test_the_number_of_a_version_that_failed_is_given_to_no_other() -> None:
     assert cluster.ask(version("v2")).spec_version > failed
 
 
-def test_new_data_in_the_middle_of_an_update_leaves_the_way_back_to_before_it() -> None:
+def test_new_data_during_an_update_keeps_the_rollback_target() -> None:
     cluster = Cluster()
     cluster.edit("c1")
     cluster.deploy(web("c1"))

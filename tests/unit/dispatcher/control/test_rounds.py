@@ -81,7 +81,7 @@ def test_a_large_service_is_scaled_down_in_several_rounds_as_in_one(
     assert kept[0] == kept[1]
 
 
-def test_a_large_service_that_is_removed_goes_in_several_rounds() -> None:
+def test_a_large_service_is_removed_in_several_rounds() -> None:
     cluster = large()
     cluster.remove("web")
     cluster.settle()
@@ -97,7 +97,7 @@ def test_a_node_that_drains_hands_over_its_tasks_in_several_rounds() -> None:
     assert cluster.nodes_of() == ["n1"] * MANY
 
 
-def test_the_tasks_of_a_node_that_is_gone_for_a_day_are_given_up_in_several_rounds() -> None:
+def test_the_tasks_of_a_node_down_for_a_day_are_orphaned_in_several_rounds() -> None:
     cluster = large(nodes=1)
     cluster.down("n1")
     cluster.pass_time(25 * 3600)
@@ -123,7 +123,7 @@ def test_tasks_that_must_leave_a_node_leave_it_in_several_rounds() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("order", UpdateOrder)
-def test_a_large_update_of_all_at_once_is_carried_out_in_several_rounds(
+def test_a_large_fully_parallel_update_takes_several_rounds(
     order: UpdateOrder,
 ) -> None:
     config = UpdateConfig(parallelism=0, max_failure_ratio=0.0, order=order)
@@ -160,7 +160,7 @@ def test_a_task_is_placed_if_its_wait_ends_while_a_round_is_being_committed() ->
     assert cluster.nodes_of() == ["n1"]
 
 
-def test_a_reason_that_changes_is_told_to_every_task_that_waits() -> None:
+def test_a_changed_reason_is_written_to_every_pending_task() -> None:
     cluster = Counting(1)
     cluster.deploy(spec(MANY, resources=reserved(memory=16 * GIB)))
     cluster.new_sizes()
@@ -171,7 +171,7 @@ def test_a_reason_that_changes_is_told_to_every_task_that_waits() -> None:
     assert reasons == {"no suitable node (insufficient resources on 2 nodes)"}
 
 
-def test_as_many_as_fit_are_placed_and_the_others_are_told_why() -> None:
+def test_tasks_that_fit_are_placed_and_the_rest_get_a_reason() -> None:
     cluster = Counting(1)
     room = CHANGE_TASKS + 10
     cluster.add_node("n2", memory=room * GIB)
@@ -186,7 +186,7 @@ def test_as_many_as_fit_are_placed_and_the_others_are_told_why() -> None:
 
 @given(EVENTS)
 @settings(max_examples=40)
-def test_rounds_of_one_slot_each_come_to_the_same_end(
+def test_single_slot_rounds_reach_the_same_final_state(
     events: list[tuple[str, int, int]],
 ) -> None:
     """Any plan, cut after any slot, goes on where it was cut."""

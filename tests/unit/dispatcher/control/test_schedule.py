@@ -68,7 +68,7 @@ def test_a_new_schedule_does_not_catch_up_on_times_before_it_was_set() -> None:
     assert runs(cluster) == 1
 
 
-def test_the_hour_is_that_of_the_time_zone() -> None:
+def test_a_schedule_uses_its_time_zone() -> None:
     cluster = asked(nightly("0 9 * * *", time_zone="Asia/Tokyo"))
     cluster.pass_time(DAY - 2000)
     assert runs(cluster) == 0
@@ -92,7 +92,7 @@ def test_one_run_starts_in_the_night_in_which_the_clocks_change(
         assert (runs(cluster), len(cluster.running())) == (count, count)
 
 
-def test_a_run_that_goes_on_is_left_alone_or_replaced() -> None:
+def test_an_active_run_is_kept_or_replaced_when_the_next_is_due() -> None:
     for wish, count in ({}, 1), ({"concurrency": "forbid"}, 1), ({"concurrency": "replace"}, 3):
         cluster = asked(nightly("0 * * * *", **wish))
         cluster.pass_time(3 * HOUR)
@@ -105,7 +105,7 @@ def test_a_run_that_goes_on_is_left_alone_or_replaced() -> None:
 @pytest.mark.parametrize(
     ("away_s", "wish", "count"), [(240, {}, 1), (600, {}, 0), (600, {"catch_up": "yes"}, 1)]
 )
-def test_a_time_at_which_nobody_led_is_made_up_for_soon_or_if_asked(
+def test_a_run_missed_without_a_leader_starts_if_recent_or_with_catch_up(
     away_s: int, wish: dict[str, str], count: int
 ) -> None:
     """Three days without a leader are one run, not three."""
@@ -142,7 +142,7 @@ def test_each_run_has_the_newest_data() -> None:
     assert spec.task_template.container_spec.configs[0].config_id == "two"
 
 
-def test_an_older_manager_would_run_it_at_once_so_it_is_refused_until_all_are_upgraded() -> None:
+def test_a_schedule_is_refused_until_all_managers_are_upgraded() -> None:
     cluster = Cluster()
     record = msgspec.structs.replace(cluster.tables.cluster, feature_level=4)
     cluster.commit(PutCluster(record=record))

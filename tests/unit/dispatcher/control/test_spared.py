@@ -66,7 +66,7 @@ def list_wanted(cluster: Cluster) -> list[Task]:
 
 
 @pytest.mark.parametrize("name", [*WITH_SUCCESSOR, *WITHOUT_SUCCESSOR])
-def test_it_serves_for_days_while_its_host_answers_and_is_not_restarted(name: str) -> None:
+def test_a_spared_task_serves_for_days_while_its_host_answers(name: str) -> None:
     cluster, task = lose_node((WITH_SUCCESSOR | WITHOUT_SUCCESSOR)[name], is_host_up=True)
     cluster.pass_time(3 * 24 * 3600)
     assert is_serving(cluster.tables, reread(cluster, task))
@@ -78,7 +78,7 @@ def test_it_serves_for_days_while_its_host_answers_and_is_not_restarted(name: st
 
 @pytest.mark.parametrize("was_host_up", [False, True])
 @pytest.mark.parametrize("name", WITH_SUCCESSOR)
-def test_on_a_silent_host_it_counts_for_nothing_until_its_node_reports(
+def test_a_task_on_a_silent_host_is_unreachable_until_its_node_reports(
     name: str, was_host_up: bool
 ) -> None:
     cluster, task = lose_node(WITH_SUCCESSOR[name], is_host_up=was_host_up)
@@ -149,7 +149,7 @@ ENDS = {
 
 
 @pytest.mark.parametrize("end", ENDS)
-def test_what_ends_it_leaves_one_task_in_the_slot(end: str) -> None:
+def test_the_end_of_sparing_leaves_one_task_in_the_slot(end: str) -> None:
     cluster, task = lose_node(STICKY_SPEC, is_host_up=True)
     ENDS[end](cluster, task)
     cluster.settle()

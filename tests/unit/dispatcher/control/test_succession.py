@@ -92,13 +92,13 @@ BOTH = Succeed(NodeID("w1"), NodeID("m3"))
         ),
     ],
 )
-def test_a_named_worker_takes_the_place_of_a_lost_manager(
+def test_a_standby_worker_replaces_a_lost_manager(
     why: str, nodes: list[Node], step: Succeed | None
 ) -> None:
     assert succession(view(*nodes), ["m1", "m2"], NOW) == step, why
 
 
-def test_nobody_is_replaced_unless_an_operator_asked_for_it() -> None:
+def test_managers_are_not_replaced_by_default() -> None:
     for settings in ({}, {"swarmd.managers": "0"}, {"swarmd.managers": "many"}):
         assert succession(view(M1, M2, LOST, spare("w1"), settings=settings), ["m1"], NOW) is None
 
@@ -108,14 +108,14 @@ def test_a_manager_whose_engine_is_away_keeps_its_vote() -> None:
     assert succession(view(M1, M2, LOST, spare("w1")), ["m1", "m2", "m3"], NOW) is None
 
 
-def test_an_operator_says_how_long_a_manager_may_be_away() -> None:
+def test_the_grace_period_of_managers_is_configurable() -> None:
     settings = {**KEPT, "swarmd.manager-grace": "1m"}
     away = node("m3", NOW - 61 * 10**9, up=False)
     assert succession(view(M1, M2, away, spare("w1")), ["m1", "m2"], NOW) is None
     assert succession(view(M1, M2, away, spare("w1"), settings=settings), ["m1", "m2"], NOW) == BOTH
 
 
-def test_both_change_their_roles_in_one_write_and_the_lost_one_s_record_says_why() -> None:
+def test_one_write_swaps_both_roles_and_records_the_reason() -> None:
     written = changes(view(M1, M2, LOST, spare("w1")), BOTH)
     records = [change.record for change in written if isinstance(change, PutNode)]
     assert [(one.id, one.spec.role) for one in records] == [
@@ -125,7 +125,7 @@ def test_both_change_their_roles_in_one_write_and_the_lost_one_s_record_says_why
     assert records[1].status.message == "was lost as a manager, host-w1 takes its place"
 
 
-def test_who_can_do_something_about_a_missing_manager_is_told() -> None:
+def test_a_shortage_of_managers_is_reported_with_advice() -> None:
     assert shortage(view(M1, M2, LOST, spare("w1"))) == ""
     assert shortage(view(M1, M2, LOST, settings={})) == ""
     assert shortage(view(M1, M2, LOST)) == (

@@ -73,7 +73,7 @@ def test_an_update_replaces_every_slot_and_completes_after_the_monitor() -> None
     assert status_of(cluster) is UpdateState.COMPLETED
 
 
-def test_slots_go_one_after_the_other_with_the_delay_between() -> None:
+def test_slots_are_updated_in_sequence_with_the_delay_between() -> None:
     cluster = deployed()
     cluster.deploy(version("v2", update_config=config(delay=10 * SECOND)))
     cluster.settle()
@@ -188,7 +188,7 @@ def test_a_task_that_dies_within_the_monitor_counts_as_failed() -> None:
     ("ran_for", "state"),
     [(SECOND, UpdateState.PAUSED), (6 * SECOND, UpdateState.UPDATING), (0, UpdateState.UPDATING)],
 )
-def test_a_failure_that_the_leader_learns_of_late_counts_by_the_nodes_measure(ran_for, state):
+def test_a_failure_reported_late_is_judged_by_the_run_time_on_its_node(ran_for, state):
     cluster = deployed()
     cluster.deploy(version("v2", update_config=config(monitor=5 * SECOND, delay=3 * SECOND)))
     cluster.settle()
@@ -226,7 +226,7 @@ def test_a_slot_whose_old_task_ends_waits_for_its_turn_and_is_watched_like_the_o
     assert status_of(cluster) is UpdateState.PAUSED
 
 
-def test_failures_up_to_the_ratio_are_borne() -> None:
+def test_failures_up_to_the_ratio_are_tolerated() -> None:
     cluster = deployed(replicas=4)
     cluster.deploy(version("v2", 4, update_config=config(max_failure_ratio=0.25)))
     cluster.settle()
@@ -236,7 +236,7 @@ def test_failures_up_to_the_ratio_are_borne() -> None:
     assert status_of(cluster) is UpdateState.UPDATING
 
 
-def test_an_update_goes_on_when_a_node_dies_on_which_a_new_task_was_to_run() -> None:
+def test_an_update_continues_when_the_node_of_a_new_task_dies() -> None:
     """What it was doing there is done elsewhere: nobody waits for the dead."""
     cluster = deployed()
     cluster.deploy(version("v2"))
@@ -312,7 +312,7 @@ def test_an_update_of_a_global_service_goes_node_by_node() -> None:
         {"availability": Availability.PAUSE},
     ],
 )
-def test_an_update_of_a_global_service_waits_for_no_node_that_is_away(
+def test_a_global_update_does_not_wait_for_unavailable_nodes(
     away: dict[str, object], condition: RestartCondition, order: UpdateOrder
 ) -> None:
     """Nor does it fail for one; the node is brought in line when it is back."""
@@ -333,7 +333,7 @@ def test_an_update_of_a_global_service_waits_for_no_node_that_is_away(
 
 
 @pytest.mark.parametrize("replicas", [3, None])
-def test_a_node_that_reboots_makes_no_update_fail(replicas: int | None) -> None:
+def test_a_reboot_does_not_fail_an_update(replicas: int | None) -> None:
     """What ran there was replaced before anybody heard how it ended."""
     cluster = Cluster()
     cluster.deploy(version("v1", replicas))
@@ -356,7 +356,7 @@ def test_a_node_that_reboots_makes_no_update_fail(replicas: int | None) -> None:
     "policy", [no_delay(max_attempts=2), no_delay(condition=RestartCondition.NONE)]
 )
 @pytest.mark.parametrize("replicas", [3, None])
-def test_a_new_task_that_is_given_up_leaves_the_old_one_and_is_not_begun_again(
+def test_a_new_task_without_retries_left_keeps_the_old_one_and_is_not_recreated(
     replicas: int | None, policy: RestartPolicy
 ) -> None:
     """Where the order is start-first and failures are borne."""

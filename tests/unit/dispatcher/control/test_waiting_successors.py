@@ -55,7 +55,7 @@ def test_the_successor_of_a_waiting_task_waits_for_the_one_that_still_stops(clus
     assert (third.replaces, third.desired_state) == (first.id, TaskState.READY)
 
 
-def test_the_same_after_a_version_that_found_no_node(cluster) -> None:
+def test_a_successor_waits_for_the_stopping_task_after_an_unschedulable_version(cluster) -> None:
     [first] = cluster.running()
     deploy(cluster, "second", placement=constraints("node.labels.typo==1"))
     assert not wanted(cluster).node_id

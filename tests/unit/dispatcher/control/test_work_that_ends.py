@@ -56,7 +56,7 @@ def test_the_update_of_a_one_shot_service_lasts_as_long_as_its_attempts(
 
 @pytest.mark.parametrize(("catch_up", "runs"), [("no", 2), ("yes", 3)])
 @pytest.mark.parametrize(("image", "later_s"), [("done", 5), ("long", 3600)])
-def test_a_scheduled_global_job_keeps_its_hour(
+def test_a_scheduled_global_job_starts_tasks_only_near_its_due_time(
     catch_up: str, runs: int, image: str, later_s: int
 ) -> None:
     labels = {SCHEDULE: "0 3 29 2 *", CATCH_UP: catch_up}
@@ -106,7 +106,7 @@ def delays(scene: Scene, lives_s: list[int]) -> list[float]:
 @pytest.mark.parametrize(
     ("first_s", "expected"), [(5, [5, 10, 20, 40, 60, 60, 5, 10]), (0, [0, 1, 2, 4, 8, 16, 0, 1])]
 )
-def test_the_restart_delay_doubles_until_a_task_outlives_the_longest(
+def test_the_restart_delay_doubles_until_a_task_outlives_the_maximum(
     first_s: int, expected: list[int]
 ) -> None:
     policy, labels = no_delay(delay=first_s * SECOND), {RESTART_MAX_DELAY: "1m"}
