@@ -19,10 +19,10 @@ from swarmd.model.settings import TAINTS, TOLERATE
 
 NodeTest: TypeAlias = Callable[[Node], bool]
 #: A node's value for one key; None if it lacks that label.
-_Read: TypeAlias = Callable[[Node], str | None]
+_Getter: TypeAlias = Callable[[Node], str | None]
 
-_ORDERS = {">": operator.gt, ">=": operator.ge, "<": operator.lt, "<=": operator.le}
-_FIELDS: dict[str, _Read] = {
+_COMPARISONS = {">": operator.gt, ">=": operator.ge, "<": operator.lt, "<=": operator.le}
+_FIELDS: dict[str, _Getter] = {
     "node.id": lambda node: node.id,
     "node.ip": lambda node: node.status.addr,
     "node.hostname": lambda node: node.hostname,
@@ -30,9 +30,9 @@ _FIELDS: dict[str, _Read] = {
     "node.platform.os": lambda n: n.description.platform.os if n.description else "",
     "node.platform.arch": lambda n: n.description.platform.architecture if n.description else "",
 }
-#: A round asks about each node many times.  From so many characters on, the last answer is kept.
-_LONG = 200
-_latest: Memo[Node, dict[NodeTest, bool]] = Memo(lambda _: {})
+#: A round tests each node many times, so the last result of constraints this long is cached.
+_MIN_CACHED_CHARS = 200
+_last_result: Memo[Node, dict[NodeTest, bool]] = Memo(lambda _: {})
 
 
 def matches(expressions: Sequence[str], node: Node) -> bool:
@@ -41,83 +41,85 @@ def matches(expressions: Sequence[str], node: Node) -> bool:
     Constraints beyond the limits, which an older version stored, are not evaluated.  They move no
     running task, and a filter places no new one.
     """
-    return not 0 < len(expressions) <= MAX_TERMS or _all_of(tuple(expressions))(node)
+    return not 0 < len(expressions) <= MAX_TERMS or _compile_all(tuple(expressions))(node)
 
 
 @lru_cache(maxsize=4096)
-def _all_of(expressions: tuple[str, ...]) -> NodeTest:
+def _compile_all(expressions: tuple[str, ...]) -> NodeTest:
     if placement_excess(expressions):
         return lambda _: True
     tests = [node_test(expression) for expression in expressions]
 
-    def all_hold(node: Node) -> bool:
+    def test_all(node: Node) -> bool:
         return all(test(node) for test in tests)
 
-    def all_held(node: Node) -> bool:
-        latest = _latest(node)
-        if all_hold not in latest:
+    def test_all_cached(node: Node) -> bool:
+        latest = _last_result(node)
+        if test_all not in latest:
             latest.clear()
-            latest[all_hold] = all_hold(node)
-        return latest[all_hold]
+            latest[test_all] = test_all(node)
+        return latest[test_all]
 
-    return all_hold if sum(map(len, expressions)) < _LONG else all_held
+    return test_all if sum(map(len, expressions)) < _MIN_CACHED_CHARS else test_all_cached
 
 
 @lru_cache(maxsize=4096)
 def node_test(expression: str) -> NodeTest:
     """A function that says whether a node satisfies one constraint."""
-    tests = [_term_test(term) for term in parse(expression).terms]
+    tests = [_compile_term(term) for term in parse(expression).terms]
     return tests[0] if len(tests) == 1 else lambda node: any(test(node) for test in tests)
 
 
 def value_of(key: str, node: Node) -> str:
     """The node's value for the key of a constraint; empty if it has none."""
-    read = _reader(key)
+    read = _find_getter(key)
     return (read(node) or "") if read else ""
 
 
-def _term_test(term: Term) -> NodeTest:
-    read, kind = _reader(term.key), term.operator
+def _compile_term(term: Term) -> NodeTest:
+    read, kind = _find_getter(term.key), term.operator
     if read is None:
         return lambda _: False  # an unknown key: not even `!=` holds
     if kind in ("==", "!=", "IN", "!IN"):
-        return _equality_test(term, read)
+        return _compile_equality(term, read)
     if kind in ("=~", "!~"):
-        pattern, is_wanted, is_ip = term.value, kind == "=~", term.key.lower() == "node.ip"
+        pattern, expected, is_ip = term.value, kind == "=~", term.key.lower() == "node.ip"
 
-        def is_alike(node: Node) -> bool:
+        def matches_pattern(node: Node) -> bool:
             value = (read(node) or None) if is_ip else read(node)  # a label may be empty
-            return (value is not None and is_like(pattern, value)) is is_wanted
+            return (value is not None and is_like(pattern, value)) is expected
 
-        return is_alike
-    if order := _ORDERS.get(kind):
+        return matches_pattern
+    if compare := _COMPARISONS.get(kind):
         bound = float(term.value)
-        return lambda n: bool(NUMBER.fullmatch(text := read(n) or "") and order(float(text), bound))
+        return lambda n: bool(
+            NUMBER.fullmatch(text := read(n) or "") and compare(float(text), bound)
+        )
     return lambda node: bool(read(node))
 
 
-def _equality_test(term: Term, read: _Read) -> NodeTest:
-    is_list, is_wanted = term.operator.endswith("IN"), not term.operator.startswith("!")
+def _compile_equality(term: Term, read: _Getter) -> NodeTest:
+    is_list, expected = term.operator.endswith("IN"), not term.operator.startswith("!")
     items = term.value[1:-1].split(",") if is_list else [term.value]
     values = frozenset(item.strip().lower() for item in items)
     if term.key.lower() != "node.ip":
-        return lambda n: ((value := read(n)) is not None and value.lower() in values) is is_wanted
-    networks = _networks(values)
+        return lambda n: ((value := read(n)) is not None and value.lower() in values) is expected
+    networks = _index_networks(values)
 
     def has_address(node: Node) -> bool:
-        version, address = _address(node.status.addr)
+        version, address = _parse_address(node.status.addr)
         if not (is_list or (version and networks)):
             return False  # an invalid address: neither `==` nor `!=` holds
         for mask, starts in networks.get(version, {}).items():
             if address & mask in starts:
-                return is_wanted
-        return not is_wanted
+                return expected
+        return not expected
 
     return has_address
 
 
 @lru_cache(maxsize=4096)
-def _address(text: str) -> tuple[int, int]:
+def _parse_address(text: str) -> tuple[int, int]:
     """The IP version and the address; zeros if it is invalid."""
     try:
         address = ipaddress.ip_address(text)
@@ -126,20 +128,20 @@ def _address(text: str) -> tuple[int, int]:
     return address.version, int(address)
 
 
-def _networks(items: frozenset[str]) -> dict[int, dict[int, set[int]]]:
-    """IP version → mask → first addresses.  An invalid item matches nothing."""
-    found: dict[int, dict[int, set[int]]] = {}
+def _index_networks(items: frozenset[str]) -> dict[int, dict[int, set[int]]]:
+    """Index subnets as IP version → mask → first addresses.  An invalid item matches nothing."""
+    index: dict[int, dict[int, set[int]]] = {}
     for item in items:
         with contextlib.suppress(ValueError):
             network = ipaddress.ip_network(item, strict=False)
-            masks = found.setdefault(network.version, {})
+            masks = index.setdefault(network.version, {})
             masks.setdefault(int(network.netmask), set()).add(int(network.network_address))
-    return found
+    return index
 
 
 @lru_cache(maxsize=4096)
-def _reader(key: str) -> _Read | None:
-    """None if no such key exists."""
+def _find_getter(key: str) -> _Getter | None:
+    """The function that reads this key from a node; None if the key is unknown."""
     lowered, label = key.lower(), key.split(".", 2)[-1]
     if lowered.startswith("node.labels."):
         return lambda node: node.spec.labels.get(label)

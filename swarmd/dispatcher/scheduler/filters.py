@@ -34,7 +34,7 @@ from swarmd.store.view import NO_TASKS, View
 
 NO_PORTS: frozenset[tuple[str, int]] = frozenset()
 #: Architectures that have two names.
-_ALIASES = {"x86_64": "amd64", "aarch64": "arm64"}
+_ARCH_ALIASES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 class Candidate(msgspec.Struct, kw_only=True):
@@ -58,13 +58,13 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     explain: Callable[[int], str]
     #: the detailed reason for one node
     tell: Callable[[Candidate], Refusal]
-    #: told of each node that gets a task, if that changes the verdict on other nodes
+    #: called with each node that gets a task, if that changes the verdict on other nodes
     on_placed: Callable[[Node], None] | None = None
-    #: of GROUP_BY, whose refusals end when the other domains have caught up
+    #: the tally of a GROUP_BY, whose refusals end when the other domains have caught up
     grouping: Tally | None = None
 
 
-def _nodes(count: int) -> str:
+def _format_nodes(count: int) -> str:
     return "1 node" if count == 1 else f"{count} nodes"
 
 
@@ -76,37 +76,37 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
     spec, service = view.spec_of(task), view.service(task.service_id)
     # A change of labels replaces no task, so the current ones count.
     labels = view.spec(service).labels if service else spec.labels
-    made = (
-        _home(view, task) or (None if brings_data else _old_copy(view, task)),
-        _ready(),
-        _feature(view, spec),
-        _encryption(spec),
-        _grants(spec),
-        _resource(spec),
-        _plugin(spec),
-        _constraint(spec),
-        _platform(spec),
-        _host_port(spec),
-        _max_replicas(spec),
-        _taints(labels),
-        _held(view, task),
-        *(_topology(view, task, term, labels) for term in topology_terms(spec)),
+    optional = (
+        _home_filter(view, task) or (None if brings_data else _old_copy_filter(view, task)),
+        _ready_filter(),
+        _feature_filter(view, spec),
+        _encryption_filter(spec),
+        _grants_filter(spec),
+        _resource_filter(spec),
+        _plugin_filter(spec),
+        _constraint_filter(spec),
+        _platform_filter(spec),
+        _host_port_filter(spec),
+        _max_replicas_filter(spec),
+        _taints_filter(labels),
+        _nominee_filter(view, task),
+        *(_topology_filter(view, task, term, labels) for term in topology_terms(spec)),
     )
-    filters = [one for one in made if one is not None]
-    pool = None if brings_data else _pool(view, task, labels, filters)
+    filters = [node_filter for node_filter in optional if node_filter is not None]
+    pool = None if brings_data else _pool_filter(view, task, labels, filters)
     return [*filters, pool] if pool else filters
 
 
 def first_no(filters: list[Filter], candidate: Candidate) -> int | None:
     """Position of the first filter that refuses, or None."""
-    for position, one in enumerate(filters):
-        if not one.passes(candidate):
+    for position, node_filter in enumerate(filters):
+        if not node_filter.passes(candidate):
             return position
     return None
 
 
 def explanation(filters: list[Filter], refusals: Counter[int]) -> str:
-    """`insufficient resources on 2 nodes; 1 node not available …`, most frequent first."""
+    """Summarize refusals, most frequent first: `insufficient resources on 2 nodes; 1 node …`."""
     ranked = sorted(refusals.items(), key=lambda item: (-item[1], item[0]))
     return "; ".join(filters[position].explain(count) for position, count in ranked)
 
@@ -162,7 +162,7 @@ def candidate_among(view: View, node: Node, tasks: Mapping[TaskID, Task]) -> Can
 
 
 def with_task(one: Candidate, spec: ServiceSpec) -> Candidate:
-    """A copy in which a task of the spec has its reservations and ports, even if they do not fit."""
+    """Copy the candidate, adding one task's reservations and ports even if they do not fit."""
     wanted, free = reservations(spec), dict(one.free_generic)
     if can_claim(wanted.generic_resources, free):
         claim(wanted.generic_resources, free)
@@ -195,12 +195,12 @@ def host_ports(spec: ServiceSpec) -> frozenset[tuple[str, int]]:
 
 def _host_ports_on(view: View, tasks: Mapping[TaskID, Task]) -> frozenset[tuple[str, int]]:
     held = [host_ports(view.spec_of(task)) for task in tasks.values() if task.takes_room]
-    return _united(frozenset(filter(None, held)))
+    return _union(frozenset(filter(None, held)))
 
 
 @lru_cache(maxsize=16)
-def _united(sets: frozenset[frozenset[tuple[str, int]]]) -> frozenset[tuple[str, int]]:
-    """Cached, because global services give most nodes the same ports."""
+def _union(sets: frozenset[frozenset[tuple[str, int]]]) -> frozenset[tuple[str, int]]:
+    """Merge sets of ports.  Cached, because global services give most nodes the same ones."""
     return NO_PORTS.union(*sets)
 
 
@@ -210,19 +210,19 @@ def own_counts(view: View, service_id: ServiceID) -> Counter[NodeID]:
     return Counter(task.node_id for task in tasks if task.node_id and task.is_active)
 
 
-def _home(view: View, task: Task) -> Filter | None:
+def _home_filter(view: View, task: Task) -> Filter | None:
     nodes = {node.id: node.hostname or node.id for node in homes(view, task)}
     if not nodes:
         return None
-    where, label = min(nodes.values()), label_of(view, view.services()[task.service_id], task.slot)
+    host, label = min(nodes.values()), label_of(view, view.services()[task.service_id], task.slot)
     return Filter(
         passes=lambda c: c.node.id in nodes,
-        explain=lambda _: f"the data of slot {task.slot} is on {where}",
-        tell=lambda _: refusals.not_home(label, where),
+        explain=lambda _: f"the data of slot {task.slot} is on {host}",
+        tell=lambda _: refusals.not_home(label, host),
     )
 
 
-def _old_copy(view: View, task: Task) -> Filter | None:
+def _old_copy_filter(view: View, task: Task) -> Filter | None:
     node_ids = {node.id for node in old_copies(view, task)}
     if not node_ids:
         return None
@@ -230,13 +230,17 @@ def _old_copy(view: View, task: Task) -> Filter | None:
     restore = advise_restore(view, [slot], None) if is_restorable(view, task) else ""
     return Filter(
         passes=lambda c: c.node.id not in node_ids,
-        explain=lambda count: f"an old copy of the data of slot {task.slot} is on {_nodes(count)}",
+        explain=lambda count: (
+            f"an old copy of the data of slot {task.slot} is on {_format_nodes(count)}"
+        ),
         tell=lambda c: refusals.old_copy(home_label(*slot), c.node, restore),
     )
 
 
-def _pool(view: View, task: Task, labels: Mapping[str, str], others: list[Filter]) -> Filter | None:
-    """The first home of a mirrored slot has a pool, if any node with one can take it."""
+def _pool_filter(
+    view: View, task: Task, labels: Mapping[str, str], others: list[Filter]
+) -> Filter | None:
+    """Require a pool for a mirrored slot's first home, if any node with one is eligible."""
     owner = view.service_named(labels[SHARED_HOME]) if labels.get(SHARED_HOME) else None
     if not (view.spec(owner).labels if owner else labels).get(MIRROR) or homes(view, task):
         return None
@@ -247,59 +251,62 @@ def _pool(view: View, task: Task, labels: Mapping[str, str], others: list[Filter
         return None
     return Filter(
         passes=lambda c: bool(c.node.pool),
-        explain=lambda n: f"no pool for its mirror on {_nodes(n)}",
+        explain=lambda n: f"no pool for its mirror on {_format_nodes(n)}",
         tell=lambda _: refusals.NO_POOL,
     )
 
 
-def _ready() -> Filter:
+def _ready_filter() -> Filter:
     return Filter(
         passes=lambda c: c.node.is_ready,
-        explain=lambda n: f"{_nodes(n)} not available for new tasks",
+        explain=lambda n: f"{_format_nodes(n)} not available for new tasks",
         tell=lambda c: refusals.not_ready(c.node),
     )
 
 
-def _feature(view: View, spec: ServiceSpec) -> Filter | None:
-    """Not in Swarm: an older agent would start the container without what it does not know."""
+def _feature_filter(view: View, spec: ServiceSpec) -> Filter | None:
+    """Require the feature level that the spec needs.
+
+    Swarm has no such filter.  An older agent would ignore the options that it does not know.
+    """
     needed = feature_level_needed(spec)
-    networks = (view.network(one.target) for one in spec.task_template.networks)
+    networks = (view.network(config.target) for config in spec.task_template.networks)
     if any(network and network.more_vnis for network in networks):
         needed = max(needed, SEGMENTS_LEVEL)
     if needed == FIRST_LEVEL:
         return None
     return Filter(
         passes=lambda c: c.node.feature_level >= needed,
-        explain=lambda n: f"swarmd too old on {_nodes(n)}",
+        explain=lambda n: f"swarmd too old on {_format_nodes(n)}",
         tell=lambda c: refusals.too_old(c.node),
     )
 
 
-def _encryption(spec: ServiceSpec) -> Filter | None:
-    """Not in Swarm, where such a node answers nobody."""
+def _encryption_filter(spec: ServiceSpec) -> Filter | None:
+    """Reject nodes that cannot encrypt.  Swarm accepts them, and their tasks are unreachable."""
     if not spec.is_encrypted:
         return None
     return Filter(
         passes=lambda c: c.node.description is not None and bool(c.node.description.tunnel_key),
-        explain=lambda n: f"no encryption on {_nodes(n)}",
+        explain=lambda n: f"no encryption on {_format_nodes(n)}",
         tell=lambda _: refusals.NO_ENCRYPTION,
     )
 
 
-def _grants(spec: ServiceSpec) -> Filter | None:
-    """Not in Swarm, whose tasks get no devices or privileges."""
+def _grants_filter(spec: ServiceSpec) -> Filter | None:
+    """Require the host access that the spec needs.  Swarm's tasks get no devices or privileges."""
     options = options_of(spec)
     needed = missing_grants(options, ())
     if not needed:
         return None
     return Filter(
         passes=lambda c: not missing_grants(options, c.node.grants),
-        explain=lambda n: f"{', '.join(needed)} not allowed on {_nodes(n)}",
+        explain=lambda n: f"{', '.join(needed)} not allowed on {_format_nodes(n)}",
         tell=lambda c: refusals.not_allowed(missing_grants(options, c.node.grants)),
     )
 
 
-def _resource(spec: ServiceSpec) -> Filter | None:
+def _resource_filter(spec: ServiceSpec) -> Filter | None:
     wanted = reservations(spec)
     if not (wanted.nano_cpus or wanted.memory_bytes or wanted.generic_resources):
         return None
@@ -307,21 +314,21 @@ def _resource(spec: ServiceSpec) -> Filter | None:
     def passes(c: Candidate) -> bool:
         if c.node.description is None:
             return False
-        has = c.node.description.resources
+        capacity = c.node.description.resources
         return (
             can_claim(wanted.generic_resources, c.free_generic)
-            and c.usage.nano_cpus + wanted.nano_cpus <= has.nano_cpus
-            and c.usage.memory_bytes + wanted.memory_bytes <= has.memory_bytes
+            and c.usage.nano_cpus + wanted.nano_cpus <= capacity.nano_cpus
+            and c.usage.memory_bytes + wanted.memory_bytes <= capacity.memory_bytes
         )
 
     return Filter(
         passes=passes,
-        explain=lambda n: f"insufficient resources on {_nodes(n)}",
+        explain=lambda n: f"insufficient resources on {_format_nodes(n)}",
         tell=lambda c: refusals.no_room(wanted, c.node, c.usage, c.free_generic),
     )
 
 
-def _plugin(spec: ServiceSpec) -> Filter | None:
+def _plugin_filter(spec: ServiceSpec) -> Filter | None:
     needed = _needed_plugins(spec)
     if not needed:
         return None
@@ -329,18 +336,18 @@ def _plugin(spec: ServiceSpec) -> Filter | None:
     def passes(c: Candidate) -> bool:
         if c.node.description is None:
             return True
-        have = {(p.type, p.name) for p in c.node.description.engine.plugins}
-        has_log_plugins = any(kind == "Log" for kind, _ in have)
+        installed = {(p.type, p.name) for p in c.node.description.engine.plugins}
+        has_log_plugins = any(kind == "Log" for kind, _ in installed)
         return all(
-            (kind, name) in have
-            or (kind, f"{name}:latest") in have
+            (kind, name) in installed
+            or (kind, f"{name}:latest") in installed
             or (kind == "Log" and not has_log_plugins)
             for kind, name in needed
         )
 
     return Filter(
         passes=passes,
-        explain=lambda n: f"missing plugin on {_nodes(n)}",
+        explain=lambda n: f"missing plugin on {_format_nodes(n)}",
         tell=lambda _: refusals.no_plugin(needed),
     )
 
@@ -358,7 +365,7 @@ def _needed_plugins(spec: ServiceSpec) -> set[tuple[str, str]]:
     return needed
 
 
-def _constraint(spec: ServiceSpec) -> Filter | None:
+def _constraint_filter(spec: ServiceSpec) -> Filter | None:
     expressions = spec.constraints
     if excess := placement_excess(expressions, spread_keys(spec)):
         return Filter(
@@ -368,74 +375,79 @@ def _constraint(spec: ServiceSpec) -> Filter | None:
         return None
     return Filter(
         passes=lambda c: matches(expressions, c.node),
-        explain=lambda n: f"scheduling constraints not satisfied on {_nodes(n)}",
+        explain=lambda n: f"scheduling constraints not satisfied on {_format_nodes(n)}",
         tell=lambda c: refusals.constraints(expressions, c.node),
     )
 
 
-def _platform(spec: ServiceSpec) -> Filter | None:
+def _platform_filter(spec: ServiceSpec) -> Filter | None:
     platforms = (spec.task_template.placement or Placement()).platforms
     if not platforms:
         return None
-    fits = cache(lambda has: any(_same(wanted, has) for wanted in platforms))
+    fits = cache(lambda actual: any(_matches_platform(wanted, actual) for wanted in platforms))
     return Filter(
         passes=lambda c: c.node.description is not None and fits(c.node.description.platform),
-        explain=lambda n: f"unsupported platform on {_nodes(n)}",
+        explain=lambda n: f"unsupported platform on {_format_nodes(n)}",
         tell=lambda c: refusals.platform(platforms, c.node),
     )
 
 
-def _same(wanted: Platform, has: Platform) -> bool:
-    architecture = _ALIASES.get(wanted.architecture, wanted.architecture)
-    return architecture in ("", _ALIASES.get(has.architecture, has.architecture)) and (
-        wanted.os in ("", has.os)
+def _matches_platform(wanted: Platform, actual: Platform) -> bool:
+    architecture = _ARCH_ALIASES.get(wanted.architecture, wanted.architecture)
+    return architecture in ("", _ARCH_ALIASES.get(actual.architecture, actual.architecture)) and (
+        wanted.os in ("", actual.os)
     )
 
 
-def _host_port(spec: ServiceSpec) -> Filter | None:
+def _host_port_filter(spec: ServiceSpec) -> Filter | None:
     wanted = host_ports(spec)
     if not wanted:
         return None
     return Filter(
         passes=lambda c: wanted.isdisjoint(c.host_ports),
-        explain=lambda n: f"host-mode port already in use on {_nodes(n)}",
+        explain=lambda n: f"host-mode port already in use on {_format_nodes(n)}",
         tell=lambda c: refusals.ports(wanted & c.host_ports),
     )
 
 
-def _max_replicas(spec: ServiceSpec) -> Filter | None:
-    most = (spec.task_template.placement or Placement()).max_replicas
-    if not most:
+def _max_replicas_filter(spec: ServiceSpec) -> Filter | None:
+    limit = (spec.task_template.placement or Placement()).max_replicas
+    if not limit:
         return None
     return Filter(
-        passes=lambda c: c.own < most,
+        passes=lambda c: c.own < limit,
         explain=lambda _: "max replicas per node limit exceed",
-        tell=lambda c: refusals.enough(most, c.own),
+        tell=lambda c: refusals.enough(limit, c.own),
     )
 
 
-def _taints(labels: Mapping[str, str]) -> Filter:
+def _taints_filter(labels: Mapping[str, str]) -> Filter:
     return Filter(
         passes=lambda c: not untolerated(c.node.spec.labels, labels),
-        explain=lambda n: f"untolerated taint on {_nodes(n)}",
+        explain=lambda n: f"untolerated taint on {_format_nodes(n)}",
         tell=lambda c: refusals.tainted(untolerated(c.node.spec.labels, labels)),
     )
 
 
-def _held(view: View, task: Task) -> Filter | None:
-    """The task must leave room for other services' nominees, unless its priority is higher."""
+def _nominee_filter(view: View, task: Task) -> Filter | None:
+    """Keep room for other services' nominees, unless the task's priority is higher."""
     spec = view.spec_of(task)
-    room = [one for one in (_resource(spec), _host_port(spec)) if one]
+    room = [
+        node_filter
+        for node_filter in (_resource_filter(spec), _host_port_filter(spec))
+        if node_filter
+    ]
     if not room:
         return None
-    least = max(1, priority_of(view, task.service_id))
+    min_priority = max(1, priority_of(view, task.service_id))
 
     def rivals(node: Node) -> list[ServiceSpec]:
         return [
             view.spec_of(other)
             for other in map(view.task, node.nominees)
             if other and other.is_active and not other.takes_room
-            if other.service_id != task.service_id and priority_of(view, other.service_id) >= least
+            if other.service_id != task.service_id
+            and priority_of(view, other.service_id) >= min_priority
         ]
 
     def passes(c: Candidate) -> bool:
@@ -444,17 +456,17 @@ def _held(view: View, task: Task) -> Filter | None:
 
     return Filter(
         passes=passes,
-        explain=lambda n: f"room held for a service with priority on {_nodes(n)}",
-        tell=lambda c: refusals.held([one.name for one in rivals(c.node)]),
+        explain=lambda n: f"room held for a service with priority on {_format_nodes(n)}",
+        tell=lambda c: refusals.held([rival.name for rival in rivals(c.node)]),
     )
 
 
-def _topology(view: View, task: Task, term: Term, labels: Mapping[str, str]) -> Filter:
+def _topology_filter(view: View, task: Task, term: Term, labels: Mapping[str, str]) -> Filter:
     ready = (node for node in view.nodes().values() if node.is_ready)
     tally = Tally(view, task, term, (n for n in ready if not untolerated(n.spec.labels, labels)))
     return Filter(
         passes=lambda c: tally.allows(c.node),
-        explain=lambda n: f"{term} not satisfied on {_nodes(n)}",
+        explain=lambda n: f"{term} not satisfied on {_format_nodes(n)}",
         tell=lambda c: refusals.topology(term, c.node, tally.count(c.node)),
         on_placed=tally.add,
         grouping=tally if term.operator == "GROUP_BY" else None,

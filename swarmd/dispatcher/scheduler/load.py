@@ -8,7 +8,7 @@ from swarmd.model.spec import Reservations
 from swarmd.model.usage import Usage
 
 #: A task that is not measured yet counts as at least this, so that one idle node does not get all.
-_LEAST_CORES, _LEAST_MEMORY = 0.1, 128 << 20
+_MIN_CORES, _MIN_MEMORY = 0.1, 128 << 20
 #: Loads are compared in tenths, so that noise does not undo the spreading of tasks.
 _STEPS = 10
 
@@ -18,19 +18,19 @@ class Loads:
 
     def __init__(self, usage: Usage, service_id: ServiceID, reserved: Reservations) -> None:
         self._usage = usage
-        own = [one.services[service_id] for one in usage.values() if service_id in one.services]
+        own = [node.services[service_id] for node in usage.values() if service_id in node.services]
         count = sum(load.tasks for load in own) or 1
         cores, memory = sum(load.cores for load in own), sum(load.memory_bytes for load in own)
-        self._cores = max(cores / count, reserved.nano_cpus / 1e9, _LEAST_CORES)
-        self._memory = max(memory / count, reserved.memory_bytes, _LEAST_MEMORY)
+        self._cores = max(cores / count, reserved.nano_cpus / 1e9, _MIN_CORES)
+        self._memory = max(memory / count, reserved.memory_bytes, _MIN_MEMORY)
 
     def of(self, one: Candidate) -> float:
         """The used tenths of the node's CPU or memory, whichever is more; infinite if unknown."""
         used = self._usage.get(one.node.id)
         if used is None or one.node.description is None:
             return math.inf
-        has = one.node.description.resources
-        new = max(0, one.usage.active - sum(load.tasks for load in used.services.values()))
-        cpu = (used.cores + new * self._cores) * 1e9 / (has.nano_cpus or 1)
-        memory = (used.memory_bytes + new * self._memory) / (has.memory_bytes or 1)
+        capacity = one.node.description.resources
+        unmeasured = max(0, one.usage.active - sum(load.tasks for load in used.services.values()))
+        cpu = (used.cores + unmeasured * self._cores) * 1e9 / (capacity.nano_cpus or 1)
+        memory = (used.memory_bytes + unmeasured * self._memory) / (capacity.memory_bytes or 1)
         return math.floor(max(cpu, memory) * _STEPS)

@@ -28,10 +28,10 @@ def advise_restore(
     a text that the users of all stacks see; it leaves out the slots that need a command of their own.
     """
 
-    def name(some: Sequence[Slot]) -> str:
+    def format_slots(group: Sequence[Slot]) -> str:
         if hides_names:
-            return "1 slot" if len(some) == 1 else f"{len(some)} slots"
-        return ", ".join(f"{service}.{number}" for service, number in some)
+            return "1 slot" if len(group) == 1 else f"{len(group)} slots"
+        return ", ".join(f"{service}.{number}" for service, number in group)
 
     copies = {slot: copy for slot in slots if (copy := find_newest_copy(view, slot))}
     times = {slot: copy.at for slot, copy in copies.items()}
@@ -45,13 +45,13 @@ def advise_restore(
             several = f"their {' and '.join(f'{kind}s' for kind in kinds)}, the oldest"
             source = f"its {kinds[0]}" if len(saved) == 1 else several
             when = _format_time(min(times[slot] for slot in saved), now)
-            parts.append(f"`{command}` restores {name(saved)} from {source} of {when}")
+            parts.append(f"`{command}` restores {format_slots(saved)} from {source} of {when}")
     if unsaved := [slot for slot in slots if slot not in times]:
-        parts.append(f"{name(unsaved)} {'has' if len(unsaved) == 1 else 'have'} no backup")
+        parts.append(f"{format_slots(unsaved)} {'has' if len(unsaved) == 1 else 'have'} no backup")
     for slot in () if hides_names else unsaved:
         if nodes := find_left_copies(view, slot):
             hosts = " and ".join(sorted(node.hostname for node in nodes))
-            parts.append(f"an old copy of {name([slot])} was left on {hosts}")
+            parts.append(f"an old copy of {format_slots([slot])} was left on {hosts}")
     return "; ".join(parts)
 
 
@@ -70,11 +70,14 @@ def _format_time(at: Timestamp, now: Timestamp | None) -> str:
 
 
 def choose_restore_command(view: View, slot: Slot) -> str:
-    """`--lost` takes no slot that is scaled away, and none that has new writes to lose."""
+    """The command that restores this slot.
+
+    `--lost` skips slots that are scaled away, and those that have new writes to lose.
+    """
     service, label = view.service_named(slot[0]), home_label(*slot)
     is_wanted = service is not None and slot[1] <= view.scaled_spec(service).replicas
-    has_gone_on = label in view.losses() and not is_lost(view, slot)
-    if is_wanted and not has_gone_on:
+    has_resumed = label in view.losses() and not is_lost(view, slot)
+    if is_wanted and not has_resumed:
         return RESTORE_LOST
     copy = find_newest_copy(view, slot)
     return f"swarmd volume restore {'--mirror ' * bool(copy and copy.is_mirror)}{slot[0]}.{slot[1]}"
@@ -83,9 +86,9 @@ def choose_restore_command(view: View, slot: Slot) -> str:
 def is_lost(view: View, slot: Slot) -> bool:
     """Whether the slot's home is down or gone, and its host has not joined again."""
     label = home_label(*slot)
-    where = whereabouts(view, label)
-    is_away = all(node.status.state is NodeState.DOWN for node in where.homes)
-    return is_away and not where.claimant and bool(where.homes or label in view.losses())
+    location = whereabouts(view, label)
+    is_down = all(node.status.state is NodeState.DOWN for node in location.homes)
+    return is_down and not location.claimant and bool(location.homes or label in view.losses())
 
 
 def summarize_loss(view: View, loss: Loss) -> str:
@@ -98,7 +101,7 @@ def summarize_loss(view: View, loss: Loss) -> str:
 
 
 def advise_on_loss(view: View, loss: Loss, now: Timestamp | None) -> str:
-    """Both ways to end the loss.  After the first, the second changes no data."""
+    """Advise how to recover the data or accept its loss.  Accepting undoes no recovery."""
     restore = _advise_recovery(view, loss, now)
     if loss.is_accepted:
         return restore
@@ -131,5 +134,5 @@ def _advise_switch(view: View, loss: Loss, target: Node) -> str:
 
 
 def describe_loss(view: View, loss: Loss, now: Timestamp | None) -> str:
-    """The summary, and then the advice."""
+    """Summarize the loss, and advise how to resolve it."""
     return f"{summarize_loss(view, loss)}: {advise_on_loss(view, loss, now)}"

@@ -26,10 +26,10 @@ class Pairing:
         self._view, self._options = view, options_of(spec)
         self._constraints = spec.constraints
         #: service name → slot → its task that can be a partner now
-        self._offers = {name: self._offers_of(name) for name in self._options.shared}
+        self._candidates = {name: self._list_candidates(name) for name in self._options.shared}
         self._by_node = {
-            name: {task.node_id: task for task in offers.values() if task}
-            for name, offers in self._offers.items()
+            name: {task.node_id: task for task in candidates.values() if task}
+            for name, candidates in self._candidates.items()
         }
         #: own slot → the slot of its first partner
         self._chosen = {
@@ -42,57 +42,68 @@ class Pairing:
     def paired(self, task: Task) -> Task | str:
         """The task with its node and partners, or what it waits for."""
         first, *others = self._options.shared
-        lead = self._by_node[first].get(task.node_id) if task.node_id else self._lead(task, first)
+        lead = (
+            self._by_node[first].get(task.node_id)
+            if task.node_id
+            else self._choose_lead(task, first)
+        )
         if lead is None:
-            return self._waiting(first, task.node_id)
+            return self._describe_wait(first, task.node_id)
         found = {first: lead}
         for name in others:
             if lead.node_id not in self._by_node[name]:
-                return self._waiting(name, lead.node_id)
+                return self._describe_wait(name, lead.node_id)
             found[name] = self._by_node[name][lead.node_id]
         partners = tuple(
             Partner(
-                service=name, task_id=one.id, container=task_name(one, self._view.spec_of(one).name)
+                service=name,
+                task_id=partner.id,
+                container=task_name(partner, self._view.spec_of(partner).name),
             )
-            for name, one in found.items()
+            for name, partner in found.items()
         )
         return msgspec.structs.replace(task, node_id=lead.node_id, partners=partners)
 
-    def _lead(self, task: Task, name: str) -> Task | None:
-        """The task of the least used slot; among equals, of the slot with the same number."""
-        offers, own = self._offers[name], key_of(task)
-        if not offers:
+    def _choose_lead(self, task: Task, name: str) -> Task | None:
+        """Choose the task of the least used slot; on a tie, of the slot with the same number."""
+        candidates, own_slot = self._candidates[name], key_of(task)
+        if not candidates:
             return None
-        if self._chosen.get(own) not in offers:
+        if self._chosen.get(own_slot) not in candidates:
 
             def rank(key: SlotKey) -> tuple[bool, int, bool]:
-                return self._is_excluded(offers[key]), self._load[key], key != own
+                return self._is_excluded(candidates[key]), self._load[key], key != own_slot
 
-            is_ideal = own in offers and not any(rank(own))
-            self._chosen[own] = own if is_ideal else min(offers, key=rank)
-            self._load[self._chosen[own]] += 1
-        return offers[self._chosen[own]]
+            is_ideal = own_slot in candidates and not any(rank(own_slot))
+            self._chosen[own_slot] = own_slot if is_ideal else min(candidates, key=rank)
+            self._load[self._chosen[own_slot]] += 1
+        return candidates[self._chosen[own_slot]]
 
-    def _is_excluded(self, offer: Task | None) -> bool:
-        node = self._view.node(offer.node_id) if offer and self._constraints else None
+    def _is_excluded(self, candidate: Task | None) -> bool:
+        """Whether the candidate's node violates this spec's constraints."""
+        node = self._view.node(candidate.node_id) if candidate and self._constraints else None
         return node is not None and not matches(self._constraints, node)
 
-    def _offers_of(self, name: str) -> dict[SlotKey, Task | None]:
+    def _list_candidates(self, name: str) -> dict[SlotKey, Task | None]:
         service = self._view.service_named(name)
         slots = slots_of(self._view, service) if service else {}
-        offers = {key: self._offer(name, slot) for key, slot in slots.items()}
-        return {key: offer for key, offer in offers.items() if offer or slots[key].wanted}
+        candidates = {key: self._find_candidate(name, slot) for key, slot in slots.items()}
+        return {
+            key: candidate
+            for key, candidate in candidates.items()
+            if candidate or slots[key].wanted
+        }
 
-    def _offer(self, name: str, slot: Slot) -> Task | None:
+    def _find_candidate(self, name: str, slot: Slot) -> Task | None:
         if name not in self._options.joined and slot.newest.state is TaskState.COMPLETE:
             return slot.newest  # a data container keeps its volumes after it has exited
         return next((task for task in slot.wanted if is_up(self._view, task)), None)
 
-    def _waiting(self, name: str, node_id: NodeID) -> str:
+    def _describe_wait(self, name: str, node_id: NodeID) -> str:
         node = self._view.node(node_id)
-        what = shared_with(self._options, name)
+        resource = shared_with(self._options, name)
         where = f" on {node.hostname}" if node else ""
-        return f"waiting for {name} to start{where}, to share its {what}"
+        return f"waiting for {name} to start{where}, to share its {resource}"
 
 
 def shared_with(options: ContainerOptions, service: str) -> str:

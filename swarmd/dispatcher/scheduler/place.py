@@ -56,23 +56,23 @@ from swarmd.store.entry import Change, PatchTask, PutTask, level_of
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
-#: A node on which a service failed so often in so long comes last.  swarmkit counts to five in the
-#: leader's memory; here what the history still shows is counted, which by default is four of a slot.
+#: A node with this many failures of a service in the window ranks last.  swarmkit counts to five in
+#: the leader's memory; here the history is counted, which by default has four failures of a slot.
 FAULTS_MANY = 4
 FAULTS_WINDOW = 300 * SECOND
 
 #: Nodes that one group may check in one round, if topology constraints need several sweeps.
-_SWEPT_NODES = 2000
+_MAX_SWEPT_NODES = 2000
 
 #: Failures, negated weight, load or negated fullness, own tasks, all tasks.  The lowest wins.
 _Rank = tuple[int, int, float, int, int]
-_Row = tuple[_Rank, int, Candidate]
+_HeapEntry = tuple[_Rank, int, Candidate]
 
 _PLACED = "scheduler assigned task to node"
 _CONFIRMED = "scheduler confirmed task can run on preassigned node"
 
 
-class _Moment(msgspec.Struct, frozen=True):
+class _RoundContext(msgspec.Struct, frozen=True):
     """The time of a round, and the nodes' measured usage then."""
 
     now: Timestamp
@@ -97,111 +97,120 @@ def place(
     pending = TaskState.PENDING
     tasks = view.tasks_of(service.id).values()
     waiting = [task for task in tasks if task.status.state is pending and task.is_wanted]
-    if waiting and any(dependencies(one.spec) for one in view.specs_of(service.id).values()):
+    if waiting and any(dependencies(stored.spec) for stored in view.specs_of(service.id).values()):
         errors = _dependency_errors(view, service, waiting, now)
-        news = _news(view, errors.values(), most)
-        yield from news
-        most -= len(news)
+        changes = _take_new(view, errors.values(), most)
+        yield from changes
+        most -= len(changes)
         waiting = [task for task in waiting if task.id not in errors]
     for hold, cause in ((held_back, Cause.SLOT_WAITS), (waiting_for_room, Cause.QUOTA)):
         held = hold(view, service, waiting)
-        whys = [_unplaced([t], held[t.id], now, cause)[0] for t in waiting if t.id in held]
-        news = _news(view, whys, most)
-        yield from news
-        most -= len(news)
+        patches = [_keep_pending([t], held[t.id], now, cause)[0] for t in waiting if t.id in held]
+        changes = _take_new(view, patches, most)
+        yield from changes
+        most -= len(changes)
         waiting = [task for task in waiting if task.id not in held]
-    yield from _place(view, service, waiting, _Moment(now, usage), most)
+    yield from _place(view, service, waiting, _RoundContext(now, usage), most)
 
 
 def _dependency_errors(
     view: View, service: Service, waiting: Sequence[Task], now: Timestamp
 ) -> dict[TaskID, Change]:
     """The tasks that their version's dependencies keep waiting, each with its new status."""
-    clean, since = Cleanliness(view, service), min(task.created_at for task in waiting)
-    whys: dict[Version, str] = {}
+    cleanliness, since = Cleanliness(view, service), min(task.created_at for task in waiting)
+    messages: dict[Version, str] = {}
     errors = {}
     for task in waiting:
-        version = service.spec_version if clean.is_clean(task) else task.spec_version
+        version = service.spec_version if cleanliness.is_clean(task) else task.spec_version
         stored = view.specs_of(service.id)[version]
-        if version not in whys:
-            whys[version] = waiting_for(waits(view, stored, since))
-        if whys[version]:
-            errors[task.id] = _unplaced([task], whys[version], now, Cause.DEPENDENCY_UNMET)[0]
+        if version not in messages:
+            messages[version] = waiting_for(waits(view, stored, since))
+        if messages[version]:
+            errors[task.id] = _keep_pending([task], messages[version], now, Cause.DEPENDENCY_UNMET)[
+                0
+            ]
         elif task.not_before > now and dependencies(stored.spec):
             # A dependency may fail during the restart delay, so it is checked when that ends.
-            errors[task.id] = _unplaced([task], "", now, Cause.WAIT_OVER)[0]
+            errors[task.id] = _keep_pending([task], "", now, Cause.WAIT_OVER)[0]
     return errors
 
 
 def _place(
-    view: View, service: Service, waiting: Sequence[Task], at: _Moment, most: int
+    view: View, service: Service, waiting: Sequence[Task], context: _RoundContext, limit: int
 ) -> Iterator[Change]:
+    """Place preassigned and paired tasks one by one, and then the others in groups."""
     pairings = {
-        version: Pairing(view, like)
-        for version, like in {task.spec_version: task for task in waiting}.items()
-        if options_of(view.spec_of(like)).shared
+        version: Pairing(view, sample)
+        for version, sample in {task.spec_version: task for task in waiting}.items()
+        if options_of(view.spec_of(sample)).shared
     }
     #: (the slot, if it has a home or old copies; spec version) → tasks with the same filters
     groups: dict[tuple[int, int], list[Task]] = {}
-    left = most
+    left = limit
     for task in sorted(waiting, key=lambda task: (task.slot, task.id)):
         pairing = pairings.get(task.spec_version)
         if not (task.node_id or pairing):
             bound = task.slot if homes(view, task) or old_copies(view, task) else 0
             groups.setdefault((bound, task.spec_version), []).append(task)
         elif left:
-            change = _pair(view, pairing, task, at.now) if pairing else _confirm(view, task, at.now)
-            news = _news(view, [change], 1)
-            left -= len(news)
-            yield from news
+            change = (
+                _place_with_partners(view, pairing, task, context.now)
+                if pairing
+                else _confirm_node(view, task, context.now)
+            )
+            changes = _take_new(view, [change], 1)
+            left -= len(changes)
+            yield from changes
     # Slots with a home go first, so that others do not take their room.
     for group in sorted(groups.values(), key=lambda tasks: not homes(view, tasks[0])):
         if left:
-            news = _news(view, _Group(view, service, group, at).placed(left), left)
-            left -= len(news)
-            yield from news
+            changes = _take_new(view, _GroupPlacer(view, service, group, context).place(left), left)
+            left -= len(changes)
+            yield from changes
 
 
-class _Group:
-    """The placing of one group; lives for one call."""
+class _GroupPlacer:
+    """Places one group of tasks that have the same filters; lives for one call."""
 
-    def __init__(self, view: View, service: Service, tasks: Sequence[Task], at: _Moment) -> None:
-        self._view, self._now = view, at.now
+    def __init__(
+        self, view: View, service: Service, tasks: Sequence[Task], context: _RoundContext
+    ) -> None:
+        self._view, self._now = view, context.now
         self._tasks = list(tasks)
         self._spec: ServiceSpec = view.spec_of(tasks[0])
         self._filters: list[Filter] = pipeline(view, tasks[0])
-        self._listeners = [one.on_placed for one in self._filters if one.on_placed]
-        self._groupings = [one.grouping for one in self._filters if one.grouping]
+        self._listeners = [rule.on_placed for rule in self._filters if rule.on_placed]
+        self._groupings = [rule.grouping for rule in self._filters if rule.grouping]
         #: for GROUP_BY: the first node of a branch → domain → heap of its nodes
-        self._queues: dict[NodeID, dict[tuple[str, ...], list[_Row]]] = {}
+        self._queues: dict[NodeID, dict[tuple[str, ...], list[_HeapEntry]]] = {}
         self._ranking = Ranking(view.spec(service).labels)
         has_ranking = any(map(view.spec(service).labels.get, (PREFER, STRATEGY)))
         self._project_homes = set() if has_ranking else find_project_homes(view, service)
         self._needs = Needs.of(self._spec)
         by_load = view.spec(service).labels.get(STRATEGY) == LEAST_LOAD
-        self._loads = Loads(at.usage, service.id, self._needs.reserved) if by_load else None
+        self._loads = Loads(context.usage, service.id, self._needs.reserved) if by_load else None
         self._refusals: Counter[int] = Counter()
-        self._faults = _faults(view, service, tasks[0], at.now)
+        self._failures = _failures(view, service, tasks[0], context.now)
         self._own = own_counts(view, service.id)
         self._changes: list[Change] = []
-        self._next = 0
+        self._next_index = 0
         self._level = level_of(view.cluster)
 
-    def placed(self, most: int) -> list[Change]:
-        """Nodes for `most` tasks; for the others, if some found none, the reason."""
-        count = min(most, len(self._tasks))
+    def place(self, limit: int) -> list[Change]:
+        """Assign nodes to up to `limit` tasks.  If nodes run out, record why on the rest."""
+        count = min(limit, len(self._tasks))
         if shortlist := self._shortlist(count + COUNTED_NODES):
             self._fill_eligible(shortlist, count)
             return self._changes
         candidates = list(map(self._candidate, self._view.nodes().values()))
         # With topology constraints, only a sweep that places nothing counts all refusals.
-        for _ in range(1 + _SWEPT_NODES // max(1, len(candidates))):
-            placed = self._sweep(candidates, count - self._next)
-            if self._next == count:
-                break  # those that were not tried yet have nothing to complain of
+        for _ in range(1 + _MAX_SWEPT_NODES // max(1, len(candidates))):
+            placed = self._sweep(candidates, count - self._next_index)
+            if self._next_index == count:
+                break  # tasks that were not tried yet get no error
             if not (placed and self._listeners):
-                left = self._tasks[self._next :]
-                return [*self._changes, *_unplaced(left, self._why(), self._now)]
+                left = self._tasks[self._next_index :]
+                return [*self._changes, *_keep_pending(left, self._explain_refusals(), self._now)]
         return self._changes  # these make the service dirty, so the next round continues
 
     def _candidate(self, node: Node) -> Candidate:
@@ -217,38 +226,48 @@ class _Group:
         is_plain = not (self._ranking or self._loads or self._listeners or spread_keys(self._spec))
         if self._project_homes or not is_plain or len(self._view.nodes()) - len(self._own) <= size:
             return []
-        behind = {*self._own, *(one for one, n in self._faults.items() if n >= FAULTS_MANY)}
-        free = (node for node in self._view.nodes_by_tasks() if node.id not in behind)
-        fit = (one for one in map(self._candidate, free) if first_no(self._filters, one) is None)
-        best = list(itertools.islice(fit, size))
+        excluded = {
+            *self._own,
+            *(node_id for node_id, n in self._failures.items() if n >= FAULTS_MANY),
+        }
+        free = (node for node in self._view.nodes_by_tasks() if node.id not in excluded)
+        eligible = (
+            candidate
+            for candidate in map(self._candidate, free)
+            if first_no(self._filters, candidate) is None
+        )
+        best = list(itertools.islice(eligible, size))
         return best if len(best) == size else []
 
     def _sweep(self, candidates: Sequence[Candidate], count: int) -> int:
         """Place up to `count` tasks on the nodes that are eligible now; returns how many."""
         self._refusals.clear()
-        fit = []
-        for one in candidates:
-            refusal = first_no(self._filters, one)
+        eligible = []
+        for entry in candidates:
+            refusal = first_no(self._filters, entry)
             if refusal is None or self._filters[refusal].grouping:
-                fit.append(one)
+                eligible.append(entry)
             if refusal is not None:
                 self._refusals[refusal] += 1
         descriptors = spread_keys(self._spec)
         if not self._groupings:
-            return spread(fit, descriptors, count, self._fill)
+            return spread(eligible, descriptors, count, self._fill)
         # A task in one branch of the preferences can make the others eligible again.
         self._queues.clear()
         left = count
-        while left and (placed := spread(fit, descriptors, left, self._fill_evenly)):
+        while left and (placed := spread(eligible, descriptors, left, self._fill_evenly)):
             left -= placed
         return count - left
 
     def _fill(self, candidates: Sequence[Candidate], count: int) -> int:
-        eligible = [one for one in candidates if first_no(self._filters, one) is None]
+        """Place up to `count` tasks on the eligible candidates; return how many."""
+        eligible = [
+            candidate for candidate in candidates if first_no(self._filters, candidate) is None
+        ]
         return self._fill_eligible(eligible, count)
 
     def _fill_eligible(self, candidates: Sequence[Candidate], count: int) -> int:
-        """Best node first, one task at a time; a node that became unfit drops out."""
+        """Place tasks one at a time on the best node; nodes that become ineligible drop out."""
         heap = [(self._rank(c), position, c) for position, c in enumerate(candidates)]
         heapq.heapify(heap)
         done = 0
@@ -257,7 +276,7 @@ class _Group:
             if self._listeners and first_no(self._filters, best) is not None:
                 heapq.heappop(heap)
                 continue
-            self._assign(best, self._choice(heap))
+            self._assign(best, self._describe_choice(heap))
             done += 1
             refusal = first_no(self._filters, best)
             if refusal is None:
@@ -271,7 +290,7 @@ class _Group:
         """Like `_fill`, for GROUP_BY.  Only each domain's best node is checked for a task."""
         domains = self._queues_of(candidates) if candidates else {}
         heap = sorted(rows[0] for rows in domains.values() if rows)
-        ahead: list[_Row] = []
+        ahead: list[_HeapEntry] = []
         done = 0
         while heap and done < count:
             _, position, best = heap[0]
@@ -282,7 +301,7 @@ class _Group:
             rows, floors = domains[self._domain(best)], self._floors()
             heapq.heappop(rows)
             if refusal is None:
-                self._assign(best, self._choice(heap))
+                self._assign(best, self._describe_choice(heap))
                 heapq.heappush(rows, (self._rank(best), position, best))
                 done += 1
             heapq.heappop(heap)
@@ -292,64 +311,66 @@ class _Group:
                 heapq.heappush(heap, ahead.pop())
         return done
 
-    def _queues_of(self, branch: Sequence[Candidate]) -> dict[tuple[str, ...], list[_Row]]:
+    def _queues_of(self, branch: Sequence[Candidate]) -> dict[tuple[str, ...], list[_HeapEntry]]:
+        """The branch's candidates as one heap per domain, cached for this sweep."""
         domains = self._queues.setdefault(branch[0].node.id, {})
         if not domains:
-            for position, one in enumerate(branch):
-                rows = domains.setdefault(self._domain(one), [])
-                heapq.heappush(rows, (self._rank(one), position, one))
+            for position, candidate in enumerate(branch):
+                rows = domains.setdefault(self._domain(candidate), [])
+                heapq.heappush(rows, (self._rank(candidate), position, candidate))
         return domains
 
-    def _domain(self, one: Candidate) -> tuple[str, ...]:
-        return tuple(tally.domain(one.node) for tally in self._groupings)
+    def _domain(self, candidate: Candidate) -> tuple[str, ...]:
+        return tuple(tally.domain(candidate.node) for tally in self._groupings)
 
     def _floors(self) -> list[int]:
         return [tally.floor for tally in self._groupings]
 
-    def _rank(self, one: Candidate) -> _Rank:
-        faults = self._faults.get(one.node.id, 0)
-        weight, fullness = self._ranking.weight(one), self._ranking.fullness(one)
+    def _rank(self, candidate: Candidate) -> _Rank:
+        failures = self._failures.get(candidate.node.id, 0)
+        weight, fullness = self._ranking.weight(candidate), self._ranking.fullness(candidate)
         return (
-            faults if faults >= FAULTS_MANY else 0,
-            -weight - (one.node.id in self._project_homes),
-            self._loads.of(one) if self._loads else -fullness,
-            one.own,
-            one.usage.active,
+            failures if failures >= FAULTS_MANY else 0,
+            -weight - (candidate.node.id in self._project_homes),
+            self._loads.of(candidate) if self._loads else -fullness,
+            candidate.own,
+            candidate.usage.active,
         )
 
-    def _choice(self, heap: Sequence[_Row]) -> Choice | None:
+    def _describe_choice(self, heap: Sequence[_HeapEntry]) -> Choice | None:
+        """The ranks of the best node and the runner-up, which are stored with the task."""
         if self._level < CHOICES_LEVEL:
             return None
         best = heap[0][0]
         if len(heap) == 1:
             return Choice(candidates=1, rank=(best[0], *best[3:]))
-        rank, _, second = min(heap[1:3])
+        rank, _, runner_up = min(heap[1:3])
         strategy = LEAST_LOAD if self._loads else STRATEGY
         preference = COMPOSE if self._project_homes else PREFER
         setting = preference if best[1] != rank[1] else strategy if best[2] != rank[2] else ""
         return Choice(
             candidates=len(heap),
             rank=(best[0], *best[3:]),
-            runner_up=second.node.id,
+            runner_up=runner_up.node.id,
             runner_up_rank=(rank[0], *rank[3:]),
             setting=setting if self._level >= PLACEMENT_LEVEL else "",
         )
 
-    def _assign(self, to: Candidate, choice: Choice | None) -> None:
-        task = self._tasks[self._next].assigned_to(to.node.id, _PLACED, self._now)
-        self._next += 1
+    def _assign(self, target: Candidate, choice: Choice | None) -> None:
+        task = self._tasks[self._next_index].assigned_to(target.node.id, _PLACED, self._now)
+        self._next_index += 1
         wanted = self._needs.reserved
         generic = wanted.generic_resources
-        claims = claim(generic, to.free_generic) if generic else ()
+        claims = claim(generic, target.free_generic) if generic else ()
         task = msgspec.structs.replace(task, generic_resources=claims, choice=choice)
-        to.usage = to.usage.plus(task, wanted, 1)
-        to.own += 1
+        target.usage = target.usage.plus(task, wanted, 1)
+        target.own += 1
         for listener in self._listeners:
-            listener(to.node)
-        to.host_ports |= self._needs.host_ports
+            listener(target.node)
+        target.host_ports |= self._needs.host_ports
         self._changes.append(PutTask(record=task, reason=Reason(Cause.BEST_NODE)))
 
-    def _why(self) -> str:
+    def _explain_refusals(self) -> str:
         reasons = explanation(self._filters, self._refusals)
         return f"no suitable node ({reasons})" if reasons else "no suitable node"
 
@@ -357,41 +378,42 @@ class _Group:
 def needs_room_of(view: View, service: Service, task: Task, old: Task, now: Timestamp) -> bool:
     """Whether a pending task finds no node now, and the end of `old` would let one be placed."""
 
-    def placed(state: View) -> list[TaskID]:
+    def simulate(state: View) -> list[TaskID]:
         changes = place(state, service, now, most=len(state.tasks_of(service.id)), usage={})
         return [change.record.id for change in changes if isinstance(change, PutTask)]
 
-    if task.id in (before := placed(view)):
+    if task.id in (before := simulate(view)):
         return False
     after = Tables.of(view)
     after.put_task(old.observed(TaskStatus(state=TaskState.SHUTDOWN), now))
-    return len(placed(after)) > len(before)
+    return len(simulate(after)) > len(before)
 
 
-def _pair(view: View, pairing: Pairing, task: Task, now: Timestamp) -> Change:
+def _place_with_partners(view: View, pairing: Pairing, task: Task, now: Timestamp) -> Change:
     paired = pairing.paired(task)
     if isinstance(paired, str):
-        return _unplaced([task], paired, now, Cause.DEPENDENCY_UNMET)[0]
-    return _confirm(view, paired, now)
+        return _keep_pending([task], paired, now, Cause.DEPENDENCY_UNMET)[0]
+    return _confirm_node(view, paired, now)
 
 
-def _confirm(view: View, task: Task, now: Timestamp) -> Change:
+def _confirm_node(view: View, task: Task, now: Timestamp) -> Change:
+    """Assign the task to its preassigned node if that passes the filters; else record why not."""
     spec = view.spec_of(task)
     node = view.node(task.node_id)
     if node is None:
-        return _unplaced([task], "no suitable node", now)[0]
+        return _keep_pending([task], "no suitable node", now)[0]
     others = view.tasks_on(node.id).values()
     own = sum(t.service_id == task.service_id and t.is_active and t.id != task.id for t in others)
     needs = Needs.of(spec)
     is_counted = task.id in view.tasks_on(node.id)
-    one = candidate(view, node, needs, own=own, excluding=task if is_counted else None)
+    target = candidate(view, node, needs, own=own, excluding=task if is_counted else None)
     filters = pipeline(view, task)
-    refusal = first_no(filters, one)
+    refusal = first_no(filters, target)
     if refusal is not None:
         where = f": {node.hostname}, where {task.partners[0].service} runs" if task.partners else ""
-        return _unplaced([task], filters[refusal].explain(1) + where, now)[0]
+        return _keep_pending([task], filters[refusal].explain(1) + where, now)[0]
     wanted = needs.reserved.generic_resources
-    claims = claim(wanted, one.free_generic) if wanted else ()
+    claims = claim(wanted, target.free_generic) if wanted else ()
     task = task.assigned_to(node.id, _CONFIRMED, now)
     task = msgspec.structs.replace(task, generic_resources=claims)
     if task.partners:
@@ -399,43 +421,49 @@ def _confirm(view: View, task: Task, now: Timestamp) -> Change:
     return PutTask(record=task, reason=Reason(Cause.NODE_ELIGIBLE))
 
 
-def _unplaced(
-    tasks: Iterable[Task], why: str, now: Timestamp, cause: Cause = Cause.NO_NODE
+def _keep_pending(
+    tasks: Iterable[Task], message: str, now: Timestamp, cause: Cause = Cause.NO_NODE
 ) -> list[Change]:
+    """Set the error that says why these tasks are not placed."""
     return [
         PatchTask(
             id=task.id,
-            status=msgspec.structs.replace(task.status, err=_error(task, why), timestamp=now),
+            status=msgspec.structs.replace(
+                task.status, err=_format_error(task, message), timestamp=now
+            ),
             reason=Reason(cause),
         )
         for task in tasks
     ]
 
 
-def _error(task: Task, why: str) -> str:
-    return f"preempted by {task.preempted_by}; {why}" if why and task.preempted_by else why
+def _format_error(task: Task, message: str) -> str:
+    return (
+        f"preempted by {task.preempted_by}; {message}" if message and task.preempted_by else message
+    )
 
 
-def _news(view: View, changes: Iterable[Change], most: int) -> list[Change]:
-    news = (change for change in changes if not _says_nothing_new(view, change))
-    return list(itertools.islice(news, most))
+def _take_new(view: View, changes: Iterable[Change], limit: int) -> list[Change]:
+    """The first `limit` changes that are not redundant."""
+    new = (change for change in changes if not _is_redundant(view, change))
+    return list(itertools.islice(new, limit))
 
 
-def _says_nothing_new(view: View, change: Change) -> bool:
-    """A reason that stands already is not written again at every look."""
+def _is_redundant(view: View, change: Change) -> bool:
+    """Whether the change repeats the task's stored error, which need not be written each round."""
     if not isinstance(change, PatchTask) or change.status is None:
         return False
     task = view.task(change.id)
     return task is not None and task.status.err == change.status.err
 
 
-def _faults(view: View, service: Service, like: Task, now: Timestamp) -> Counter[NodeID]:
+def _failures(view: View, service: Service, sample: Task, now: Timestamp) -> Counter[NodeID]:
     """Recent failures of this spec version by node."""
     return Counter(
         task.node_id
         for task in view.tasks_of(service.id).values()
         if task.has_failed
-        and task.spec_version == like.spec_version
+        and task.spec_version == sample.spec_version
         and task.node_id
         and now - task.observed_at < FAULTS_WINDOW
     )

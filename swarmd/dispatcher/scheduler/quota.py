@@ -27,13 +27,13 @@ from swarmd.model.task import UNPLACED_STATES, Task
 from swarmd.store.usage import reservations
 from swarmd.store.view import View
 
-#: A slot, and of a job its run: overlapping runs do not share room.
-_Key = tuple[str, int | None]
+#: A slot and, for a job, its run: overlapping runs do not share room.
+_SlotKey = tuple[str, int | None]
 _NO_ROOM = "waiting for room"
 
 
 class Amount(NamedTuple):
-    """So much of each resource that a quota bounds."""
+    """An amount of each resource that a quota bounds."""
 
     nano_cpus: int = 0
     memory_bytes: int = 0
@@ -54,7 +54,7 @@ class Amount(NamedTuple):
         return Amount(*(count * part for part in self))
 
     def text(self, resource: int) -> str:
-        """One of its parts, by position: "8 CPUs", "16GiB of memory" or "100 tasks"."""
+        """Format one resource, by position: "8 CPUs", "16GiB of memory" or "100 tasks"."""
         if resource == MEMORY:
             return f"{size_text(self.memory_bytes)} of memory"
         number, unit = (self.nano_cpus / 1e9, "CPU") if resource == CPUS else (self.tasks, "task")
@@ -69,14 +69,18 @@ def total(amounts: Iterable[Amount]) -> Amount:
     return Amount(*map(sum, zip(*amounts, strict=True)))
 
 
-def _larger(*amounts: Amount) -> Amount:
+def _max_amount(*amounts: Amount) -> Amount:
     return Amount(*map(max, zip(*amounts, strict=True)))
 
 
 def exceeded(quota: Quota, growth: Amount, after: Amount) -> list[int]:
     """The resources that grow, and end above their bound."""
     bounds = Amount.allowed_by(quota)
-    return [one for one in RESOURCES if growth[one] > 0 and 0 < bounds[one] < after[one]]
+    return [
+        resource
+        for resource in RESOURCES
+        if growth[resource] > 0 and 0 < bounds[resource] < after[resource]
+    ]
 
 
 def stack_of(spec: ServiceSpec) -> str:
@@ -108,8 +112,8 @@ def size_of(spec: ServiceSpec) -> Amount:
 def unlimited(quota: Quota, spec: ServiceSpec) -> list[int]:
     """The resources that the quota bounds, and of which a task of the spec could use any amount."""
     limits, bounds = limits_of(spec), Amount.allowed_by(quota)
-    has = {CPUS: limits.nano_cpus, MEMORY: limits.memory_bytes}
-    return [one for one, limit in has.items() if bounds[one] and not limit]
+    by_resource = {CPUS: limits.nano_cpus, MEMORY: limits.memory_bytes}
+    return [resource for resource, limit in by_resource.items() if bounds[resource] and not limit]
 
 
 # ---- bookings
@@ -135,7 +139,7 @@ def booking(view: View, service: Service) -> Amount:
 
 
 class Room(NamedTuple):
-    """How far an autoscaled service may grow, and the bound that ends it."""
+    """How far an autoscaled service may grow, and the bound that limits it."""
 
     replicas: int
     bound: str
@@ -146,42 +150,42 @@ def room_for(view: View, service: Service) -> Room | None:
     stack = stack_of(view.spec(service))
     if (quota := quota_of(view, stack)) is None:
         return None
-    size = _larger(*map(size_of, _possible_specs(view, service)))
+    size = _max_amount(*map(size_of, _possible_specs(view, service)))
     bounds, taken = Amount.allowed_by(quota), booked(view, stack)
-    more = [((bounds[r] - taken[r]) // size[r], r) for r in RESOURCES if bounds[r] and size[r]]
-    if not more:
+    headroom = [((bounds[r] - taken[r]) // size[r], r) for r in RESOURCES if bounds[r] and size[r]]
+    if not headroom:
         return None
-    count, resource = min(more)
+    count, resource = min(headroom)
     if canary_share(view, service) is not None:
         count //= 2  # each further replica may need a canary
-    has = planned_tasks(view, view.scaled_spec(service))
-    return Room(has + max(0, count), _bound(stack, quota, resource))
+    planned = planned_tasks(view, view.scaled_spec(service))
+    return Room(planned + max(0, count), _describe_bound(stack, quota, resource))
 
 
-def _bound(stack: str, quota: Quota, resource: int) -> str:
+def _describe_bound(stack: str, quota: Quota, resource: int) -> str:
     return f"the quota of stack {stack} is {Amount.allowed_by(quota).text(resource)}"
 
 
 def _possible_specs(view: View, service: Service) -> list[ServiceSpec]:
     """The current spec, and the one to which the leader may yet roll back."""
     spec, status = view.spec(service), service.update_status
-    is_open = status is not None and (status.state is UpdateState.UPDATING or status.is_held)
+    is_unfinished = status is not None and (status.state is UpdateState.UPDATING or status.is_held)
     if status is None or status.state is UpdateState.COMPLETED:
-        is_open = view.current(service).is_untried
-    goes_back = update_config(spec, is_rollback=False).failure_action is FailureAction.ROLLBACK
-    back = way_back(view, service) if is_open and goes_back and not service.job else None
-    return [spec, back.spec] if back else [spec]
+        is_unfinished = view.current(service).is_untried
+    rolls_back = update_config(spec, is_rollback=False).failure_action is FailureAction.ROLLBACK
+    rollback = way_back(view, service) if is_unfinished and rolls_back and not service.job else None
+    return [spec, rollback.spec] if rollback else [spec]
 
 
-def _key(task: Task) -> _Key:
+def _slot_key(task: Task) -> _SlotKey:
     return task.slot_key, task.job_iteration
 
 
-def _holders(view: View, service: Service) -> list[Task]:
-    """The wanted tasks that were given room, or that follow one which was."""
+def _admitted_tasks(view: View, service: Service) -> list[Task]:
+    """The wanted tasks that were admitted under the quota, or that replace one which was."""
     tasks, status = view.tasks_of(service.id).values(), service.update_status
-    is_going_back = status is not None and status.state is UpdateState.ROLLBACK_STARTED
-    failed = {_key(task) for task in tasks if task.has_failed} if is_going_back else ()
+    is_rolling_back = status is not None and status.state is UpdateState.ROLLBACK_STARTED
+    failed = {_slot_key(task) for task in tasks if task.has_failed} if is_rolling_back else ()
     return [
         task
         for task in tasks
@@ -189,18 +193,18 @@ def _holders(view: View, service: Service) -> list[Task]:
         if task.state not in UNPLACED_STATES
         or task.not_before
         or task.replaces
-        or _key(task) in failed
+        or _slot_key(task) in failed
     ]
 
 
-def _canaries(view: View, service: Service) -> Amount:
-    """Their room.  Unlike other start-first tasks they may stay for days, so they are not free."""
+def _canary_amount(view: View, service: Service) -> Amount:
+    """What canaries book.  Unlike other start-first tasks they may stay for days, so they count."""
     if (share := canary_share(view, service)) is None:
         return Amount()
     spec, shares = view.scaled_spec(service), canary_shares(view, service)
     tasks = view.tasks_of(service.id).values()
-    begun = len({task.slot for task in tasks if task.is_wanted and task.spec_version in shares})
-    return size_of(spec).times(max(min(begun, spec.replicas), canary_count(share, spec.replicas)))
+    started = len({task.slot for task in tasks if task.is_wanted and task.spec_version in shares})
+    return size_of(spec).times(max(min(started, spec.replicas), canary_count(share, spec.replicas)))
 
 
 class _Booking:
@@ -214,10 +218,10 @@ class _Booking:
         specs = [scaled(service, spec) for spec in _possible_specs(view, service)]
         self._size = size_of(specs[0])
         #: a slot keeps the room of an old task until that is replaced
-        self._held: dict[_Key, Amount] = {}
-        for task in _holders(view, service):
+        self._held: dict[_SlotKey, Amount] = {}
+        for task in _admitted_tasks(view, service):
             size = size_of(view.spec_of(task))
-            self._held[_key(task)] = _larger(size, self._held.get(_key(task), size))
+            self._held[_slot_key(task)] = _max_amount(size, self._held.get(_slot_key(task), size))
         counts = [
             planned_tasks(view, spec) if counts_nodes or spec.slots is not None else len(self._held)
             for spec in specs
@@ -225,60 +229,67 @@ class _Booking:
         if overlaps_runs(specs[0].labels) and service.job:
             counts = [max(counts[0], len(self._held))]
         self._vacant = counts[0] - len(self._held)
-        now, back = ((size_of(specs[i]), counts[i]) for i in (0, -1))
-        slots = Amount(*(self._part(resource, now, back) for resource in RESOURCES))
-        self.amount = total([slots, _canaries(view, service)])
+        current, rollback = ((size_of(specs[i]), counts[i]) for i in (0, -1))
+        slots = Amount(*(self._peak_usage(resource, current, rollback) for resource in RESOURCES))
+        self.amount = total([slots, _canary_amount(view, service)])
 
-    def _part(self, resource: int, now: tuple[Amount, int], back: tuple[Amount, int]) -> int:
-        """The most that the slots can take: on the way to one size and count, or back to another."""
-        held = sorted((one[resource] for one in self._held.values()), reverse=True)
-        (size, count), (old_size, old_count) = ((one[resource], n) for one, n in (now, back))
-        both = min(count, old_count)
-        returning = _filled(held, max(size, old_size), both)
-        returning += _filled(held[both:], old_size, old_count - both)
-        return max(_filled(held, size, count), returning)
+    def _peak_usage(
+        self, resource: int, current: tuple[Amount, int], rollback: tuple[Amount, int]
+    ) -> int:
+        """The slots' peak usage of a resource, during an update or its rollback.
 
-    def takes(self, key: _Key, size: Amount) -> bool:
-        """Whether it covers a task of that slot.  If so, the slot is no longer vacant."""
-        room = _larger(self._size, self._held.get(key, self._size))
-        if _larger(room, size) != room or (key not in self._held and self._vacant <= 0):
+        `current` and `rollback` each give a task size and a number of slots.
+        """
+        held = sorted((amount[resource] for amount in self._held.values()), reverse=True)
+        (size, count), (old_size, old_count) = (
+            (amount[resource], n) for amount, n in (current, rollback)
+        )
+        common = min(count, old_count)
+        rollback_peak = _sum_slots(held, max(size, old_size), common)
+        rollback_peak += _sum_slots(held[common:], old_size, old_count - common)
+        return max(_sum_slots(held, size, count), rollback_peak)
+
+    def try_admit(self, key: _SlotKey, size: Amount) -> bool:
+        """Return whether the booking covers a task of this slot; if so, occupy the slot."""
+        room = _max_amount(self._size, self._held.get(key, self._size))
+        if _max_amount(room, size) != room or (key not in self._held and self._vacant <= 0):
             return False
         self._vacant -= key not in self._held
         self._held.setdefault(key, size)
         return True
 
 
-def _filled(held: Sequence[int], size: int, count: int) -> int:
-    """The sum of `count` slots of at least `size`, of which the first ones hold more."""
-    return size * count + sum(max(0, one - size) for one in held[:count])
+def _sum_slots(held: Sequence[int], size: int, count: int) -> int:
+    """The total of `count` slots, each at `size` or at what it already holds, if that is more."""
+    return size * count + sum(max(0, amount - size) for amount in held[:count])
 
 
 # ---- tasks on nodes
 
 
-def _placed(view: View, tasks: Iterable[Task]) -> defaultdict[_Key, list[Amount]]:
-    slots: defaultdict[_Key, list[Amount]] = defaultdict(list)
+def _sizes_by_slot(view: View, tasks: Iterable[Task]) -> defaultdict[_SlotKey, list[Amount]]:
+    slots: defaultdict[_SlotKey, list[Amount]] = defaultdict(list)
     for task in tasks:
         if may_run(view, task):
-            slots[_key(task)].append(size_of(view.spec_of(task)))
+            slots[_slot_key(task)].append(size_of(view.spec_of(task)))
     return slots
 
 
-def _weight(sizes: Sequence[Amount]) -> Amount:
-    """What the tasks of one slot count.  Of several, the smallest is free."""
+def _slot_usage(sizes: Sequence[Amount]) -> Amount:
+    """The usage of one slot's tasks.  If there are several, the smallest does not count."""
     if len(sizes) == 1:
         return sizes[0]
     return Amount(*(sum(part) - min(part) for part in zip(*sizes, strict=True)))
 
 
-def _use(view: View, tasks: Iterable[Task]) -> Amount:
-    return total(map(_weight, _placed(view, tasks).values()))
+def _total_usage(view: View, tasks: Iterable[Task]) -> Amount:
+    return total(map(_slot_usage, _sizes_by_slot(view, tasks).values()))
 
 
-def _left_behind(view: View, stack: str) -> list[Amount]:
-    """The use of each removed service of the stack whose tasks are still stopping."""
+def _removed_services_usage(view: View, stack: str) -> list[Amount]:
+    """The usage of each removed service of the stack whose tasks are still stopping."""
     return [
-        _use(view, (t for t in tasks.values() if stack_of(view.spec_of(t)) == stack))
+        _total_usage(view, (t for t in tasks.values() if stack_of(view.spec_of(t)) == stack))
         for service_id, tasks in view.services_with_tasks().items()
         if view.service(service_id) is None
     ]
@@ -289,33 +300,40 @@ def waiting_for_room(view: View, service: Service, pending: Sequence[Task]) -> d
     stack = stack_of(view.spec(service))
     if not pending or (quota := quota_of(view, stack)) is None:
         return {}
-    others = [one for one in view.services_in(stack) if one.id != service.id]
-    books = [_Booking(view, one, counts_nodes=False).amount for one in others]
-    uses = [_use(view, view.tasks_of(one.id).values()) for one in others]
-    gone = _left_behind(view, stack)
-    their_use, their_share = total([*uses, *gone]), total([*map(_larger, uses, books), *gone])
+    others = [other for other in view.services_in(stack) if other.id != service.id]
+    bookings = [_Booking(view, other, counts_nodes=False).amount for other in others]
+    usages = [_total_usage(view, view.tasks_of(other.id).values()) for other in others]
+    removed = _removed_services_usage(view, stack)
+    others_usage, others_share = (
+        total([*usages, *removed]),
+        total([*map(_max_amount, usages, bookings), *removed]),
+    )
     own = _Booking(view, service, counts_nodes=False)
-    slots = _placed(view, view.tasks_of(service.id).values())
-    use, book = total(map(_weight, slots.values())), own.amount
+    slots = _sizes_by_slot(view, view.tasks_of(service.id).values())
+    usage, own_booked = total(map(_slot_usage, slots.values())), own.amount
     # What was accepted stays accepted when the quota is lowered.
-    accepted = total([*books, book])
-    found: dict[TaskID, str] = {}
-    for task in sorted(pending, key=lambda one: (one.created_at, one.slot, one.id)):
-        size, slot = size_of(view.spec_of(task)), slots[_key(task)]
-        growth = total([_weight([*slot, size]), _weight(slot).times(-1)])
-        new_use, new_book = total([use, growth]), book
-        if own.takes(_key(task), size):
-            why, after = "waiting for other tasks to stop", total([their_use, new_use])
-            short = [one for one in exceeded(quota, growth, after) if after[one] > accepted[one]]
+    accepted = total([*bookings, own_booked])
+    reasons: dict[TaskID, str] = {}
+    for task in sorted(pending, key=lambda task: (task.created_at, task.slot, task.id)):
+        size, slot = size_of(view.spec_of(task)), slots[_slot_key(task)]
+        growth = total([_slot_usage([*slot, size]), _slot_usage(slot).times(-1)])
+        new_usage, new_booked = total([usage, growth]), own_booked
+        if own.try_admit(_slot_key(task), size):
+            message, after = "waiting for other tasks to stop", total([others_usage, new_usage])
+            over_quota = [
+                other for other in exceeded(quota, growth, after) if after[other] > accepted[other]
+            ]
         else:
-            why, new_book = _NO_ROOM, total([book, size])
-            short = exceeded(quota, size, total([their_share, _larger(new_use, new_book)]))
-        if short:
-            found[task.id] = f"{why}: {_bound(stack, quota, short[0])}"
+            message, new_booked = _NO_ROOM, total([own_booked, size])
+            over_quota = exceeded(
+                quota, size, total([others_share, _max_amount(new_usage, new_booked)])
+            )
+        if over_quota:
+            reasons[task.id] = f"{message}: {_describe_bound(stack, quota, over_quota[0])}"
         else:
-            use, book = new_use, new_book
+            usage, own_booked = new_usage, new_booked
             slot.append(size)
-    return found
+    return reasons
 
 
 def is_shut_out(task: Task) -> bool:
@@ -324,7 +342,7 @@ def is_shut_out(task: Task) -> bool:
 
 
 def summary(view: View, stack: str) -> str:
-    """Such as "stack shop has booked 6 of 8 CPUs, 12 of 100 tasks"; empty without a bound."""
+    """Format a stack's bookings: "stack shop has booked 6 of 8 CPUs"; empty without a bound."""
     bounds = Amount.allowed_by(quota_of(view, stack) or Quota())
     if not any(bounds):
         return ""
@@ -334,9 +352,11 @@ def summary(view: View, stack: str) -> str:
 
 
 def quota_text(quota: Quota) -> str:
-    """Such as "8 CPUs, 100 tasks, by default 0.5 CPUs a task"."""
+    """Format a quota: "8 CPUs, 100 tasks, by default 0.5 CPUs a task"."""
     bounds, defaults = Amount.allowed_by(quota), Amount.default_of(quota)
-    parts = [bounds.text(one) for one in RESOURCES if bounds[one]]
-    if each := " and ".join(defaults.text(one) for one in RESOURCES if defaults[one]):
+    parts = [bounds.text(resource) for resource in RESOURCES if bounds[resource]]
+    if each := " and ".join(
+        defaults.text(resource) for resource in RESOURCES if defaults[resource]
+    ):
         parts.append(f"by default {each} a task")
     return ", ".join(parts)

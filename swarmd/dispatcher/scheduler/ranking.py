@@ -14,7 +14,7 @@ class Ranking:
     """Scores nodes for one service; higher is better."""
 
     def __init__(self, labels: Mapping[str, str]) -> None:
-        self._packs = labels.get(STRATEGY) == BINPACK
+        self._is_binpack = labels.get(STRATEGY) == BINPACK
         self._weights: dict[NodeID, int] = {}
         try:
             self._preferences = [(w, node_test(text)) for w, text in parse_preferences(labels)]
@@ -23,7 +23,7 @@ class Ranking:
 
     def __bool__(self) -> bool:
         """Whether it can score one node higher than another."""
-        return self._packs or bool(self._preferences)
+        return self._is_binpack or bool(self._preferences)
 
     def weight(self, one: Candidate) -> int:
         """The sum of the weights of the preferences that the node meets."""
@@ -36,7 +36,9 @@ class Ranking:
 
     def fullness(self, one: Candidate) -> float:
         """With bin-packing, the reserved share of the node's CPU plus that of its memory."""
-        if not self._packs or one.node.description is None:
+        if not self._is_binpack or one.node.description is None:
             return 0
-        has, used = one.node.description.resources, one.usage
-        return used.nano_cpus / (has.nano_cpus or 1) + used.memory_bytes / (has.memory_bytes or 1)
+        total, used = one.node.description.resources, one.usage
+        return used.nano_cpus / (total.nano_cpus or 1) + used.memory_bytes / (
+            total.memory_bytes or 1
+        )

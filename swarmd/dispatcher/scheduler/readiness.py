@@ -41,7 +41,7 @@ class Wait(NamedTuple):
     #: None if there is no service of that name
     service: Service | None
     condition: Condition
-    #: why it will not be met unless somebody acts, such as "failed"; empty while it may
+    #: why it cannot be met without intervention, such as "failed"; empty while it still can
     failure: str = ""
 
     def __str__(self) -> str:
@@ -50,72 +50,76 @@ class Wait(NamedTuple):
 
 
 def unmet(view: View, service: Service, since: Timestamp) -> str:
-    """What a task that has waited `since` then still waits for; empty if it may start."""
+    """Describe the unmet dependencies of a task waiting `since` then; empty if it may start."""
     return waiting_for(waits(view, view.current(service), since))
 
 
 def waiting_for(found: Sequence[Wait]) -> str:
-    """The conditions as the error of a pending task."""
+    """Format the conditions as the error of a pending task."""
     return f"waiting for {', '.join(map(str, found))}" if found else ""
 
 
 def waits(view: View, stored: StoredSpec, since: Timestamp) -> list[Wait]:
     """The unmet conditions of a task of this version, which has waited `since` then."""
-    found = []
+    unmet_waits = []
     for name, condition in dependencies(stored.spec).items():
-        other = view.service_named(name)
-        if other is None:
-            found.append(Wait(name, None, condition))
-        elif (failure := _failure(view, stored, other, condition, since)) is not None:
-            found.append(Wait(name, other, condition, failure))
-    return found
+        dependency = view.service_named(name)
+        if dependency is None:
+            unmet_waits.append(Wait(name, None, condition))
+        elif (failure := _check_dependency(view, stored, dependency, condition, since)) is not None:
+            unmet_waits.append(Wait(name, dependency, condition, failure))
+    return unmet_waits
 
 
-def _failure(
-    view: View, stored: StoredSpec, other: Service, condition: Condition, since: Timestamp
+def _check_dependency(
+    view: View, stored: StoredSpec, dependency: Service, condition: Condition, since: Timestamp
 ) -> str | None:
-    """None if the condition is met; else `Wait.failure`."""
+    """Return None if the condition is met, "" if it still may be, or else why it will not."""
     spec, is_completion = stored.spec, condition is Condition.COMPLETED
     if is_completion and stored.proven_at and not spec.runs_to_completion:
         return None
-    is_interrupted = is_completion and other.is_stopped  # a stop completes no migration
-    if _wants_no_task(view, view.spec(other) if is_interrupted else view.scaled_spec(other)):
+    is_interrupted = is_completion and dependency.is_stopped  # a stop completes no migration
+    if _wants_no_task(
+        view, view.spec(dependency) if is_interrupted else view.scaled_spec(dependency)
+    ):
         return None
-    stacks = {one.labels.get(NAMESPACE_LABEL) for one in (spec, view.spec(other))}
-    is_of_release = stored.is_untried and len(stacks) == 1 and not is_scheduled(spec.labels)
-    if is_of_release and other.was_rolled_back:
+    stacks = {side.labels.get(NAMESPACE_LABEL) for side in (spec, view.spec(dependency))}
+    is_same_release = stored.is_untried and len(stacks) == 1 and not is_scheduled(spec.labels)
+    if is_same_release and dependency.was_rolled_back:
         return "was rolled back"
-    is_paused = other.update_status is not None and other.update_status.state.is_paused
-    if is_of_release and is_paused and not is_completion:
+    is_paused = dependency.update_status is not None and dependency.update_status.state.is_paused
+    if is_same_release and is_paused and not is_completion:
         return "failed"
     if (
-        has_completed(view, other)
+        has_completed(view, dependency)
         if is_completion
-        else _is_met(view, other, condition, since, is_current=is_of_release)
-        and not _awaits_first_check(view, spec, other)
+        else _is_met(view, dependency, condition, since, is_current=is_same_release)
+        and not _awaits_first_check(view, spec, dependency)
     ):
         return None
     return (
-        "failed" if (is_paused and is_completion) or _has_given_up(view, other, condition) else ""
+        "failed"
+        if (is_paused and is_completion) or _has_given_up(view, dependency, condition)
+        else ""
     )
 
 
-def _awaits_first_check(view: View, spec: ServiceSpec, other: Service) -> bool:
+def _awaits_first_check(view: View, spec: ServiceSpec, dependency: Service) -> bool:
     """Whether the dependency may be listening, while its name still refuses connections.
 
     Under Compose that name would work.  A failed check ends the wait, since it may need the
     dependent service.  A partner is not reached by its name.
     """
-    if not is_compose(spec) or other.name in options_of(spec).shared or other.job:
+    if not is_compose(spec) or dependency.name in options_of(spec).shared or dependency.job:
         return False
-    tasks = [task for task in view.tasks_of(other.id).values() if is_up(view, task)]
+    tasks = [task for task in view.tasks_of(dependency.id).values() if is_up(view, task)]
     return bool(tasks) and not any(task.is_running or task.status.err for task in tasks)
 
 
-def _has_given_up(view: View, other: Service, condition: Condition) -> bool:
-    if is_scheduled(view.spec(other).labels) or given_up_task(view, other) is None:
+def _has_given_up(view: View, dependency: Service, condition: Condition) -> bool:
+    if is_scheduled(view.spec(dependency).labels) or given_up_task(view, dependency) is None:
         return False
-    tasks = view.tasks_of(other.id).values()
+    tasks = view.tasks_of(dependency.id).values()
     return condition is Condition.COMPLETED or not any(task.is_wanted for task in tasks)
 
 
@@ -133,15 +137,22 @@ def is_confirmed(view: View, task: Task) -> bool:
 
 
 def _is_met(
-    view: View, other: Service, condition: Condition, since: Timestamp, *, is_current: bool
+    view: View, dependency: Service, condition: Condition, since: Timestamp, *, is_current: bool
 ) -> bool:
-    tasks = current_tasks(view, other) if is_current else list(view.tasks_of(other.id).values())
+    """Whether the dependency has started or is healthy; `is_current` ignores its old versions."""
+    tasks = (
+        current_tasks(view, dependency)
+        if is_current
+        else list(view.tasks_of(dependency.id).values())
+    )
     # A silent node would not learn the new task's address.
     if any(is_serving_unattended(view, t) and not view.contact.is_silent(t.node_id) for t in tasks):
         return True
     if condition is Condition.HEALTHY:
         return any(task.is_ready and is_up(view, task) for task in tasks)
-    runs_later = view.spec(other).labels.get(SCHEDULE) or (other.job and other.job.awaits_run)
+    runs_later = view.spec(dependency).labels.get(SCHEDULE) or (
+        dependency.job and dependency.job.awaits_run
+    )
     if runs_later or any(is_up(view, task) for task in tasks):
         return True
     # A short command has started too, even if nobody saw it run.
@@ -179,15 +190,15 @@ def may_finish(view: View, service: Service) -> bool:
 
 def cycle_problem(view: View, spec: ServiceSpec) -> str:
     """Why the spec would make its service wait for itself; empty if it would not."""
-    own = spec.name.lower()
-    paths = [[own, name] for name in awaited_names(spec)]
+    own_name = spec.name.lower()
+    paths = [[own_name, name] for name in awaited_names(spec)]
     seen: set[str] = set()
     while paths:
         path = paths.pop()
-        if path[-1] == own:
+        if path[-1] == own_name:
             return f"dependency cycle: {' → '.join(path)}. Remove one of these dependencies"
-        other = view.service_named(path[-1])
-        if other is not None and other.id not in seen:
-            seen.add(other.id)
-            paths.extend([*path, name] for name in awaited_names(view.spec(other)))
+        dependency = view.service_named(path[-1])
+        if dependency is not None and dependency.id not in seen:
+            seen.add(dependency.id)
+            paths.extend([*path, name] for name in awaited_names(view.spec(dependency)))
     return ""

@@ -19,7 +19,7 @@ from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.spec import Platform, Reservations, kind_of
 from swarmd.store.usage import NodeUsage
 
-_LABEL = "node.labels."
+_LABEL_PREFIX = "node.labels."
 _NANO = 1_000_000_000
 
 
@@ -57,10 +57,10 @@ def not_ready(node: Node) -> Refusal:
     if node.spec.availability is Availability.ACTIVE:
         gap = Gap("status", "ready", node.status.state, "wait until it connects")
         return Refusal(text="is not ready yet", gaps=(gap,))
-    word = "drained" if node.spec.availability is Availability.DRAIN else "paused"
+    state = "drained" if node.spec.availability is Availability.DRAIN else "paused"
     activate = shlex.join(("swarmd", "node", "update", "--availability", "active", node.hostname))
-    gap = Gap("status", "ready", word, "activate the node")
-    return Refusal(text=f"is {word}", remedy=activate, gaps=(gap,))
+    gap = Gap("status", "ready", state, "activate the node")
+    return Refusal(text=f"is {state}", remedy=activate, gaps=(gap,))
 
 
 def not_home(label: str, home: str) -> Refusal:
@@ -94,37 +94,39 @@ def excess(problem: str) -> Refusal:
 
 def no_room(wanted: Reservations, node: Node, usage: NodeUsage, generic: Free) -> Refusal:
     """The refusal for reservations that do not fit, each with the amount that is free."""
-    has = node.description.resources if node.description else None
-    if has is None:
+    total = node.description.resources if node.description else None
+    if total is None:
         gap = Gap("resources", "reported", "unknown", "wait until it reports its resources")
         return Refusal(text="has not reported its resources yet", gaps=(gap,))
-    lacks, gaps = [], []
-    free = has.memory_bytes - usage.memory_bytes
+    shortages, gaps = [], []
+    free = total.memory_bytes - usage.memory_bytes
     if wanted.memory_bytes > free:
-        gaps.append(_shortage("memory", wanted.memory_bytes, free, has.memory_bytes, size_text))
-        lacks.append(
+        gaps.append(
+            _shortage_gap("memory", wanted.memory_bytes, free, total.memory_bytes, size_text)
+        )
+        shortages.append(
             f"{size_text(wanted.memory_bytes)} of memory: {size_text(max(0, free))} of "
-            f"{size_text(has.memory_bytes)} are free"
+            f"{size_text(total.memory_bytes)} are free"
         )
-    free = has.nano_cpus - usage.nano_cpus
+    free = total.nano_cpus - usage.nano_cpus
     if wanted.nano_cpus > free:
-        gaps.append(_shortage("CPU", wanted.nano_cpus, free, has.nano_cpus, _cores))
-        lacks.append(
+        gaps.append(_shortage_gap("CPU", wanted.nano_cpus, free, total.nano_cpus, _format_cores))
+        shortages.append(
             f"{wanted.nano_cpus / _NANO:g} CPUs: {max(0, free) / _NANO:g} of "
-            f"{has.nano_cpus / _NANO:g} are free"
+            f"{total.nano_cpus / _NANO:g} are free"
         )
-    if not lacks:
+    if not shortages:
         kinds = dict.fromkeys(map(kind_of, wanted.generic_resources))
-        lacks.append(f"{', '.join(kinds)}: not enough are free")
+        shortages.append(f"{', '.join(kinds)}: not enough are free")
     gaps.extend(_generic_gaps(wanted, generic))
-    return Refusal(text=f"each task reserves {' and '.join(lacks)}", gaps=tuple(gaps))
+    return Refusal(text=f"each task reserves {' and '.join(shortages)}", gaps=tuple(gaps))
 
 
-def _cores(nano_cpus: int) -> str:
+def _format_cores(nano_cpus: int) -> str:
     return "1 core" if nano_cpus == _NANO else f"{nano_cpus / _NANO:g} cores"
 
 
-def _shortage(name: str, need: int, free: int, total: int, text: Callable[[int], str]) -> Gap:
+def _shortage_gap(name: str, need: int, free: int, total: int, text: Callable[[int], str]) -> Gap:
     have = text(max(0, free))
     change = f"free {text(need - free)}" if need <= total else f"reserve less than {have}"
     cost = min(1.0, (need - free) / max(1, need))
@@ -133,12 +135,14 @@ def _shortage(name: str, need: int, free: int, total: int, text: Callable[[int],
 
 def _generic_gaps(wanted: Reservations, free: Free) -> Iterator[Gap]:
     for resource in wanted.generic_resources:
-        asked = resource.discrete_resource_spec or resource.named_resource_spec
-        if asked is not None and not can_claim((resource,), free):
-            units = free.get(asked.kind, 0)
+        request = resource.discrete_resource_spec or resource.named_resource_spec
+        if request is not None and not can_claim((resource,), free):
+            units = free.get(request.kind, 0)
             have = str(units) if isinstance(units, int) else ", ".join(units) or "0"
-            change = f"make {asked.kind}={asked.value} available"
-            yield Gap(f"free {asked.kind}", str(asked.value), have, change, resource=asked.kind)
+            change = f"make {request.kind}={request.value} available"
+            yield Gap(
+                f"free {request.kind}", str(request.value), have, change, resource=request.kind
+            )
 
 
 NO_POOL = Refusal(
@@ -167,32 +171,36 @@ def no_plugin(needed: Collection[tuple[str, str]]) -> Refusal:
 
 def constraints(expressions: Sequence[str], node: Node) -> Refusal:
     """The refusal for all unmet constraints, with the label changes that would meet them."""
-    unmet = [_constraint(one, node) for one in expressions if not matches([one], node)]
-    remedies = [one.remedy for one in unmet]
+    unmet = [
+        _constraint_refusal(expression, node)
+        for expression in expressions
+        if not matches([expression], node)
+    ]
+    remedies = [refusal.remedy for refusal in unmet]
     return Refusal(
-        text="; ".join(one.text for one in unmet),
+        text="; ".join(refusal.text for refusal in unmet),
         remedy=" && ".join(remedies) if all(remedies) else "",
-        gaps=tuple(gap for one in unmet for gap in one.gaps),
+        gaps=tuple(gap for refusal in unmet for gap in refusal.gaps),
     )
 
 
-def _constraint(failing: str, node: Node) -> Refusal:
-    asked, *others = parse(failing).terms
-    needs = {} if others else {"==": asked.value, "!=": f"not {asked.value}"}
-    need = "set" if asked.is_topology else needs.get(asked.operator, failing)
-    have = value_of(asked.key, node) or "not set"
-    gaps = (Gap(asked.key, need, have, f"drop the constraint {failing}", constraint=failing),)
-    if asked.operator not in needs or not asked.key.lower().startswith(_LABEL):
+def _constraint_refusal(failing: str, node: Node) -> Refusal:
+    term, *others = parse(failing).terms
+    needs = {} if others else {"==": term.value, "!=": f"not {term.value}"}
+    need = "set" if term.is_topology else needs.get(term.operator, failing)
+    have = value_of(term.key, node) or "not set"
+    gaps = (Gap(term.key, need, have, f"drop the constraint {failing}", constraint=failing),)
+    if term.operator not in needs or not term.key.lower().startswith(_LABEL_PREFIX):
         return Refusal(text=f"does not meet {failing}", gaps=gaps)
-    label = asked.key[len(_LABEL) :]
+    label = term.key[len(_LABEL_PREFIX) :]
     value = node.spec.labels.get(label)
     text = f"does not meet {failing}: " + (
         f"its label {label} is {value}" if value is not None else f"it has no label {label}"
     )
-    if asked.operator == "!=":
+    if term.operator == "!=":
         change = ("--label-rm", label)
     else:
-        change = ("--label-add", f"{label}={asked.value}")
+        change = ("--label-add", f"{label}={term.value}")
     return Refusal(
         text=text,
         remedy=shlex.join(("swarmd", "node", "update", *change, node.hostname)),
@@ -227,9 +235,9 @@ def tainted(taints: Sequence[str]) -> Refusal:
 
 def platform(wanted: Sequence[Platform], node: Node) -> Refusal:
     """The refusal of a node whose platform the image does not support."""
-    has = node.description.platform if node.description else Platform()
-    images = ", ".join(f"{one.os}/{one.architecture}" for one in wanted)
-    have = f"{has.os}/{has.architecture}"
+    actual = node.description.platform if node.description else Platform()
+    images = ", ".join(f"{image.os}/{image.architecture}" for image in wanted)
+    have = f"{actual.os}/{actual.architecture}"
     gap = Gap("platform", images, have, f"use an image for {have}", 2)
     return Refusal(text=f"is {have}, and the image is for {images}", gaps=(gap,))
 

@@ -25,71 +25,75 @@ def unclaimed(node: Node, tasks: Iterable[Task]) -> Free:
     for task in tasks:
         if task.holds_resources:
             for claimed in task.generic_resources:
-                _take(free, claimed)
+                _subtract(free, claimed)
     return free
 
 
 def unfounded(node: Node, tasks: Iterable[Task]) -> set[TaskID]:
-    """Tasks that claim what the node does not have, or not any more; older ones keep theirs."""
+    """The tasks whose claims the node cannot satisfy.  Older tasks take precedence."""
     free = unclaimed(node, ())
-    lost: set[TaskID] = set()
+    invalid: set[TaskID] = set()
     claiming = [task for task in tasks if task.holds_resources and task.generic_resources]
     for task in sorted(claiming, key=lambda task: (task.created_at, task.id)):
         if all(_is_free(free, claimed) for claimed in task.generic_resources):
             for claimed in task.generic_resources:
-                _take(free, claimed)
+                _subtract(free, claimed)
         else:
-            lost.add(task.id)
-    return lost
+            invalid.add(task.id)
+    return invalid
 
 
 def can_claim(wanted: Sequence[GenericResource], free: Free) -> bool:
     """Whether every requested count and unit is there."""
-    return all(asked.fits(free.get(kind, 0)) for kind, asked in _asked(wanted).items())
+    return all(
+        request.fits(free.get(kind, 0)) for kind, request in _requests_by_kind(wanted).items()
+    )
 
 
 def claim(wanted: Sequence[GenericResource], free: Free) -> tuple[GenericResource, ...]:
     """Take the units out of `free`; named ones in their declared order."""
     claims: list[GenericResource] = []
-    for kind, asked in _asked(wanted).items():
-        have = free[kind]
-        if isinstance(have, int):
-            free[kind] = have - asked.count
-            claims.append(generic_resource(kind, asked.count))
+    for kind, request in _requests_by_kind(wanted).items():
+        available = free[kind]
+        if isinstance(available, int):
+            free[kind] = available - request.count
+            claims.append(generic_resource(kind, request.count))
         else:
-            others = [value for value in have if value not in asked.units]
-            left = others[asked.count :]
-            free[kind] = left
-            claims.extend(generic_resource(kind, value) for value in have if value not in left)
+            others = [value for value in available if value not in request.units]
+            remaining = others[request.count :]
+            free[kind] = remaining
+            claims.extend(
+                generic_resource(kind, value) for value in available if value not in remaining
+            )
     return tuple(claims)
 
 
 @dataclass
-class _Asked:
+class _Request:
     """What a spec reserves of one kind."""
 
-    #: of any units
+    #: the number of unnamed units
     count: int = 0
-    #: and these by name
+    #: further units, requested by name
     units: set[str] = field(default_factory=set)
 
-    def fits(self, have: int | list[str]) -> bool:
+    def fits(self, available: int | list[str]) -> bool:
         """Whether enough units are free, including the named ones."""
-        if isinstance(have, int):
-            return have >= self.count and not self.units
-        return len(have) >= self.count + len(self.units) and self.units.issubset(have)
+        if isinstance(available, int):
+            return available >= self.count and not self.units
+        return len(available) >= self.count + len(self.units) and self.units.issubset(available)
 
 
-def _asked(wanted: Sequence[GenericResource]) -> Mapping[str, _Asked]:
-    """By kind.  None of a kind is no request: the node may not know the kind."""
-    found: defaultdict[str, _Asked] = defaultdict(_Asked)
+def _requests_by_kind(wanted: Sequence[GenericResource]) -> Mapping[str, _Request]:
+    """Sum the requests by kind.  A count of zero is skipped: the node may not know the kind."""
+    requests: defaultdict[str, _Request] = defaultdict(_Request)
     for resource in wanted:
         discrete, named = resource.discrete_resource_spec, resource.named_resource_spec
         if discrete is not None and discrete.value > 0:
-            found[discrete.kind].count += discrete.value
+            requests[discrete.kind].count += discrete.value
         elif named is not None:
-            found[named.kind].units.add(named.value)
-    return found
+            requests[named.kind].units.add(named.value)
+    return requests
 
 
 def _add(free: Free, resource: GenericResource) -> None:
@@ -109,16 +113,16 @@ def _is_free(free: Free, claimed: GenericResource) -> bool:
         values = free.get(named.kind)
         return isinstance(values, list) and named.value in values
     spec = claimed.discrete_resource_spec
-    have = free.get(spec.kind, 0) if spec is not None else 0
-    return spec is None or (isinstance(have, int) and have >= spec.value)
+    available = free.get(spec.kind, 0) if spec is not None else 0
+    return spec is None or (isinstance(available, int) and available >= spec.value)
 
 
-def _take(free: Free, resource: GenericResource) -> None:
+def _subtract(free: Free, resource: GenericResource) -> None:
     if resource.discrete_resource_spec is not None:
         spec = resource.discrete_resource_spec
-        have = free.get(spec.kind, 0)
-        if isinstance(have, int):
-            free[spec.kind] = have - spec.value
+        available = free.get(spec.kind, 0)
+        if isinstance(available, int):
+            free[spec.kind] = available - spec.value
     elif resource.named_resource_spec is not None:
         named = resource.named_resource_spec
         values = free.get(named.kind)

@@ -29,10 +29,10 @@ def spread(
     placed = 0
     while placed < count and usable:
         full = []
-        for value, want in _shares(usable, count - placed):
-            got = spread(usable[value], descriptors[1:], want, place)
-            placed += got
-            if got < want:
+        for value, share in _divide_tasks(usable, count - placed):
+            accepted = spread(usable[value], descriptors[1:], share, place)
+            placed += accepted
+            if accepted < share:
                 full.append(value)
         if not full:
             break
@@ -52,15 +52,15 @@ def label(descriptor: str, node: Node) -> str:
     return ""
 
 
-def _shares(branches: dict[str, list[Candidate]], count: int) -> list[tuple[str, int]]:
-    """How many more each branch is to get; those with fewest tasks are served first."""
-    held = {value: sum(c.own for c in branch) for value, branch in branches.items()}
-    order = sorted(branches, key=lambda value: (held[value], value))
-    level, extra = divmod(sum(held.values()) + count, len(order))
-    shares, left = [], count
+def _divide_tasks(branches: dict[str, list[Candidate]], count: int) -> list[tuple[str, int]]:
+    """Divide `count` new tasks among the branches; those with the fewest tasks come first."""
+    existing = {value: sum(c.own for c in branch) for value, branch in branches.items()}
+    order = sorted(branches, key=lambda value: (existing[value], value))
+    level, extra = divmod(sum(existing.values()) + count, len(order))
+    shares, remaining = [], count
     for position, value in enumerate(order):
-        want = min(left, max(0, level + (position < extra) - held[value]))
-        if want:
-            shares.append((value, want))
-            left -= want
+        share = min(remaining, max(0, level + (position < extra) - existing[value]))
+        if share:
+            shares.append((value, share))
+            remaining -= share
     return shares

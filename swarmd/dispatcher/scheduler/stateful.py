@@ -72,7 +72,7 @@ def is_restorable(view: View, task: Task) -> bool:
 
 def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[TaskID, str]:
     """The pending tasks that must not be placed yet, each with what it waits for."""
-    labels, found = view.spec(service).labels, {}
+    labels, reasons = view.spec(service).labels, {}
     if pending and is_ordered(labels):
         wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
         starting = {task.slot for task in wanted} - {t.slot for t in wanted if t.is_ready}
@@ -80,39 +80,48 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
         for task in pending:
             # Replacements do not wait: a lower slot may need them to become healthy.
             if first and first < task.slot and not (task.not_before or task.replaces):
-                found[task.id] = "waiting for the lower slots to run"
+                reasons[task.id] = "waiting for the lower slots to run"
     if is_sticky(labels):
-        found |= {task.id: why for task in pending if (why := _home_wait(view, service, task))}
+        reasons |= {
+            task.id: reason
+            for task in pending
+            if (reason := _explain_home_wait(view, service, task))
+        }
         # A slot without a home must not take the room of one that is about to return to its own.
-        if _IN_USE in found.values():
+        if _IN_USE in reasons.values():
             for task in pending:
                 if not homes(view, task):
-                    found.setdefault(task.id, "waiting for other slots to return to their nodes")
+                    reasons.setdefault(task.id, "waiting for other slots to return to their nodes")
         if labels.get(SHARED_HOME) and pending and not homes(view, pending[0]):
-            later = sorted(pending, key=lambda one: (one.slot, one.id))[1:]
-            why = "waiting for the first task to choose the home"
-            found = {task.id: why for task in later} | found
-    found |= {task.id: _IN_USE for task in pending if _is_needless(view, task)}
+            later = sorted(pending, key=lambda task: (task.slot, task.id))[1:]
+            reason = "waiting for the first task to choose the home"
+            reasons = {task.id: reason for task in later} | reasons
+    reasons |= {task.id: _IN_USE for task in pending if _is_obsolete_successor(view, task)}
     if view.open_operations():
-        found |= {task.id: why for task in pending if (why := _operation_wait(view, service, task))}
-    return found
+        reasons |= {
+            task.id: reason
+            for task in pending
+            if (reason := _explain_operation_wait(view, service, task))
+        }
+    return reasons
 
 
-def _is_needless(view: View, task: Task) -> bool:
-    """Whether it is the successor of a task whose node is back, which the next round removes."""
+def _is_obsolete_successor(view: View, task: Task) -> bool:
+    """Whether the task is the successor of one whose node is back; the next round removes it."""
     spared = view.task(task.replaces or "")
     return spared is not None and spared.is_wanted and may_run(view, spared)
 
 
-def _operation_wait(view: View, service: Service, task: Task) -> str:
+def _explain_operation_wait(view: View, service: Service, task: Task) -> str:
+    """Name the volume operation that blocks the task's slot; empty if none does."""
     slot = home_slot(view.spec(service).labels, service.name, task.slot)
-    found = (view.open_operations().get(operation_id(*slot, one)) for one in Action)
-    for one in filter(None, found):
+    operations = (view.open_operations().get(operation_id(*slot, action)) for action in Action)
+    for operation in filter(None, operations):
         # A slot without a home would start empty, and make the restore fail.
-        if one.holds_slot or (
-            one.action in (Action.RESTORE, Action.IMPORT) and not homes(view, task)
+        if operation.holds_slot or (
+            operation.action in (Action.RESTORE, Action.IMPORT) and not homes(view, task)
         ):
-            return f"waiting for the {one.title}"
+            return f"waiting for the {operation.title}"
     return ""
 
 
@@ -121,34 +130,35 @@ def doubt(view: View, service: Service, slot: int) -> str:
     if not is_sticky(view.spec(service).labels):
         return ""
     label = label_of(view, service, slot)
-    found = whereabouts(view, label)
-    if not (found.homes and found.is_in_doubt):
+    location = whereabouts(view, label)
+    if not (location.homes and location.is_in_doubt):
         return ""
-    home = (found.outdated or found.homes)[0]
+    home = (location.outdated or location.homes)[0]
     # Any change of the label's value is a decision.
     value = "yes" if home.spec.labels[label] == _ANYWAY else _ANYWAY
     name, update = home.hostname or home.id, "swarmd node update"
     stay = f"To stay on {name}, run `{update} --label-add {label}={value} {home.id}`"
-    if found.claimant is None:
+    if location.claimant is None:
         return (
             f"the data of slot {slot} on {name} is old: the slot moved away after the backup. "
             f"Start the node that it moved to, or join that host again. {stay}"
         )
-    other = found.claimant.hostname or found.claimant.id
+    other = location.claimant.hostname or location.claimant.id
     go = f"run `{update} --label-rm {label} {home.id}`"
     if other == name:
-        other = f"node {found.claimant.id}"
+        other = f"node {location.claimant.id}"
         if home.status.state is NodeState.DOWN:
-            again = f"{name} has joined again with the data of slot {slot}, as {other}"
-            return f"{again}. To start there, {go}"
+            rejoined = f"{name} has joined again with the data of slot {slot}, as {other}"
+            return f"{rejoined}. To start there, {go}"
     return (
         f"{other} says that it has newer data of slot {slot} than {name}. To go there, {go}. {stay}"
     )
 
 
-def _home_wait(view: View, service: Service, task: Task) -> str:
-    if why := doubt(view, service, task.slot):
-        return f"waiting for a decision: {why}"
+def _explain_home_wait(view: View, service: Service, task: Task) -> str:
+    """Why a sticky task cannot start on its home yet; empty if it can."""
+    if reason := doubt(view, service, task.slot):
+        return f"waiting for a decision: {reason}"
     nodes, slot = homes(view, task), slot_of(view, task)
     if (loss := view.losses().get(home_label(*slot))) and loss.awaits_restore:
         return describe_loss(view, loss, None)

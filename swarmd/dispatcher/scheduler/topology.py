@@ -26,10 +26,10 @@ def groupings(spec: ServiceSpec) -> list[Term]:
 def neighbour_names(spec: ServiceSpec) -> list[str]:
     """The lower-case names of the services that the spec is NEAR or APART from."""
     terms = (term for term in topology_terms(spec) if term.operator in OF_ANOTHER)
-    return [name for term in terms for name in _names(spec, term)]
+    return [name for term in terms for name in _referenced_names(spec, term)]
 
 
-def _names(spec: ServiceSpec, term: Term) -> list[str]:
+def _referenced_names(spec: ServiceSpec, term: Term) -> list[str]:
     """What NEAR or APART may refer to: the service of that name, or else the one in the stack."""
     stack = spec.labels.get(NAMESPACE_LABEL)
     names = (term.value, f"{stack}_{term.value}") if stack else (term.value,)
@@ -50,22 +50,27 @@ class Tally:
         self._has_home = bool(homes(view, like))
         constraints = view.spec_of(like).constraints
         if term.operator in OF_ANOTHER:
-            ids = (view.id_by_name("service", name) for name in _names(view.spec_of(like), term))
+            ids = (
+                view.id_by_name("service", name)
+                for name in _referenced_names(view.spec_of(like), term)
+            )
             tasks = view.tasks_of(next(filter(None, ids), "")).values()
-            nodes = _nodes(view, tasks)
+            nodes = _task_nodes(view, tasks)
         else:
             own = _own_tasks(view, like.service_id, term)
-            nodes = _nodes(view, own)
+            nodes = _task_nodes(view, own)
             if not self._has_home:
                 # A sticky slot that waits for its node keeps its place in the domain.
                 nodes += [n for task in own if not task.node_id for n in homes(view, task)[:1]]
             nodes = [node for node in nodes if matches(constraints, node)]
         self._counts = Counter(domain(term, node) for node in nodes)
-        #: of GROUP_BY: the domains that can get tasks
-        self._open = {domain(term, node) for node in open_nodes if matches(constraints, node)}
-        #: of GROUP_BY: the tasks in the emptiest domain
-        self.floor = self._least()
-        self._emptiest = self._at_floor()
+        #: for GROUP_BY: the domains that can get tasks
+        self._open_domains = {
+            domain(term, node) for node in open_nodes if matches(constraints, node)
+        }
+        #: for GROUP_BY: the number of tasks in the emptiest domain
+        self.floor = self._min_count()
+        self._emptiest = self._domains_at_floor()
 
     def domain(self, node: Node) -> str:
         """The node's domain."""
@@ -95,18 +100,20 @@ class Tally:
         if self._term.operator not in OF_ANOTHER:
             self._counts[domain(self._term, node)] += 1
             self._emptiest.discard(self.domain(node))
-            if not self._emptiest and (least := self._least()) != self.floor:
-                self.floor = least
-                self._emptiest = self._at_floor()
+            if not self._emptiest and (minimum := self._min_count()) != self.floor:
+                self.floor = minimum
+                self._emptiest = self._domains_at_floor()
 
-    def _at_floor(self) -> set[str]:
-        return {name for name in self._open if self._counts[name] == self.floor}
+    def _domains_at_floor(self) -> set[str]:
+        return {name for name in self._open_domains if self._counts[name] == self.floor}
 
-    def _least(self) -> int:
-        """The tasks in the emptiest domain; one that is expected and missing counts as empty."""
-        if self._term.operator != "GROUP_BY" or len(self._open) < int(self._term.value or 1):
+    def _min_count(self) -> int:
+        """The task count of the emptiest domain; an expected but missing domain counts as empty."""
+        if self._term.operator != "GROUP_BY" or len(self._open_domains) < int(
+            self._term.value or 1
+        ):
             return 0
-        return min(self._counts.get(name, 0) for name in self._open)
+        return min(self._counts.get(name, 0) for name in self._open_domains)
 
 
 def _own_tasks(view: View, service_id: ServiceID, term: Term) -> list[Task]:
@@ -121,7 +128,7 @@ def _own_tasks(view: View, service_id: ServiceID, term: Term) -> list[Task]:
     return [task for task in newest.values() if task.spec_version in versions]
 
 
-def _nodes(view: View, tasks: Iterable[Task]) -> list[Node]:
+def _task_nodes(view: View, tasks: Iterable[Task]) -> list[Node]:
     """The node of each placed task, unless the task has to leave it."""
     nodes = (view.node(task.node_id) for task in tasks if task.is_active and task.takes_room)
     return [node for node in nodes if node is not None and not node.is_invalid]

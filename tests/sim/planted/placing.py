@@ -66,14 +66,14 @@ def _lives(node: Node) -> bool:
     "reserve more than it has",
 )
 def reservations_not_counted(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(filters, "_resource", lambda _spec: None)
+    patch.setattr(filters, "_resource_filter", lambda _spec: None)
 
 
 @breaks("a port of a host is bound once", stories.more_tasks_than_fit, "bind one port twice")
 def host_ports_not_counted(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(filters, "_host_port", lambda _spec: None)
+    patch.setattr(filters, "_host_port_filter", lambda _spec: None)
 
 
 @breaks("constraints hold", Seed(0, CALM), "where it may not be")
 def constraints_not_read(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(filters, "_constraint", lambda _spec: None)
+    patch.setattr(filters, "_constraint_filter", lambda _spec: None)

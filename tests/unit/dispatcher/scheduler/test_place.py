@@ -74,7 +74,7 @@ def test_reservations_are_never_exceeded() -> None:
     assert cluster.tables.usage(cluster.tasks()[0].node_id).nano_cpus == 4 * 10**9
 
 
-def test_a_global_task_that_waits_for_room_drives_nobody_out() -> None:
+def test_a_pending_global_task_evicts_no_other_task() -> None:
     """Met by a seed of the simulator: it counted, so its node seemed to have promised too much."""
     cluster = Cluster(nodes=1)
     cluster.deploy(spec(3, name="first", resources=reserved(cpus=1)))
@@ -109,7 +109,7 @@ def test_a_constraint_chooses_the_node() -> None:
     assert cluster.nodes_of() == ["n9", "n9"]
 
 
-def test_at_most_so_many_replicas_per_node() -> None:
+def test_max_replicas_per_node_is_enforced() -> None:
     cluster = Cluster(nodes=2)
     cluster.deploy(spec(5, placement=Placement(max_replicas=2)))
     cluster.settle()
@@ -179,7 +179,7 @@ def test_a_global_service_says_why_it_does_not_run_on_a_node() -> None:
     assert reasons(cluster) == {"insufficient resources on 1 node"}
 
 
-def test_an_engine_that_is_away_gets_no_new_tasks_and_keeps_its_old_ones() -> None:
+def test_a_node_without_its_engine_keeps_its_tasks_and_gets_no_new_ones() -> None:
     cluster = Cluster(nodes=2)
     cluster.deploy(spec(2))
     cluster.settle()

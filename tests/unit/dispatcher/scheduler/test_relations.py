@@ -127,7 +127,7 @@ def test_a_migration_that_completes_quickly_does_not_fail_its_update() -> None:
     assert status.message == "update completed"
 
 
-def test_nobody_waits_for_a_service_that_has_finished_or_wants_no_task() -> None:
+def test_a_finished_or_empty_dependency_does_not_block() -> None:
     cluster = Checked()
     cluster.deploy(spec(0, name="off"))
     cluster.deploy(spec(None, name="nowhere", placement=constraints("node.id==x")))

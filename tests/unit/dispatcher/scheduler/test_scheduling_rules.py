@@ -82,7 +82,7 @@ def claims(cluster: Cluster, name: str = "web") -> list[str]:
         ((), 1, 1, []),
     ],
 )
-def test_generic_resources_are_given_once(
+def test_generic_resources_are_allocated_once(
     declared: tuple[GenericResource, ...], ask: int, replicas: int, given: list[str]
 ) -> None:
     cluster = Cluster(nodes=1)
@@ -118,7 +118,7 @@ def test_a_reservation_may_name_its_unit(
     assert claims(cluster) == given
 
 
-def test_an_older_manager_would_not_see_which_unit_is_reserved() -> None:
+def test_named_units_need_upgraded_managers() -> None:
     cluster = Cluster()
     record = cluster.tables.cluster
     cluster.commit(PutCluster(record=msgspec.structs.replace(record, feature_level=1)))
@@ -159,7 +159,7 @@ def test_a_task_whose_unit_is_gone_leaves_its_node(
     assert len(cluster.running()) == len(kept)
 
 
-def test_of_a_count_that_shrank_the_older_tasks_keep_theirs() -> None:
+def test_older_tasks_keep_their_units_when_the_count_shrinks() -> None:
     cluster = Cluster(nodes=1)
     declare(cluster, "n1", count("gpu", 3))
     cluster.deploy(spec(1, resources=asking("gpu", 2), restart_policy=no_delay()))
@@ -246,7 +246,7 @@ def test_preferences(descriptors: tuple[str, ...], replicas: int, per_node: list
     assert [cluster.nodes_of().count(f"n{number}") for number in range(1, 7)] == per_node
 
 
-def test_what_no_zone_can_take_waits() -> None:
+def test_tasks_that_fit_in_no_zone_stay_pending() -> None:
     cluster = Cluster(nodes=0)
     cluster.add_node("n1", cpus=1, zone="a")
     cluster.add_node("n2", cpus=2, zone="b")
@@ -257,7 +257,7 @@ def test_what_no_zone_can_take_waits() -> None:
     assert reasons(cluster) == {"no suitable node (insufficient resources on 2 nodes)"}
 
 
-def test_preferences_count_what_runs_already() -> None:
+def test_preferences_count_existing_tasks() -> None:
     cluster = Cluster(nodes=0)
     cluster.add_node("n1", zone="a")
     cluster.deploy(spec(4, placement=preferring("node.labels.zone")))
@@ -289,7 +289,7 @@ def has_plugins(cluster: Cluster, *plugins: tuple[str, str]) -> None:
         ("", (("Log", "json-file"),), True),
     ],
 )
-def test_a_log_driver_must_be_there(
+def test_a_node_needs_the_log_driver(
     driver: str, plugins: tuple[tuple[str, str], ...], *, fits: bool
 ) -> None:
     cluster = Cluster(nodes=1)
@@ -311,7 +311,7 @@ def test_a_log_driver_must_be_there(
         ("", (("Log", "json-file"),), True),
     ],
 )
-def test_a_volume_driver_must_be_there(
+def test_a_node_needs_the_volume_driver(
     driver: str, plugins: tuple[tuple[str, str], ...], *, fits: bool
 ) -> None:
     cluster = Cluster(nodes=1)
@@ -355,7 +355,7 @@ def test_platforms(architecture: str, os: str, *, fits: bool) -> None:
         ),
     ],
 )
-def test_why_the_rest_waits(wanted: ServiceSpec, reason: str) -> None:
+def test_unplaced_tasks_report_the_reason(wanted: ServiceSpec, reason: str) -> None:
     """In Swarm's words; the first filter that refuses a node is the one that counts."""
     cluster = Cluster(nodes=2)
     cluster.deploy(wanted)
@@ -363,7 +363,7 @@ def test_why_the_rest_waits(wanted: ServiceSpec, reason: str) -> None:
     assert reasons(cluster) == {f"no suitable node ({reason})"}
 
 
-def test_a_task_that_no_node_ever_had_ends_when_it_is_asked_to() -> None:
+def test_an_unassigned_task_ends_when_it_is_stopped() -> None:
     """An update of a service that fits nowhere: without it the old task would be pending for ever."""
     cluster = Cluster(nodes=1)
     at_once = UpdateConfig(parallelism=0, max_failure_ratio=0.0)

@@ -136,7 +136,7 @@ def test_a_slot_keeps_its_domain_while_its_home_is_down() -> None:
     assert places(cluster) == homes
 
 
-def test_a_new_domain_of_group_by_keeps_no_slot_from_its_home() -> None:
+def test_a_new_group_by_domain_does_not_keep_a_slot_from_its_home() -> None:
     rule = constraints("node.id GROUP_BY")
     cluster, homes = started(sticky(6, placement=rule))
     cluster.add_node("new")
