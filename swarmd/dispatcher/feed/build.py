@@ -44,17 +44,17 @@ from swarmd.model.task import Attachment, Task, task_name
 from swarmd.store.view import View
 from swarmd.wire.container import hostname_of
 
-#: Characters of a container's id that the engine makes its hostname of.
-_SHORT_ID = 12
-#: Linux takes up to 65535.
-_MTU_DIGITS = 5
+#: The length of the id prefix that the engine uses as a container's hostname.
+_SHORT_ID_CHARS = 12
+#: Linux accepts an MTU of up to 65535.
+_MAX_MTU_DIGITS = 5
 
 
 def node_parts(view: View) -> Iterator[NodePart]:
-    """The nodes whose address is known."""
+    """Yield the parts of the nodes whose address is known."""
     for node in view.nodes().values():
-        if shown := plane_node(node):
-            yield NodePart(id=node.id, node=shown)
+        if entry := plane_node(node):
+            yield NodePart(id=node.id, node=entry)
 
 
 def parts_of(view: View, network_id: NetworkID) -> Iterator[Part]:
@@ -71,7 +71,7 @@ def parts_of(view: View, network_id: NetworkID) -> Iterator[Part]:
         for part in service_parts(view, service):
             if part.network_id == network_id:
                 yield part
-                yield from _backends(view, service, network_id)
+                yield from _backend_parts(view, service, network_id)
         for task in view.tasks_of(service.id).values() if has_early_names(view, service.id) else ():
             yield from (p for p in early_parts(view, task) if p.network_id == network_id)
     for container in view.containers().values():
@@ -95,6 +95,7 @@ def all_parts(view: View) -> Iterator[Part]:
 
 
 def _task_parts(view: View, service_id: ServiceID) -> Iterator[Part]:
+    """Yield the endpoints, backends and early names of a service's tasks."""
     service = view.service(service_id)
     parts = {part.network_id for part in service_parts(view, service)} if service else ()
     for task in view.tasks_of(service_id).values():
@@ -131,23 +132,23 @@ def early_parts(view: View, task: Task) -> Iterator[StandalonePart]:
     spec, own_id = view.spec(service), ServiceID(task.id)
     for network in spec.task_template.networks:
         network_id = NetworkID(network.target)
-        if _attachment(task, network_id) is None or view.network(network_id) is None:
+        if _find_attachment(task, network_id) is None or view.network(network_id) is None:
             continue
-        titles = (service.name, *network.aliases)
-        aliases = (*(f"tasks.{title}" for title in titles), *(() if spec.uses_vip else titles))
+        names = (service.name, *network.aliases)
+        aliases = (*(f"tasks.{name}" for name in names), *(() if spec.uses_vip else names))
         yield ServicePart(
             id=own_id,
             network_id=network_id,
             name=task.id,
-            stack=_stack(view, service),
+            stack=_service_stack(view, service),
             part=ServiceNetwork(network_id=network_id, aliases=aliases),
         )
-        named = msgspec.structs.replace(backend(view, task, network_id), is_plain=True)
-        yield BackendPart(service_id=own_id, network_id=network_id, task_id=task.id, backend=named)
+        plain = msgspec.structs.replace(backend(view, task, network_id), is_plain=True)
+        yield BackendPart(service_id=own_id, network_id=network_id, task_id=task.id, backend=plain)
 
 
 def standalone_parts(view: View, container: StandaloneContainer) -> Iterator[StandalonePart]:
-    """A standalone container in each of its networks; it has names there while it runs."""
+    """Yield a standalone container's endpoint in each network and, while it runs, its names."""
     node = view.node(container.node_id)
     is_serving = container.is_running and node is not None and node.may_serve
     for attachment in container.attachments:
@@ -158,12 +159,13 @@ def standalone_parts(view: View, container: StandaloneContainer) -> Iterator[Sta
         endpoint = Endpoint(addresses=addresses, node_id=container.node_id, task_id=container.id)
         yield EndpointPart(network_id=network_id, task_id=container.id, endpoint=endpoint)
         if is_serving:
-            yield from _named(container, network_id, addresses)
+            yield from _name_parts(container, network_id, addresses)
 
 
-def _named(
+def _name_parts(
     container: StandaloneContainer, network_id: NetworkID, addresses: tuple[str, ...]
 ) -> Iterator[StandalonePart]:
+    """Yield the parts that make a standalone container's names resolve in one network."""
     service_id = ServiceID(container.id)
     aliases = container.aliases.get(network_id, ())
     yield ServicePart(
@@ -199,14 +201,14 @@ def is_serving(view: View, task: Task) -> bool:
     return node is not None and node.may_serve
 
 
-def _backends(view: View, service: Service, network_id: NetworkID) -> Iterator[BackendPart]:
+def _backend_parts(view: View, service: Service, network_id: NetworkID) -> Iterator[BackendPart]:
     for task in view.tasks_of(service.id).values():
-        if is_serving(view, task) and _attachment(task, network_id):
+        if is_serving(view, task) and _find_attachment(task, network_id):
             yield backend_part(view, task, network_id)
 
 
 def backend_part(view: View, task: Task, network_id: NetworkID) -> BackendPart:
-    """A task that new connections may go to, in one network of its service."""
+    """The part for a task that new connections may go to, in one network of its service."""
     return BackendPart(
         service_id=task.service_id,
         network_id=network_id,
@@ -220,15 +222,15 @@ def plane_node(node: Node) -> PlaneNode | None:
     address = node.status.addr
     if not address:
         return None
-    told = node.description or NodeDescription()
+    description = node.description or NodeDescription()
     return PlaneNode(
         id=node.id,
-        data_path=told.data_path_address or address,
+        data_path=description.data_path_address or address,
         addresses=(address,),
-        tunnel_key=told.tunnel_key,
-        tunnel_port=told.tunnel_port or TUNNEL_PORT,
-        port=told.port,
-        other_addresses=told.other_addresses,
+        tunnel_key=description.tunnel_key,
+        tunnel_port=description.tunnel_port or TUNNEL_PORT,
+        port=description.port,
+        other_addresses=description.other_addresses,
     )
 
 
@@ -247,27 +249,29 @@ def network_part(network: Network) -> NetworkPart:
             is_internal=network.spec.internal,
             is_ingress=network.is_ingress,
             is_attachable=network.spec.attachable,
-            mtu=_mtu(network),
+            mtu=_parse_mtu(network),
             is_encrypted=network.spec.is_encrypted,
         ),
     )
 
 
-def _mtu(network: Network) -> int:
-    # A user's text.  One that cannot be an MTU stands for "none given": raising here would take the
-    # plane of every other network along.
+def _parse_mtu(network: Network) -> int:
+    # This is user input.  An invalid value counts as unset: raising here would break the data
+    # plane of every other network too.
     text = network.spec.options.get(MTU_OPTION, "")
-    is_mtu = text.isascii() and text.isdecimal() and len(text) <= _MTU_DIGITS
+    is_mtu = text.isascii() and text.isdecimal() and len(text) <= _MAX_MTU_DIGITS
     return int(text) if is_mtu else 0
 
 
 def node_part(
     view: View, node_id: NodeID, network_id: NetworkID, address: str | None
 ) -> EndpointPart:
-    """A node's own endpoint."""
+    """A node's own endpoint in a network, or its removal if `address` is None."""
     endpoint = None
     if address is not None:
-        endpoint = Endpoint(addresses=_all(view, network_id, (address,)), node_id=node_id)
+        endpoint = Endpoint(
+            addresses=_dual_stack_addresses(view, network_id, (address,)), node_id=node_id
+        )
     return EndpointPart(network_id=network_id, node_id=node_id, endpoint=endpoint)
 
 
@@ -276,10 +280,10 @@ def endpoint_part(
 ) -> EndpointPart:
     """A task's endpoint in a network, or its removal if `task` is None."""
     endpoint = None
-    attachment = _attachment(task, network_id) if task else None
+    attachment = _find_attachment(task, network_id) if task else None
     if task is not None and attachment is not None:
         endpoint = Endpoint(
-            addresses=_all(view, network_id, attachment.addresses),
+            addresses=_dual_stack_addresses(view, network_id, attachment.addresses),
             node_id=task.node_id,
             task_id=task.id,
             stack=stack_of(view, task),
@@ -287,34 +291,40 @@ def endpoint_part(
     return EndpointPart(network_id=network_id, task_id=task_id, endpoint=endpoint)
 
 
-def _all(view: View, network_id: NetworkID, given: tuple[str, ...]) -> tuple[str, ...]:
+def _dual_stack_addresses(
+    view: View, network_id: NetworkID, addresses: tuple[str, ...]
+) -> tuple[str, ...]:
     network = view.network(network_id)
-    return given if network is None else network.addresses(given)
+    return addresses if network is None else network.addresses(addresses)
 
 
 def stack_of(view: View, task: Task) -> str:
     """The stack of a task's service.  A task of a removed service stays in its stack while it stops."""
     service = view.service(task.service_id)
-    return _stack(view, service) if service else view.spec_of(task).labels.get(NAMESPACE_LABEL, "")
+    return (
+        _service_stack(view, service)
+        if service
+        else view.spec_of(task).labels.get(NAMESPACE_LABEL, "")
+    )
 
 
-def _stack(view: View, service: Service) -> str:
+def _service_stack(view: View, service: Service) -> str:
     return view.spec(service).labels.get(NAMESPACE_LABEL, "")
 
 
-def _attachment(task: Task, network_id: NetworkID) -> Attachment | None:
+def _find_attachment(task: Task, network_id: NetworkID) -> Attachment | None:
     return next((a for a in task.attachments if a.network_id == network_id), None)
 
 
 def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
-    """A service in each of its networks."""
+    """Yield a service's aliases, VIPs and ports for each of its networks."""
     spec = view.spec(service)
     aliases = {NetworkID(n.target): n.aliases for n in spec.task_template.networks}
-    wanted = list(aliases)
+    network_ids = list(aliases)
     if is_in_mesh(spec):
-        wanted += [network.id for network in view.networks().values() if network.is_ingress]
+        network_ids += [network.id for network in view.networks().values() if network.is_ingress]
     policy = policy_of(spec)
-    asked = port_addresses(spec, is_ingress=True)
+    bindings = port_addresses(spec, is_ingress=True)
     ports = tuple(
         PlanePort(
             protocol=port.protocol,
@@ -327,10 +337,10 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
         if port.is_ingress
         and port.published_port
         # A port that the spec has dropped is listed until the next allocation, without its addresses.
-        and (addresses := addresses_of(asked, port)) is not None
+        and (addresses := addresses_of(bindings, port)) is not None
     )
     routed = list_routed_ports(view, service)
-    for position, network_id in enumerate(wanted):
+    for position, network_id in enumerate(network_ids):
         if (network := view.network(network_id)) is None:
             continue
         vips = tuple(v.address for v in service.virtual_ips if v.network_id == network_id)
@@ -348,7 +358,7 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
         yield ServicePart(
             id=service.id,
             name=service.name,
-            stack=_stack(view, service),
+            stack=_service_stack(view, service),
             network_id=network_id,
             part=part,
             ports=tuple(port for port in ports if not port.addresses),
@@ -358,25 +368,28 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
 
 
 def backend(view: View, task: Task, network_id: NetworkID) -> Backend:
-    """A task that new connections may go to."""
-    attachment = _attachment(task, network_id)
+    """The backend entry of a task that new connections may go to."""
+    attachment = _find_attachment(task, network_id)
     service = view.service(task.service_id)
     assert attachment is not None
     assert service is not None
     network = view.network(network_id)
     return Backend(
-        addresses=_all(view, network_id, attachment.addresses),
+        addresses=_dual_stack_addresses(view, network_id, attachment.addresses),
         node_id=task.node_id,
         task_id=task.id,
-        names=(task_name(task, service.name), *filter(None, _own_names(view, task, network_id))),
+        names=(
+            task_name(task, service.name),
+            *filter(None, _container_names(view, task, network_id)),
+        ),
         canary_share=canary_shares(view, service).get(task.spec_version),
         version=task.spec_version if network and network.is_ingress else 0,
         is_fallback=is_serving_unattended(view, task),
     )
 
 
-def _own_names(view: View, task: Task, network_id: NetworkID) -> Iterator[str]:
-    """What its container calls itself: its hostname, Compose's name, and the engine's short id."""
+def _container_names(view: View, task: Task, network_id: NetworkID) -> Iterator[str]:
+    """Yield the names of the task's container: hostname, Compose's name, and short id."""
     spec, node = view.spec_of(task), view.node(task.node_id)
     container = spec.task_template.container_spec
     if container is not None and node is not None:
@@ -387,4 +400,4 @@ def _own_names(view: View, task: Task, network_id: NetworkID) -> Iterator[str]:
                 yield from (f"{hostname}.{alias}" for alias in network.aliases)
     yield container_name(spec, task.slot)
     if task.status.container is not None:
-        yield task.status.container.container_id[:_SHORT_ID]
+        yield task.status.container.container_id[:_SHORT_ID_CHARS]

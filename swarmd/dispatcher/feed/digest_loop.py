@@ -29,8 +29,8 @@ class DigestLoop:
             await asyncio.sleep(pause_s)
             if not self.core.is_due(self._store.glance()):
                 continue
-            began = self._clock.monotonic()
+            started_at = self._clock.monotonic()
             for _ in self.core.tell(self._store.view()):
                 await asyncio.sleep(0)
             wake()
-            pause_s = pace.pause_after(self._clock.monotonic() - began)
+            pause_s = pace.pause_after(self._clock.monotonic() - started_at)

@@ -28,11 +28,11 @@ class PlaneDigests:
 
     def __init__(self, log: PlaneLog) -> None:
         self._log = log
-        #: of each network, and, under an empty id, of the nodes
+        #: the digest of each network and, under an empty id, of the nodes
         self._sums: dict[str, int] = {}
-        #: of the state that they were made of
+        #: the index of the state that they were computed from
         self._index: Version | None = None
-        #: sessions, in the order in which they began; True: was told the digest of that state
+        #: sessions, oldest first → whether each was sent the digest of that state
         self._feeds: dict[PlaneFeed, bool] = {}
 
     @contextmanager
@@ -55,7 +55,7 @@ class PlaneDigests:
         """
         if view.index != self._index:
             self._feeds = dict.fromkeys(self._feeds, False)
-        marked = {feed: feed.mark() for feed, is_told in self._feeds.items() if not is_told}
+        marked = {feed: feed.mark() for feed, is_sent in self._feeds.items() if not is_sent}
         if not marked:
             return
         if view.index != self._index:
@@ -68,7 +68,9 @@ class PlaneDigests:
                 if number % PORTION_PARTS == PORTION_PARTS - 1:
                     yield
             self._index = view.index
-        for feed, held in marked.items():
-            if held is not None and feed in self._feeds:
+        for feed, network_ids in marked.items():
+            if network_ids is not None and feed in self._feeds:
                 self._feeds[feed] = True
-                feed.confirm(sum(self._sums.get(place, 0) for place in ("", *held)) % DIGESTS)
+                feed.confirm(
+                    sum(self._sums.get(place, 0) for place in ("", *network_ids)) % DIGESTS
+                )

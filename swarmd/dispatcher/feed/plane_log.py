@@ -57,17 +57,17 @@ T = TypeVar("T")
 
 #: Changes kept for slow sessions; one that lags further gets the whole plane again.
 KEPT_CHANGES = 20_000
-#: The same for their encodings: a node chooses how long the names of its containers are.
+#: The limit on their encoded size: a node chooses how long the names of its containers are.
 KEPT_BYTES = 64 << 20
-#: Parts of one message: about two milliseconds.
+#: Parts per message: about two milliseconds of work.
 PORTION_PARTS = 500
 
 #: The `place_of` of the nodes.
 NODES = NetworkID("")
 
 
-class _Shown(msgspec.Struct, frozen=True, gc=False):
-    """Where a task is in the plane."""
+class _TaskEntry(msgspec.Struct, frozen=True, gc=False):
+    """The networks in which a task is an endpoint or a backend, as last logged."""
 
     service_id: ServiceID
     endpoints: tuple[NetworkID, ...] = ()
@@ -77,7 +77,7 @@ class _Shown(msgspec.Struct, frozen=True, gc=False):
     is_fallback: bool = False
 
 
-_NOWHERE = _Shown(ServiceID(""))
+_ABSENT = _TaskEntry(ServiceID(""))
 
 
 class _Change(msgspec.Struct, frozen=True, gc=False):
@@ -99,10 +99,10 @@ class PlaneLog:
         self._kept_bytes = 0
         self._nodes: dict[NodeID, PlaneNode] = {}
         #: node → its addresses by network, and whether it and its host are down
-        self._standing: dict[NodeID, tuple[Mapping[NetworkID, str], tuple[bool, bool]]] = {}
+        self._node_states: dict[NodeID, tuple[Mapping[NetworkID, str], tuple[bool, bool]]] = {}
         self._networks: dict[NetworkID, NetworkPart] = {}
         self._services: dict[ServiceID, Mapping[NetworkID, ServicePart]] = {}
-        #: of the services that have canaries
+        #: the traffic shares of the services that have canaries
         self._shares: dict[ServiceID, Mapping[Version, int]] = {}
         #: the parts of each standalone container and of each task's early names, by network and kind
         self._containers: dict[
@@ -110,11 +110,11 @@ class PlaneLog:
         ] = {}
         #: services whose tasks have early names
         self._early: set[ServiceID] = set()
-        #: tasks that are anywhere in it
-        self._tasks: dict[TaskID, _Shown] = {}
-        #: by `place_of`
-        self._wholes: dict[str, Whole] = {}
-        self._pruned = 0
+        #: the tasks that are in the data plane
+        self._tasks: dict[TaskID, _TaskEntry] = {}
+        #: cached results of `whole`, by `place_of`
+        self._snapshots: dict[str, Whole] = {}
+        self._pruned_at = 0
         self._vxlan_port = VXLAN_PORT
 
     # ---- following the state
@@ -125,53 +125,55 @@ class PlaneLog:
         If writes go on meanwhile, `view` must be the live tables.  An older record would overwrite
         what `changed` has noted.
         """
-        self._cluster(view)
+        self._sync_cluster(view)
         self._networks = {n.id: network_part(n) for n in view.networks().values()}
         for node_ids in portions(list(view.nodes())):
             for node_id in node_ids:
-                self._node(view, node_id)
+                self._sync_node(view, node_id)
             yield
         for service in filter(None, map(view.service, list(view.services()))):
             self._services[service.id] = {p.network_id: p for p in service_parts(view, service)}
             if has_early_names(view, service.id):
                 self._early.add(service.id)
-            self._note_shares(view, service.id)
+            self._sync_shares(view, service.id)
             yield
         for service_id in list(view.services_with_tasks()):
             for portion in portions(list(view.tasks_of(service_id))):
                 for task_id in portion:
-                    self._task(view, task_id)
+                    self._sync_task(view, task_id)
                 yield
         for container_id in view.containers():
-            self._container(view, container_id)
+            self._sync_container(view, container_id)
         self.forget()
 
     def changed(self, view: View, touched: Iterable[Touched]) -> bool:
         """Record a batch of writes; return whether the plane or its participants changed."""
         before = self.end
         objects: dict[Kind, dict[str, str]] = {}
-        for one in touched:
-            kind = Kind.SERVICE if one.kind is Kind.SPEC else one.kind
-            objects.setdefault(kind, {})[one.service_id if kind is Kind.SERVICE else one.id] = ""
-        if self.end - self._pruned > KEPT_CHANGES // 10:
-            # Who began lately shares it; who begins later is better off with a newer one.
-            self._pruned = self.end
-            self._wholes.clear()
+        for change in touched:
+            kind = Kind.SERVICE if change.kind is Kind.SPEC else change.kind
+            objects.setdefault(kind, {})[
+                change.service_id if kind is Kind.SERVICE else change.id
+            ] = ""
+        if self.end - self._pruned_at > KEPT_CHANGES // 10:
+            # Sessions that start together share a snapshot; later ones do better with a new one.
+            self._pruned_at = self.end
+            self._snapshots.clear()
         if Kind.CLUSTER in objects:
-            self._cluster(view)
+            self._sync_cluster(view)
         for network_id in objects.get(Kind.NETWORK, ()):
-            self._network(view, NetworkID(network_id))
+            self._sync_network(view, NetworkID(network_id))
         for node_id in objects.get(Kind.NODE, ()):
-            self._node(view, NodeID(node_id))
+            self._sync_node(view, NodeID(node_id))
         for service_id in objects.get(Kind.SERVICE, ()):
-            self._service(view, ServiceID(service_id))
+            self._sync_service(view, ServiceID(service_id))
         for task_id in objects.get(Kind.TASK, ()):
-            self._task(view, TaskID(task_id))
+            self._sync_task(view, TaskID(task_id))
         for container_id in objects.get(Kind.CONTAINER, ()):
-            self._container(view, container_id)
+            self._sync_container(view, container_id)
         return self.end > before
 
-    def _add(self, part: Part) -> None:
+    def _append(self, part: Part) -> None:
         encoded = msgspec.Raw(pack(part))
         self._changes.append(_Change(part, place_of(part), encoded))
         self._kept_bytes += len(encoded)
@@ -179,7 +181,7 @@ class PlaneLog:
         while len(self._changes) > KEPT_CHANGES or self._kept_bytes > KEPT_BYTES:
             self._kept_bytes -= len(self._changes.popleft().encoded)
 
-    def _cluster(self, view: View) -> None:
+    def _sync_cluster(self, view: View) -> None:
         port = view.cluster.data_path_port if view.cluster else VXLAN_PORT
         if port != self._vxlan_port:
             self._vxlan_port = port
@@ -189,47 +191,47 @@ class PlaneLog:
         """Drop the recorded changes, so that every session is sent the whole plane again."""
         self._changes.clear()
         self._kept_bytes = 0
-        self._wholes.clear()
+        self._snapshots.clear()
         self.end += 1
 
-    def _network(self, view: View, network_id: NetworkID) -> None:
+    def _sync_network(self, view: View, network_id: NetworkID) -> None:
         network = view.network(network_id)
         part = NetworkPart(id=network_id) if network is None else network_part(network)
         if part != self._networks.get(network_id, NetworkPart(id=network_id)):
-            self._add(part)
+            self._append(part)
         is_new = network_id not in self._networks
         self._networks[network_id] = part
         if network is None:
             del self._networks[network_id]
-            self._wholes.pop(network_id, None)
+            self._snapshots.pop(network_id, None)
         if is_new or network is None:
             for service_id in view.services():
-                self._service(view, service_id)
+                self._sync_service(view, service_id)
 
-    def _node(self, view: View, node_id: NodeID) -> None:
+    def _sync_node(self, view: View, node_id: NodeID) -> None:
         node = view.node(node_id)
-        shown = plane_node(node) if node else None
-        if shown != self._nodes.pop(node_id, None):
-            self._add(NodePart(id=node_id, node=shown))
-        if shown is not None:
-            self._nodes[node_id] = shown
-        holds = {a.network_id: a.address for a in node.addresses} if node else {}
+        entry = plane_node(node) if node else None
+        if entry != self._nodes.pop(node_id, None):
+            self._append(NodePart(id=node_id, node=entry))
+        if entry is not None:
+            self._nodes[node_id] = entry
+        addresses = {a.network_id: a.address for a in node.addresses} if node else {}
         is_down = node is None or node.status.state is NodeState.DOWN
         outage = is_down, node is None or not node.may_serve
-        held, last_outage = self._standing.pop(node_id, ({}, outage))
+        old_addresses, last_outage = self._node_states.pop(node_id, ({}, outage))
         if node is not None:
-            self._standing[node_id] = (holds, outage)
-        for network_id in dict.fromkeys((*held, *holds)):
-            if held.get(network_id) != holds.get(network_id):
-                self._add(node_part(view, node_id, network_id, holds.get(network_id)))
+            self._node_states[node_id] = (addresses, outage)
+        for network_id in dict.fromkeys((*old_addresses, *addresses)):
+            if old_addresses.get(network_id) != addresses.get(network_id):
+                self._append(node_part(view, node_id, network_id, addresses.get(network_id)))
         if outage != last_outage:
             for task_id in view.tasks_on(node_id):
-                self._task(view, task_id)
+                self._sync_task(view, task_id)
             for container in view.containers().values():
                 if container.node_id == node_id:
-                    self._container(view, container.id)
+                    self._sync_container(view, container.id)
 
-    def _service(self, view: View, service_id: ServiceID) -> None:
+    def _sync_service(self, view: View, service_id: ServiceID) -> None:
         service = view.service(service_id)
         parts = {p.network_id: p for p in service_parts(view, service)} if service else {}
         before = self._services.pop(service_id, {})
@@ -238,65 +240,69 @@ class PlaneLog:
         for network_id in dict.fromkeys((*before, *parts)):
             part = parts.get(network_id, ServicePart(id=service_id, network_id=network_id))
             if part != before.get(network_id):
-                self._add(part)
+                self._append(part)
         was_early, is_early = service_id in self._early, has_early_names(view, service_id)
         if was_early is not is_early:
             self._early ^= {service_id}
-        has_new_shares = self._note_shares(view, service_id)
+        has_new_shares = self._sync_shares(view, service_id)
         if has_new_shares or _stacks(before) != _stacks(parts) or was_early or is_early:
             for task_id in view.tasks_of(service_id):
-                self._task(view, task_id)
+                self._sync_task(view, task_id)
 
-    def _note_shares(self, view: View, service_id: ServiceID) -> bool:
-        """Returns whether the shares of the service's canaries have changed."""
+    def _sync_shares(self, view: View, service_id: ServiceID) -> bool:
+        """Record the shares of the service's canaries, and return whether they changed."""
         service, before = view.service(service_id), self._shares.pop(service_id, {})
         if shares := canary_shares(view, service) if service else {}:
             self._shares[service_id] = shares
         return shares != before
 
-    def _task(self, view: View, task_id: TaskID) -> None:
+    def _sync_task(self, view: View, task_id: TaskID) -> None:
         task = view.task(task_id)
         if task_id in self._containers or (task and task.service_id in self._early):
-            self._put_own(task_id, early_parts(view, task) if task else ())
+            self._sync_standalone_parts(task_id, early_parts(view, task) if task else ())
         before = self._tasks.pop(task_id, None)
-        shown = self._shown(view, task) if task else None
-        if shown is not None:
-            self._tasks[task_id] = shown
-        if shown == before:
+        entry = self._build_task_entry(view, task) if task else None
+        if entry is not None:
+            self._tasks[task_id] = entry
+        if entry == before:
             return
-        known = shown or before
+        known = entry or before
         assert known is not None
-        old, new = before or _NOWHERE, shown or _NOWHERE
-        kept = old.endpoints if old.stack == new.stack or shown is None else ()
-        for network_id in _differing(kept, new.endpoints):
-            self._add(endpoint_part(view, task_id, network_id, task if shown else None))
+        old, new = before or _ABSENT, entry or _ABSENT
+        kept = old.endpoints if old.stack == new.stack or entry is None else ()
+        for network_id in _symmetric_difference(kept, new.endpoints):
+            self._append(endpoint_part(view, task_id, network_id, task if entry else None))
         is_same = (old.canary_share, old.is_fallback) == (new.canary_share, new.is_fallback)
-        again = () if is_same else new.backends
-        for network_id in dict.fromkeys((*_differing(old.backends, new.backends), *again)):
-            is_in = network_id in new.backends
-            self._add(
+        resent = () if is_same else new.backends
+        for network_id in dict.fromkeys(
+            (*_symmetric_difference(old.backends, new.backends), *resent)
+        ):
+            is_backend = network_id in new.backends
+            self._append(
                 BackendPart(
                     service_id=known.service_id,
                     network_id=network_id,
                     task_id=task_id,
-                    backend=backend(view, task, network_id) if task and is_in else None,
+                    backend=backend(view, task, network_id) if task and is_backend else None,
                 )
             )
 
-    def _container(self, view: View, container_id: str) -> None:
+    def _sync_container(self, view: View, container_id: str) -> None:
         container = view.container(container_id)
-        self._put_own(container_id, standalone_parts(view, container) if container else ())
+        self._sync_standalone_parts(
+            container_id, standalone_parts(view, container) if container else ()
+        )
 
-    def _put_own(self, owner: str, found: Iterable[StandalonePart]) -> None:
-        parts = {(part.network_id, type(part)): part for part in found}
+    def _sync_standalone_parts(self, owner: str, new_parts: Iterable[StandalonePart]) -> None:
+        parts = {(part.network_id, type(part)): part for part in new_parts}
         before = self._containers.pop(owner, {})
         if parts:
             self._containers[owner] = parts
         for key in dict.fromkeys((*before, *parts)):
             if parts.get(key) != before.get(key):
-                self._add(parts[key] if key in parts else gone(before[key]))
+                self._append(parts[key] if key in parts else gone(before[key]))
 
-    def _shown(self, view: View, task: Task) -> _Shown | None:
+    def _build_task_entry(self, view: View, task: Task) -> _TaskEntry | None:
         if not (task.attachments and has_endpoint(task)):
             return None
         endpoints = tuple([attachment.network_id for attachment in task.attachments])
@@ -308,7 +314,7 @@ class PlaneLog:
             backends = endpoints  # one tuple for both
         share = self._shares.get(task.service_id, {}).get(task.spec_version)
         is_fallback = is_serving_unattended(view, task)
-        return _Shown(
+        return _TaskEntry(
             task.service_id, endpoints, backends, stack_of(view, task), share, is_fallback
         )
 
@@ -316,22 +322,28 @@ class PlaneLog:
 
     def since(self, position: int) -> Sequence[Part] | None:
         """The changes since `position`; None if they are no longer kept."""
-        return [one.part for one in self._from(position)] if self.reaches(position) else None
+        return (
+            [change.part for change in self._changes_since(position)]
+            if self.reaches(position)
+            else None
+        )
 
     def reaches(self, position: int) -> bool:
         """Whether all changes since `position` are kept."""
         return self.end - position <= len(self._changes)
 
     def is_only_nodes_since(self, position: int) -> bool:
-        """Whether nothing has changed since `position` but remaining nodes and their own endpoints."""
+        """Whether only nodes and their endpoints changed since `position`, and no node is gone."""
         changes = self.since(position)
-        return changes is not None and all(map(_is_of_node, changes))
+        return changes is not None and all(map(_is_node_update, changes))
 
     def encoded_since(self, position: int, places: Container[str]) -> list[msgspec.Raw]:
         """The changes since `position` in some networks, or in the `NODES`."""
-        return [one.encoded for one in self._from(position) if one.place in places]
+        return [
+            change.encoded for change in self._changes_since(position) if change.place in places
+        ]
 
-    def _from(self, position: int) -> Iterator[_Change]:
+    def _changes_since(self, position: int) -> Iterator[_Change]:
         return reversed(list(itertools.islice(reversed(self._changes), self.end - position)))
 
     def head(self, node_id: NodeID) -> PlaneChange:
@@ -342,53 +354,57 @@ class PlaneLog:
 
     def renew(self) -> None:
         """Drop the cached networks, so that the next whole plane is built from the current state."""
-        self._wholes.clear()
+        self._snapshots.clear()
 
     def whole(self, view: View, network_id: NetworkID) -> "Whole":
         """All parts of a network, or the `NODES`; cached while the log has all later changes."""
-        known = self._wholes.get(network_id)
-        if known is None or not self.reaches(known.position):
+        cached = self._snapshots.get(network_id)
+        if cached is None or not self.reaches(cached.position):
             parts = parts_of(view, network_id) if network_id else node_parts(view)
-            known = self._wholes[network_id] = Whole(network_id, self.end, parts)
-        return known
+            cached = self._snapshots[network_id] = Whole(network_id, self.end, parts)
+        return cached
 
 
 class Whole:
-    """All parts of one place at one moment, encoded when the first session asks for them."""
+    """A snapshot of one network's parts, or of the nodes', encoded when first requested."""
 
     def __init__(self, place: str, position: int, parts: Iterator[Part]) -> None:
         self.place = place
-        #: changes from here on are not in it
+        #: the log position of the first change that the snapshot lacks
         self.position = position
         self.shards: Shards[msgspec.Raw] = Shards()
-        self._rest = parts
+        self._remaining = parts
 
     def fill(self) -> bool:
-        """Add a portion of the parts to the shards; False once they have all."""
-        portion = [msgspec.Raw(pack(part)) for part in itertools.islice(self._rest, PORTION_PARTS)]
+        """Add a batch of parts to the shards; False once all are added."""
+        portion = [
+            msgspec.Raw(pack(part)) for part in itertools.islice(self._remaining, PORTION_PARTS)
+        ]
         for encoded in portion:
             self.shards.add(self.place, digest_of(encoded), encoded)
         return len(portion) == PORTION_PARTS
 
 
-def _is_of_node(part: Part) -> bool:
+def _is_node_update(part: Part) -> bool:
     if isinstance(part, NodePart):
         return part.node is not None  # the others must stop trusting a removed node at once
     return isinstance(part, EndpointPart) and not part.task_id
 
 
 def _stacks(parts: Mapping[NetworkID, ServicePart]) -> dict[NetworkID, str]:
-    """All that the parts of a service's tasks depend on."""
+    """A service's stack by network, which is all that its tasks' parts take from its own."""
     return {network_id: part.stack for network_id, part in parts.items()}
 
 
-def _differing(old: tuple[NetworkID, ...], new: tuple[NetworkID, ...]) -> list[NetworkID]:
-    """In one of the two only."""
+def _symmetric_difference(
+    old: tuple[NetworkID, ...], new: tuple[NetworkID, ...]
+) -> list[NetworkID]:
+    """The ids that are in exactly one of the two tuples, in order."""
     return [i for i in dict.fromkeys((*old, *new)) if (i in old) is not (i in new)]
 
 
 def portions(records: Iterable[T]) -> Iterator[Sequence[T]]:
-    """As many at a time as one message holds."""
+    """Split the records into batches of at most PORTION_PARTS."""
     rest = iter(records)
     while portion := tuple(itertools.islice(rest, PORTION_PARTS)):
         yield portion

@@ -1,4 +1,4 @@
-"""What one node is told of the data plane.
+"""Builds the data plane messages for one node.
 
 Each session reads the `PlaneLog` on from its position, and takes what concerns its node's networks.
 A new session is sent the shards that its node lacks (`wire.plane_shards`).
@@ -21,7 +21,7 @@ from swarmd.wire.plane_shards import PlaneRequest
 #: A larger portion is sent part by part: users choose the size of a part, and a message has a limit.
 PORTION_BYTES = 1 << 20
 
-_Held = frozenset[NetworkID]
+_NetworkIDs = frozenset[NetworkID]
 
 
 class PlaneFeed:
@@ -31,21 +31,21 @@ class PlaneFeed:
         self._node_id, self._log = node_id, log
         #: what the node had when it subscribed, until it has been answered
         self._request = request
-        #: the first change that the node was not told; None before it was told anything
+        #: the position of the first unsent change; None before the first message
         self._position: int | None = None
         #: networks whose parts the node has
-        self._held: _Held = frozenset()
-        #: the node is to keep the digest of what it was told
+        self._network_ids: _NetworkIDs = frozenset()
+        #: the node must record the digest of what it was sent so far
         self._is_marked = False
-        #: what that should be; 0 = not known
+        #: the expected value of that digest; 0 if unknown
         self._digest = 0
 
-    def mark(self) -> _Held | None:
-        """The networks that a digest of the plane is to cover; None if the node lags behind."""
+    def mark(self) -> _NetworkIDs | None:
+        """Start a digest check, and return the networks that it covers; None if the node lags."""
         if self._position != self._log.end:
             return None
-        self._is_marked, self._digest = True, 0  # an unsent digest is of the mark before
-        return self._held
+        self._is_marked, self._digest = True, 0  # an unsent digest belongs to the previous mark
+        return self._network_ids
 
     def confirm(self, digest: int) -> None:
         """Set the digest to send, computed as of the last `mark`."""
@@ -59,16 +59,22 @@ class PlaneFeed:
         log, end = self._log, self._log.end
         position, request, self._request = self._position, self._request, None
         is_first = position is None or not log.reaches(position)
-        known: _Held = frozenset() if is_first else self._held
-        held = _networks_of(view, self._node_id)
-        parts = [msgspec.Raw(pack(NetworkPart(id=one))) for one in sorted(known - held)]
+        known: _NetworkIDs = frozenset() if is_first else self._network_ids
+        current = _networks_of(view, self._node_id)
+        parts = [
+            msgspec.Raw(pack(NetworkPart(id=network_id))) for network_id in sorted(known - current)
+        ]
         if position is not None and not is_first:
-            parts += log.encoded_since(position, {NODES, *known & held})
-        self._held, self._position = held, end
-        headers = _headers(view, held - known)
-        wholes = [log.whole(view, NODES)] if is_first else []
-        wholes += [log.whole(view, header.id) for header in headers]
-        parts.extend(msgspec.Raw(pack(part)) for whole in wholes for part in _missed(log, whole))
+            parts += log.encoded_since(position, {NODES, *known & current})
+        self._network_ids, self._position = current, end
+        headers = _headers(view, current - known)
+        snapshots = [log.whole(view, NODES)] if is_first else []
+        snapshots += [log.whole(view, header.id) for header in headers]
+        parts.extend(
+            msgspec.Raw(pack(part))
+            for snapshot in snapshots
+            for part in _changes_after(log, snapshot)
+        )
         head = log.head(self._node_id) if is_first else PlaneChange(has_more=True)
         head = msgspec.structs.replace(head, parts=headers, is_complete=is_first and not request)
         if self._is_marked or self._digest:
@@ -77,58 +83,60 @@ class PlaneFeed:
             )
             self._is_marked, self._digest = False, 0
             yield pack(mark)
-        if wholes:
-            yield from _lacking(head, wholes, request.shards if request else ())
-        if len(list(_fitting(parts))) > 1:
+        if snapshots:
+            yield from _sync_shards(head, snapshots, request.shards if request else ())
+        if len(list(_split_batches(parts))) > 1:
             # The last message is empty, because a waiting stream keeps it in memory.
-            yield from _in_portions(parts)
-            yield _message(())
-        elif wholes or parts:
-            yield _message(parts)
+            yield from _encode_batches(parts)
+            yield _encode_message(())
+        elif snapshots or parts:
+            yield _encode_message(parts)
 
 
-def _lacking(head: PlaneChange, wholes: Sequence[Whole], had: Sequence[int]) -> Iterator[bytes]:
-    """The head with the shards that the node is to remove, and then those that it lacks."""
-    for whole in wholes:
-        while whole.fill():
-            yield pack(PlaneChange(has_more=True))  # others have their turn between two messages
-    shards = dict(itertools.chain.from_iterable(whole.shards for whole in wholes))
-    stale = tuple(name for name in had if name not in shards)
-    for name in had:
+def _sync_shards(
+    head: PlaneChange, snapshots: Sequence[Whole], node_shards: Sequence[int]
+) -> Iterator[bytes]:
+    """Yield the head, which names the node's stale shards, and then the shards that it lacks."""
+    for snapshot in snapshots:
+        while snapshot.fill():
+            yield pack(PlaneChange(has_more=True))  # other tasks run between two messages
+    shards = dict(itertools.chain.from_iterable(snapshot.shards for snapshot in snapshots))
+    stale = tuple(name for name in node_shards if name not in shards)
+    for name in node_shards:
         shards.pop(name, None)
     yield pack(msgspec.structs.replace(head, stale=stale))
-    yield from _in_portions(itertools.chain.from_iterable(shards.values()))
+    yield from _encode_batches(itertools.chain.from_iterable(shards.values()))
 
 
-def _in_portions(parts: Iterable[msgspec.Raw]) -> Iterator[bytes]:
-    return (_message(portion, has_more=True) for portion in _fitting(parts))
+def _encode_batches(parts: Iterable[msgspec.Raw]) -> Iterator[bytes]:
+    return (_encode_message(batch, has_more=True) for batch in _split_batches(parts))
 
 
-def _fitting(parts: Iterable[msgspec.Raw]) -> Iterator[Sequence[msgspec.Raw]]:
-    for portion in portions(parts):
-        if sum(map(len, portion)) <= PORTION_BYTES:
-            yield portion
+def _split_batches(parts: Iterable[msgspec.Raw]) -> Iterator[Sequence[msgspec.Raw]]:
+    for batch in portions(parts):
+        if sum(map(len, batch)) <= PORTION_BYTES:
+            yield batch
         else:
-            yield from ([part] for part in portion)
+            yield from ([part] for part in batch)
 
 
-def _message(parts: Iterable[msgspec.Raw], *, has_more: bool = False) -> bytes:
+def _encode_message(parts: Iterable[msgspec.Raw], *, has_more: bool = False) -> bytes:
     return pack(PlaneChange(parts=cast("tuple[Part, ...]", tuple(parts)), has_more=has_more))
 
 
-def _headers(view: View, ids: _Held) -> tuple[NetworkPart, ...]:
-    """In the order of the networks."""
+def _headers(view: View, ids: _NetworkIDs) -> tuple[NetworkPart, ...]:
+    """The header parts of these networks, in the view's order."""
     return tuple(network_part(n) for n in view.networks().values() if n.id in ids) if ids else ()
 
 
-def _missed(log: PlaneLog, whole: Whole) -> list[Part]:
-    changes = log.since(whole.position)
+def _changes_after(log: PlaneLog, snapshot: Whole) -> list[Part]:
+    changes = log.since(snapshot.position)
     assert changes is not None
-    return [p for p in changes if place_of(p) == whole.place and not isinstance(p, NetworkPart)]
+    return [p for p in changes if place_of(p) == snapshot.place and not isinstance(p, NetworkPart)]
 
 
-def _networks_of(view: View, node_id: NodeID) -> _Held:
-    """None, if the node is unknown or has no address; one without a VNI does not stand yet."""
+def _networks_of(view: View, node_id: NodeID) -> _NetworkIDs:
+    """The networks in which the node has an address, except those that have no VNI yet."""
     node = view.node(node_id)
-    held = (view.network(address.network_id) for address in node.addresses) if node else ()
-    return frozenset(network.id for network in held if network and network.vni)
+    networks = (view.network(address.network_id) for address in node.addresses) if node else ()
+    return frozenset(network.id for network in networks if network and network.vni)

@@ -19,7 +19,7 @@ from swarmd.store.view import View
 
 
 def find_other_targets(view: View, service: Service) -> dict[str, dict[int, Target]]:
-    """By a route's address and a version: the targets that differ from the current version's."""
+    """The targets that differ from the current version's, by route address and version."""
     spec = view.spec(service)
     found: dict[str, dict[int, Target]] = {}
     for version, other in _list_other_versions(view, service):
@@ -54,7 +54,7 @@ def _list_other_versions(view: View, service: Service) -> Iterator[tuple[int, Se
 
 
 def _is_same_server(first: ServiceSpec, second: ServiceSpec) -> bool:
-    """New constraints may replace no task either."""
+    """Whether the specs run the same container.  New constraints may replace no task either."""
     placement = second.task_template.placement
     if first.task_template.placement != placement:
         first = replace(first, task_template=replace(first.task_template, placement=placement))
@@ -62,19 +62,22 @@ def _is_same_server(first: ServiceSpec, second: ServiceSpec) -> bool:
 
 
 def _find_counterpart(route: Route, spec: ServiceSpec, other: ServiceSpec) -> Route | None:
-    """A host that is new follows a route that shares its port, or else the only port there was."""
+    """Find the route of `other` that corresponds to `route`.
+
+    A new host follows a route that shares its port, or else the only port there was.
+    """
     former = {candidate.address: candidate for candidate in routes_of(other)}
     for sibling in (route, *routes_of(spec)):
         if sibling.port == route.port and sibling.address in former:
             return former[sibling.address]
-    if all(len({each.port for each in routes_of(side)}) == 1 for side in (spec, other)):
+    if all(len({candidate.port for candidate in routes_of(side)}) == 1 for side in (spec, other)):
         return routes_of(other)[0]
     return None
 
 
 @Memo
 def _list_targets(spec: ServiceSpec) -> dict[str, Target]:
-    """By the address of each route."""
+    """Map the address of each route to its port and protocol."""
     routers = leading_routers(spec) if spec.reads_traefik and has_traefik_routers(spec) else {}
     targets = {}
     for route in routes_of(spec):

@@ -16,7 +16,7 @@ from tests.unit.dispatcher.feed.test_planes import network_of, part_of, with_web
 N1 = NodeID("n1")
 
 
-def test_a_node_that_missed_a_change_is_told_so_and_gets_it_by_asking_again() -> None:
+def test_a_node_detects_a_missed_change_and_resyncs() -> None:
     """Whoever lost it: here the log does not follow the hostname of a node."""
     cluster = Cluster(nodes=1)
     with_network(cluster, "a", "10.9.0.0/24")
@@ -55,7 +55,7 @@ def test_a_change_of_a_stacks_service_needs_no_repair(change: str, stack: str) -
     assert [one.stack for one in network_of(plane).endpoints if one.task_id] == [stack]
 
 
-def test_a_digest_is_of_the_plane_that_was_marked_whatever_comes_meanwhile(
+def test_a_digest_covers_the_marked_plane_despite_later_changes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("swarmd.dispatcher.feed.digests.PORTION_PARTS", 5)
@@ -73,7 +73,7 @@ def test_a_digest_is_of_the_plane_that_was_marked_whatever_comes_meanwhile(
     assert (follower.digests, follower.is_wrong) == (1, False)
 
 
-def test_digests_of_parts_that_a_node_knows_otherwise_are_not_compared() -> None:
+def test_digests_of_another_format_are_not_compared() -> None:
     """A manager of another version."""
     mirror = PlaneMirror()
     mirror.take(PlaneChange(is_complete=True))
@@ -96,7 +96,7 @@ def test_no_session_is_woken_for_a_digest_that_it_has() -> None:
         assert digests.is_due(cluster.tables)
 
 
-def test_a_digest_that_was_not_sent_yet_is_not_taken_for_that_of_the_next_mark() -> None:
+def test_a_new_mark_discards_an_unsent_digest() -> None:
     follower = Follower(with_web(), N1)
     follower.next()
     follower.feed.mark()

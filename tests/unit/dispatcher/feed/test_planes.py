@@ -71,7 +71,7 @@ def with_web(nodes: int = 3, replicas: int = 3) -> Cluster:
 # ---- networks and endpoints
 
 
-def test_a_node_is_told_of_the_networks_in_which_it_has_an_address() -> None:
+def test_a_node_gets_the_networks_in_which_it_has_an_address() -> None:
     cluster = with_web(nodes=2, replicas=1)
     [task] = cluster.tasks()
     other = N2 if task.node_id == N1 else N1
@@ -79,7 +79,7 @@ def test_a_node_is_told_of_the_networks_in_which_it_has_an_address() -> None:
     assert [n.id for n in plane_of(cluster, other).networks] == [INGRESS]
 
 
-def test_a_network_without_a_vni_is_not_told_yet() -> None:
+def test_a_network_without_a_vni_is_not_sent_yet() -> None:
     """Between the commit of a network and the round that allocates it."""
     cluster = with_web(nodes=1)
     known = cluster.tables.network(A)
@@ -88,7 +88,7 @@ def test_a_network_without_a_vni_is_not_told_yet() -> None:
     assert [n.id for n in plane_of(cluster).networks] == [INGRESS]
 
 
-def test_a_network_is_told_with_its_vni_its_subnets_and_its_traits() -> None:
+def test_a_network_is_sent_with_its_vni_subnets_and_options() -> None:
     cluster = with_web()
     known = cluster.tables.network(A)
     assert known is not None
@@ -103,7 +103,7 @@ def test_a_network_is_told_with_its_vni_its_subnets_and_its_traits() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "large", "-1", "1.5", "\u00b2", "\u0664", "9" * 5000])
-def test_a_network_whose_mtu_makes_no_sense_does_not_stop_the_others(text: str) -> None:
+def test_an_invalid_mtu_does_not_break_other_networks(text: str) -> None:
     cluster = with_web()
     known = cluster.tables.network(A)
     assert known is not None
@@ -163,7 +163,7 @@ def test_a_task_asked_to_stop_keeps_its_endpoint_until_it_ended() -> None:
 # ---- services
 
 
-def test_a_service_is_told_with_its_vip_its_aliases_and_its_running_tasks() -> None:
+def test_a_service_is_sent_with_its_vip_aliases_and_running_tasks() -> None:
     cluster = Cluster(nodes=2)
     with_network(cluster, "a", "10.9.0.0/24")
     networks = (NetworkAttachmentConfig(target="a", aliases=("www", "front")),)
@@ -177,7 +177,7 @@ def test_a_service_is_told_with_its_vip_its_aliases_and_its_running_tasks() -> N
     ]
 
 
-def test_a_service_without_a_vip_is_told_by_its_tasks_alone() -> None:
+def test_a_service_without_a_vip_has_only_backends() -> None:
     cluster = Cluster(nodes=1)
     with_network(cluster, "a", "10.9.0.0/24")
     cluster.deploy(spec(1, networks=attached("a"), endpoint_spec=EndpointSpec(mode="dnsrr")))
@@ -186,7 +186,7 @@ def test_a_service_without_a_vip_is_told_by_its_tasks_alone() -> None:
     assert (part.virtual_ips, len(part.backends)) == ((), 1)
 
 
-def test_services_of_networks_in_which_the_node_has_no_part_are_not_told() -> None:
+def test_services_of_unattached_networks_are_not_sent() -> None:
     cluster = with_web(nodes=2, replicas=1)
     with_network(cluster, "b", "10.9.1.0/24")
     [task] = cluster.tasks()
@@ -197,7 +197,7 @@ def test_services_of_networks_in_which_the_node_has_no_part_are_not_told() -> No
     assert [s.name for s in plane_of(cluster, task.node_id).services] == ["web"]
 
 
-def test_ports_of_the_mesh_are_told_to_every_node_and_host_ports_to_none() -> None:
+def test_mesh_ports_are_sent_to_every_node_and_host_ports_to_none() -> None:
     cluster = Cluster(nodes=2)
     wanted = EndpointSpec(
         ports=(
@@ -218,7 +218,7 @@ def test_ports_of_the_mesh_are_told_to_every_node_and_host_ports_to_none() -> No
         assert [b.task_id for b in part_of(plane, INGRESS).backends] == [task.id]
 
 
-def test_a_service_that_publishes_on_its_hosts_only_has_no_part_in_the_mesh() -> None:
+def test_a_service_with_only_host_ports_is_not_in_the_mesh() -> None:
     cluster = Cluster(nodes=1)
     port = PortConfig(protocol="tcp", target_port=80, published_port=80, publish_mode="host")
     cluster.deploy(spec(1, endpoint_spec=EndpointSpec(ports=(port,))))
@@ -229,7 +229,7 @@ def test_a_service_that_publishes_on_its_hosts_only_has_no_part_in_the_mesh() ->
 # ---- backends
 
 
-def test_nobody_is_sent_to_a_node_that_is_down_but_its_endpoints_stay() -> None:
+def test_a_down_node_loses_its_backends_but_keeps_its_endpoints() -> None:
     """A node that was only cut off is reached again at once."""
     cluster = with_web()
     assert backend_nodes(plane_of(cluster)) == ["n1", "n2", "n3"]
@@ -270,7 +270,7 @@ def test_a_backend_answers_to_its_container_and_its_hostname(
     assert backend.names == (f"web.1.{task.id}", *more)
 
 
-def test_a_backend_answers_to_what_its_container_calls_itself() -> None:
+def test_a_backend_has_the_hostname_of_its_container() -> None:
     """The engine's hostname, where the service gives none, is the container's short id."""
     cluster = Cluster(nodes=1)
     with_network(cluster, "a", "10.9.0.0/24")
@@ -296,7 +296,7 @@ def test_a_backend_of_a_global_service_is_named_by_its_node() -> None:
 # ---- nodes
 
 
-def test_nodes_are_told_by_id_with_the_data_path_that_they_named() -> None:
+def test_nodes_are_sent_by_id_with_their_data_path_address() -> None:
     cluster = Cluster(nodes=0)
     for name in ("n2", "n1", "n3"):
         cluster.add_node(name)
@@ -309,7 +309,7 @@ def test_nodes_are_told_by_id_with_the_data_path_that_they_named() -> None:
     )
 
 
-def test_the_port_of_the_data_path_is_the_clusters() -> None:
+def test_the_data_path_port_comes_from_the_cluster() -> None:
     cluster = Cluster(nodes=1)
     known = cluster.tables.cluster
     assert isinstance(known, ClusterRecord)
@@ -317,7 +317,7 @@ def test_the_port_of_the_data_path_is_the_clusters() -> None:
     assert plane_of(cluster).vxlan_port == 7789
 
 
-def test_a_node_that_is_not_known_takes_part_in_nothing() -> None:
+def test_an_unknown_node_gets_no_networks() -> None:
     plane = plane_of(with_web(), NodeID("stranger"))
     assert (plane.networks, plane.services) == ((), ())
 
@@ -346,20 +346,20 @@ def test_everything_but_the_networks_is_in_the_order_of_ids() -> None:
     assert (len(backends), backends) == (5, sorted(backends))
 
 
-def test_the_first_plane_is_told_and_the_same_view_only_once() -> None:
+def test_an_unchanged_plane_is_sent_only_once() -> None:
     cluster = with_web()
     follower = Follower(cluster, N1)
     assert follower.next() == plane_of(cluster, N1)
     assert follower.next() is None
 
 
-def test_a_node_without_networks_is_told_so() -> None:
+def test_a_node_without_networks_gets_a_plane_without_any() -> None:
     first = Follower(Cluster(nodes=1, ingress=False), N1).next()
     assert first is not None
     assert (first.node_id, first.networks) == (N1, ())
 
 
-def test_a_report_that_moves_no_traffic_is_not_told_and_wakes_nobody() -> None:
+def test_a_report_that_does_not_affect_traffic_wakes_no_session() -> None:
     """Agents report messages, exit codes, ports all the time."""
     cluster = with_web()
     follower = Follower(cluster, N1)
@@ -370,7 +370,7 @@ def test_a_report_that_moves_no_traffic_is_not_told_and_wakes_nobody() -> None:
     assert not follower.was_woken
 
 
-def test_a_service_without_networks_wakes_nobody() -> None:
+def test_a_service_without_networks_wakes_no_session() -> None:
     cluster = with_web(nodes=1)
     follower = Follower(cluster, N1)
     follower.next()
@@ -379,7 +379,7 @@ def test_a_service_without_networks_wakes_nobody() -> None:
     assert not follower.was_woken
 
 
-def test_a_change_elsewhere_is_not_told() -> None:
+def test_an_unrelated_change_is_not_sent() -> None:
     cluster = with_web(nodes=1)
     follower = Follower(cluster, N1)
     follower.next()
@@ -388,7 +388,7 @@ def test_a_change_elsewhere_is_not_told() -> None:
     assert follower.next() is None
 
 
-def test_a_task_that_starts_to_run_is_told_once() -> None:
+def test_a_started_task_is_sent_once() -> None:
     cluster = Cluster(nodes=1)
     with_network(cluster, "a", "10.9.0.0/24")
     cluster.deploy(spec(1, networks=attached("a")))
@@ -401,7 +401,7 @@ def test_a_task_that_starts_to_run_is_told_once() -> None:
     assert follower.next() is None
 
 
-def test_one_task_that_starts_is_told_in_two_parts_whatever_else_there_is() -> None:
+def test_a_started_task_costs_two_parts_in_a_plane_of_any_size() -> None:
     cluster = with_web(nodes=2, replicas=60)
     follower = Follower(cluster, N1)
     follower.next()
@@ -424,7 +424,7 @@ def test_a_large_plane_is_sent_in_portions_that_sessions_share(
     assert max(len(unpack(m, PlaneChange).parts) for m in messages[0]) <= 10
 
 
-def test_a_session_that_begins_reads_what_changed_since_the_portions_were_made() -> None:
+def test_a_new_session_gets_the_changes_since_the_cached_snapshot() -> None:
     cluster = with_web(nodes=2, replicas=3)
     first = Follower(cluster, N1)
     first.next()
@@ -433,7 +433,7 @@ def test_a_session_that_begins_reads_what_changed_since_the_portions_were_made()
     assert second.next() == plane_of(cluster, N1)
 
 
-def test_a_session_that_read_nothing_for_too_long_begins_anew(
+def test_a_session_that_lags_too_far_gets_the_whole_plane(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("swarmd.dispatcher.feed.plane_log.KEPT_CHANGES", 5)
@@ -445,7 +445,7 @@ def test_a_session_that_read_nothing_for_too_long_begins_anew(
     assert follower.next() == plane_of(cluster, N1)
 
 
-def test_what_happens_while_a_whole_plane_is_sent_is_told_after_it() -> None:
+def test_changes_during_a_full_sync_are_sent_after_it() -> None:
     cluster = with_web(nodes=2, replicas=3)
     follower = Follower(cluster, N1)
     messages = follower.messages()
@@ -457,7 +457,7 @@ def test_what_happens_while_a_whole_plane_is_sent_is_told_after_it() -> None:
     assert follower.next() == plane_of(cluster, N1)
 
 
-def test_a_node_that_joins_a_network_later_is_told_of_all_of_it() -> None:
+def test_a_node_that_joins_a_network_later_gets_all_its_parts() -> None:
     cluster = with_web(nodes=2, replicas=1)
     [task] = cluster.tasks()
     other = N2 if task.node_id == N1 else N1
@@ -471,7 +471,7 @@ def test_a_node_that_joins_a_network_later_is_told_of_all_of_it() -> None:
 
 @given(EVENTS)
 @settings(max_examples=60)
-def test_changes_come_to_the_same_as_everything_anew(events: list[tuple[str, int, int]]) -> None:
+def test_incremental_changes_equal_a_full_rebuild(events: list[tuple[str, int, int]]) -> None:
     """Whatever happens, and however seldom a session reads."""
     cluster = Cluster()
     for name in "ab":

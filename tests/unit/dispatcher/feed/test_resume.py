@@ -129,7 +129,7 @@ async def test_a_node_resumes_unless_its_leader_is_too_old_for_that(resumes, mon
     assert parts < 10 if resumes else parts > 60
 
 
-def test_a_join_can_wait_for_the_leaders_pause_and_a_change_of_a_task_cannot() -> None:
+def test_a_join_is_deferred_but_a_task_change_is_sent_at_once() -> None:
     cluster = with_web()
     log = Follower(cluster, N1).log
     before = log.end
@@ -154,7 +154,7 @@ def test_a_node_that_lags_by_too_many_bytes_gets_its_whole_plane(monkeypatch) ->
     assert follower.next() == plane_of(cluster)
 
 
-def test_many_changes_come_in_portions_and_count_together(monkeypatch) -> None:
+def test_many_changes_are_sent_in_batches_and_applied_together(monkeypatch) -> None:
     monkeypatch.setattr("swarmd.dispatcher.feed.plane_log.PORTION_PARTS", 10)
     cluster = with_web()
     follower = Follower(cluster, N1)
@@ -179,7 +179,7 @@ def test_large_parts_come_one_by_one(monkeypatch) -> None:
         assert list(map(follower.take, messages))[-1] == plane_of(cluster)
 
 
-def test_the_removal_of_a_node_cannot_wait() -> None:
+def test_the_removal_of_a_node_is_sent_at_once() -> None:
     cluster = with_web()
     log = Follower(cluster, N1).log
     cluster.add_node("n4")
