@@ -20,15 +20,15 @@ from swarmd.model.task import Task, TaskState
 from swarmd.store.view import View
 
 
-class _Told(msgspec.Struct, frozen=True, gc=False):
-    """What of a task concerns its agent."""
+class _SentState(msgspec.Struct, frozen=True, gc=False):
+    """The fields of a task whose change must be sent to its agent."""
 
     desired_state: TaskState
     spec_version: Version
 
 
 class _Credentials(msgspec.Struct, frozen=True, gc=False):
-    """What a registry is shown for a service."""
+    """A service's registry credentials."""
 
     auth: str = ""
     registry: str = ""
@@ -37,7 +37,7 @@ class _Credentials(msgspec.Struct, frozen=True, gc=False):
         return redacted(self, "auth")
 
 
-#: The swarm's login and a service's own → the value of X-Registry-Auth.
+#: Builds the value of X-Registry-Auth from the swarm's login and a service's own.
 Header = Callable[[Login | None, str], str]
 
 
@@ -49,24 +49,26 @@ class AssignmentFeed:
         self._node_id = node_id
         self._term = term
         self._sequence = 0
-        #: what the agent has
-        self._told: dict[TaskID, _Told] = {}
-        #: with the digest or id of its image, which may become known later
+        #: the tasks as they were last sent to the agent
+        self._sent_state: dict[TaskID, _SentState] = {}
+        #: the specs sent, each with its image's digest or id, which may become known later
         self._specs: dict[tuple[ServiceID, Version], str] = {}
         self._credentials: dict[ServiceID, _Credentials] = {}
 
     def next(self, view: View) -> Assignments | None:
-        """The complete set first, then differences; None if there is none."""
+        """Return the next message: the complete set first, then deltas; None if nothing changed."""
         tasks = {t.id: t for t in view.tasks_on(self._node_id).values() if is_assigned(t)}
-        changed = [task for task in tasks.values() if self._told.get(task.id) != _told(task)]
-        removed = tuple(task_id for task_id in self._told if task_id not in tasks)
-        credentials = self._new_credentials(view, tasks.values())
+        changed = [
+            task for task in tasks.values() if self._sent_state.get(task.id) != _sent_state(task)
+        ]
+        removed = tuple(task_id for task_id in self._sent_state if task_id not in tasks)
+        credentials = self._collect_new_credentials(view, tasks.values())
         is_complete = self._sequence == 0
         if not (is_complete or changed or removed or credentials):
             return None
         self._sequence += 1
-        self._told = {task_id: _told(task) for task_id, task in tasks.items()}
-        specs = self._new_specs(view, changed)
+        self._sent_state = {task_id: _sent_state(task) for task_id, task in tasks.items()}
+        specs = self._collect_new_specs(view, changed)
         needed = {(task.service_id, task.spec_version) for task in tasks.values()}
         self._specs = {key: image for key, image in self._specs.items() if key in needed}
         return Assignments(
@@ -76,11 +78,12 @@ class AssignmentFeed:
             tasks=tuple(changed),
             specs=tuple(specs),
             removed=removed,
-            registry_auth={i: one.auth for i, one in credentials.items()},
-            registries={i: one.registry for i, one in credentials.items()},
+            registry_auth={i: login.auth for i, login in credentials.items()},
+            registries={i: login.registry for i, login in credentials.items()},
         )
 
-    def _new_specs(self, view: View, tasks: Iterable[Task]) -> list[StoredSpec]:
+    def _collect_new_specs(self, view: View, tasks: Iterable[Task]) -> list[StoredSpec]:
+        """Return the tasks' specs that the agent lacks, and record them as sent."""
         new = []
         for task in tasks:
             key = (task.service_id, task.spec_version)
@@ -93,8 +96,10 @@ class AssignmentFeed:
                 new.append(stored)
         return new
 
-    def _new_credentials(self, view: View, tasks: Iterable[Task]) -> dict[ServiceID, _Credentials]:
-        """Credentials go where an image may still have to be pulled, and nowhere else.
+    def _collect_new_credentials(
+        self, view: View, tasks: Iterable[Task]
+    ) -> dict[ServiceID, _Credentials]:
+        """Return the changed credentials.  A node has them only while it may have to pull.
 
         Empty credentials make the agent forget those that it has.
         """
@@ -102,24 +107,24 @@ class AssignmentFeed:
         for task in tasks:
             if task.is_active and not task.is_running:
                 starting.setdefault(task.service_id, []).append(task)
-        found = {i: _credentials(view, some, self._header) for i, some in starting.items()}
-        wanted = {i: one for i, one in found.items() if one.auth}
-        told, self._credentials = self._credentials, wanted
-        now = dict.fromkeys(told, _Credentials()) | wanted
-        return {i: one for i, one in now.items() if told.get(i) != one}
+        found = {i: _credentials(view, group, self._header) for i, group in starting.items()}
+        wanted = {i: login for i, login in found.items() if login.auth}
+        previous, self._credentials = self._credentials, wanted
+        current = dict.fromkeys(previous, _Credentials()) | wanted
+        return {i: login for i, login in current.items() if previous.get(i) != login}
 
 
 def _credentials(view: View, tasks: Sequence[Task], header: Header) -> _Credentials:
-    """For the tasks of one service that start on one node."""
+    """Choose the registry credentials for one service's tasks that start on one node."""
     service = view.service(tasks[0].service_id)
     if service is None or not (service.registry_auth or service.other_logins or view.logins()):
         return _Credentials()
     # If two versions with different registries start here at once, the newer one wins.
     newest = view.spec_of(max(tasks, key=lambda task: task.spec_version)).image
     registry, login = registry_of(newest), login_of(view, newest)
-    # The node shows it for every image of that registry, and a login may be for one path only.
+    # The node uses it for every image of that registry, and a login may be for one path only.
     images = {view.spec_of(task).image for task in tasks}
-    if any(registry_of(one) == registry and login_of(view, one) is None for one in images):
+    if any(registry_of(image) == registry and login_of(view, image) is None for image in images):
         login = None
     return _Credentials(header(login, login_for(view, service, registry)), registry)
 
@@ -129,5 +134,5 @@ def is_assigned(task: Task) -> bool:
     return task.state.rank >= TaskState.ASSIGNED.rank
 
 
-def _told(task: Task) -> _Told:
-    return _Told(task.desired_state, task.spec_version)
+def _sent_state(task: Task) -> _SentState:
+    return _SentState(task.desired_state, task.spec_version)

@@ -16,7 +16,7 @@ class Clones:
     """Counts how often each node changes hosts.  Times are on the leader's monotonic clock."""
 
     def __init__(self) -> None:
-        #: node → the host of its session, and when it was another before
+        #: node → the host of its session, and the times of its recent changes of host
         self._hosts: dict[NodeID, tuple[str, tuple[Seconds, ...]]] = {}
 
     def came(self, node_id: NodeID, host: str, now: Seconds) -> str:
@@ -24,13 +24,13 @@ class Clones:
 
         A pair is seldom reported more than once a minute.
         """
-        before, changes = self._hosts.get(node_id, (host, ()))
-        if host != before:
+        previous_host, changes = self._hosts.get(node_id, (host, ()))
+        if host != previous_host:
             changes = (*(at for at in changes if now - at < WITHIN_S), now)
-        are_two = len(changes) >= CHANGES
-        self._hosts[node_id] = (host, () if are_two else changes)
-        return before if are_two else ""
+        is_clone = len(changes) >= CHANGES
+        self._hosts[node_id] = (host, () if is_clone else changes)
+        return previous_host if is_clone else ""
 
     def forget(self, node_id: NodeID) -> None:
-        """The node's session has expired."""
+        """Forget a node whose session has expired."""
         self._hosts.pop(node_id, None)

@@ -1,12 +1,12 @@
 """The checks that the dispatcher makes before it marks a node down on gossip's report.
 
 A node is down early only if gossip reports it dead and, for `CONFIRM_S`, neither its session nor its
-host answers.  The host is asked by knocking at the node's port: its kernel accepts or refuses the
+host answers.  The host is probed by dialling the node's port: its kernel accepts or refuses the
 connection however starved the daemon is.  While the host answers, the node keeps the deadline of its
 heartbeats.
 
-If the host is known to answer knocks, they begin when gossip first suspects the node, so that both
-waits pass together.  Behind a firewall only the daemon can answer, and it gets one after the other.
+If the host is known to answer probes, they begin when gossip first suspects the node, so that both
+waits pass together.  Behind a firewall only the daemon can answer, so the waits run in sequence.
 """
 
 import asyncio
@@ -25,12 +25,12 @@ from swarmd.ports import Clock, Seconds
 
 log = logging.getLogger(__name__)
 
-#: Knocks within CONFIRM_S.  The kernel would repeat a lost one only after a second.
+#: Probes within CONFIRM_S.  The kernel would retransmit a lost one only after a second.
 KNOCKS = 10
-#: A suspicion is followed for so many knocks; gossip's longest, among 30,000 nodes, lasts 3.6 s.
-_MOST_KNOCKS = 5 * KNOCKS
-#: Hosts that are knocked at together; each takes up to KNOCKS sockets.
-_MOST_HOSTS = 50
+#: The limit for one suspicion; gossip's longest, among 30,000 nodes, lasts 3.6 s.
+_MAX_PROBES = 5 * KNOCKS
+#: Hosts that are probed at the same time; each takes up to KNOCKS sockets.
+_MAX_PARALLEL_HOSTS = 50
 
 
 class Answer(Enum):
@@ -67,7 +67,7 @@ class Witness(Protocol):
 class Report(Enum):
     """Why a node is checked."""
 
-    #: it opened a session: find out whether its host answers knocks
+    #: it opened a session: find out whether its host answers probes
     CAME = "came"
     SUSPECTED = "suspected"
     DEAD = "dead"
@@ -84,7 +84,7 @@ class _Check(msgspec.Struct, kw_only=True):
 
 
 class DownChecks:
-    """Checks the nodes that are reported, and ends the deadlines of the dead in `sessions`.
+    """Checks the reported nodes, and expires the sessions of those that are dead.
 
     `ask_session` makes a node's agent send a heartbeat.
     """
@@ -97,24 +97,24 @@ class DownChecks:
         ask_session: Callable[[NodeID], None],
     ) -> None:
         self._sessions, self._witness, self._clock = sessions, witness, clock
-        self._ask_session = ask_session
+        self._request_heartbeat = ask_session
         #: rung when a node was found dead
         self.found = Bell()
-        #: nodes whose host answered a knock when their session began
-        self._knockable: set[NodeID] = set()
-        #: how many were left when those without a session were last dropped
-        self._kept = 0
+        #: nodes whose host answered a probe when their session began
+        self._probeable: set[NodeID] = set()
+        #: the size of that set when nodes without a session were last pruned
+        self._size_after_prune = 0
         #: the running checks that began with a suspicion
-        self._early: dict[NodeID, _Check] = {}
+        self._early_checks: dict[NodeID, _Check] = {}
         self._queue: asyncio.Queue[_Check] = asyncio.Queue()
-        self._room = asyncio.Semaphore(_MOST_HOSTS)
-        self._meetings = asyncio.Semaphore(_MOST_HOSTS * KNOCKS)
+        self._check_limit = asyncio.Semaphore(_MAX_PARALLEL_HOSTS)
+        self._first_probe_limit = asyncio.Semaphore(_MAX_PARALLEL_HOSTS * KNOCKS)
 
     def hear(self, node: Node | None, report: Report) -> None:
         """Queue a check of a node, unless it is down or removed."""
         if node is None or node.status.state is NodeState.DOWN:
             return
-        early = self._early.get(node.id)
+        early = self._early_checks.get(node.id)
         if early and self._is_awaited(early) and report in {Report.SUSPECTED, Report.DEAD}:
             if report is Report.DEAD:
                 early.report = report
@@ -122,48 +122,54 @@ class DownChecks:
         check = _Check(node=node, report=report, since=self._clock.monotonic())
         if report is Report.SUSPECTED:
             if (
-                node.id not in self._knockable and node.member is None
+                node.id not in self._probeable and node.member is None
             ):  # Raft needs a manager's port
                 return
-            self._early[node.id] = check
+            self._early_checks[node.id] = check
         self._queue.put_nowait(check)
 
     async def run(self) -> None:
-        """Make the checks, until cancelled."""
+        """Run the queued checks until cancelled."""
         async with asyncio.TaskGroup() as group:
             while True:
                 check = await self._queue.get()
                 is_new = check.report is Report.CAME
-                group.create_task(self._meet(check.node) if is_new else self._check(check))
+                group.create_task(
+                    self._probe_new_node(check.node) if is_new else self._run_check(check)
+                )
 
-    async def _meet(self, node: Node) -> None:
-        self._knockable.discard(node.id)
-        async with self._meetings:
+    async def _probe_new_node(self, node: Node) -> None:
+        """Find out whether the host of a node with a new session answers probes."""
+        self._probeable.discard(node.id)
+        async with self._first_probe_limit:
             if await self._witness.is_host_up(node):
-                self._knockable.add(node.id)
-        if len(self._knockable) > 2 * self._kept:  # so that a join seldom costs a walk over all
-            self._knockable = set(filter(self._sessions.has, self._knockable))
-            self._kept = len(self._knockable)
+                self._probeable.add(node.id)
+        if (
+            len(self._probeable) > 2 * self._size_after_prune
+        ):  # so that a join seldom costs a walk over all
+            self._probeable = set(filter(self._sessions.has, self._probeable))
+            self._size_after_prune = len(self._probeable)
 
-    async def _check(self, check: _Check) -> None:
+    async def _run_check(self, check: _Check) -> None:
+        """Probe a reported node; confirm its death, or watch a host that still answers."""
         node = check.node
         if check.report is not Report.LEFT:
-            self._ask_session(node.id)
-        if check.report is not Report.LEFT and self._room.locked():
+            self._request_heartbeat(node.id)
+        if check.report is not Report.LEFT and self._check_limit.locked():
             self._sessions.unchecked[node.id] = check.since
         is_silent = await self._stays_silent(check, KNOCKS)
         self._sessions.unchecked.pop(node.id, None)
-        if self._early.get(node.id) is check:
-            del self._early[node.id]
+        if self._early_checks.get(node.id) is check:
+            del self._early_checks[node.id]
         if check.report is Report.SUSPECTED or not self._is_awaited(check):
             return
         if is_silent:
-            # After a goodbye, a host that has never answered may be behind a firewall.
+            # After an announced stop, a host that has never answered may be behind a firewall.
             if check.report is Report.DEAD:
-                self._confirm(check)
+                self._confirm_dead(check)
         elif check.report is Report.DEAD and await self._witness.ask(node) is Answer.ANOTHER:
             await asyncio.sleep(CONFIRM_S)
-            self._confirm(check)
+            self._confirm_dead(check)
         else:
             await self._watch_host(check)
 
@@ -175,34 +181,34 @@ class DownChecks:
         log.info("a node's daemon is silent, but its host answers", extra={"node": check.node.id})
         while self._is_awaited(check):
             await asyncio.sleep(CONFIRM_S)
-            self._ask_session(check.node.id)  # any member can gossip that a node has left
+            self._request_heartbeat(check.node.id)  # any member can gossip that a node has left
             if await self._stays_silent(check, 2 * KNOCKS):
-                self._confirm(check)
+                self._confirm_dead(check)
                 return
 
     async def _stays_silent(self, check: _Check, count: int) -> bool:
-        """Whether `count` knocks pass without an answer of host or session; more while it is a suspect.
+        """Whether host and session stay silent for `count` probes, or longer for a suspect.
 
-        Knocks are counted, not seconds: a leader that stalls has not asked meanwhile.
+        Probes are counted, not seconds: a leader that stalls has not asked meanwhile.
         """
-        knocks: list[asyncio.Task[bool]] = []
+        probes: list[asyncio.Task[bool]] = []
 
         def is_unanswered() -> bool:
-            return self._is_awaited(check) and not any(k.done() and k.result() for k in knocks)
+            return self._is_awaited(check) and not any(p.done() and p.result() for p in probes)
 
-        async with self._room, asyncio.TaskGroup() as group:
-            while (is_silent := is_unanswered()) and len(knocks) < (
-                _MOST_KNOCKS if check.report is Report.SUSPECTED else count
+        async with self._check_limit, asyncio.TaskGroup() as group:
+            while (is_silent := is_unanswered()) and len(probes) < (
+                _MAX_PROBES if check.report is Report.SUSPECTED else count
             ):
-                knocks.append(group.create_task(self._witness.is_host_up(check.node)))
+                probes.append(group.create_task(self._witness.is_host_up(check.node)))
                 await asyncio.sleep(CONFIRM_S / KNOCKS)
-            for knock in knocks:
-                knock.cancel()
+            for probe in probes:
+                probe.cancel()
         return is_silent
 
     def _is_awaited(self, check: _Check) -> bool:
         return self._sessions.is_awaited(check.node.id, check.since)
 
-    def _confirm(self, check: _Check) -> None:
+    def _confirm_dead(self, check: _Check) -> None:
         self._sessions.confirmed_dead(check.node.id, check.since, self._clock.monotonic())
         self.found.ring()

@@ -13,9 +13,9 @@ from swarmd.model.node import Node
 from swarmd.ports import Seconds
 
 CHECK_INTERVAL_S: Seconds = 1.0
-#: So many checks in a row fail before a host counts as silent.  A reboot takes longer.
+#: Consecutive failed checks after which a host counts as silent.  A reboot takes longer.
 MAX_FAILED_CHECKS = 3
-_MAX_PARALLEL_KNOCKS = 50
+_MAX_PARALLEL_PROBES = 50
 
 
 class HostWatch:
@@ -32,7 +32,7 @@ class HostWatch:
         self._has_session, self._on_silent = has_session, on_silent
         self._watched: set[NodeID] = set()
         self._queue: asyncio.Queue[NodeID] = asyncio.Queue()
-        self._knocks = asyncio.Semaphore(_MAX_PARALLEL_KNOCKS)
+        self._probe_limit = asyncio.Semaphore(_MAX_PARALLEL_PROBES)
 
     def watch(self, node_id: NodeID) -> None:
         """Watch a node for as long as its record says that its host is up."""
@@ -41,29 +41,30 @@ class HostWatch:
             self._queue.put_nowait(node_id)
 
     async def run(self) -> None:
-        """Make the checks, until cancelled."""
+        """Run the checks until cancelled."""
         async with asyncio.TaskGroup() as group:
             while True:
-                group.create_task(self._follow(await self._queue.get()))
+                group.create_task(self._poll_host(await self._queue.get()))
 
-    async def _follow(self, node_id: NodeID) -> None:
+    async def _poll_host(self, node_id: NodeID) -> None:
         failures = 0
         while node := self._find_answering(node_id):
-            failures = 0 if await self._answers(node) else failures + 1
+            failures = 0 if await self._is_reachable(node) else failures + 1
             if failures >= MAX_FAILED_CHECKS:
                 await self._on_silent(node)
             await asyncio.sleep(CHECK_INTERVAL_S)
         self._watched.remove(node_id)
 
     def _find_answering(self, node_id: NodeID) -> Node | None:
+        """The node, if its record says that its host is up."""
         node = self._find_node(node_id)
         return node if node and node.status.is_host_up else None
 
-    async def _answers(self, node: Node) -> bool:
-        """Gossip speaks for a node that is cut off only from this leader."""
+    async def _is_reachable(self, node: Node) -> bool:
+        """Whether the host is up.  Gossip vouches for one that is cut off only from this leader."""
         if self._has_session(node.id) or self._witness.is_alive(node.id):
             return True
-        async with self._knocks:
+        async with self._probe_limit:
             answer = await self._witness.ask(node)
             if answer is Answer.SILENT:  # the kernel still answers for a frozen daemon
                 return await self._witness.is_host_up(node)

@@ -57,6 +57,7 @@ def list_mirrored_versions(view: View, mirror: Mirror, node_id: str) -> list[Sto
 
 
 def _list_home_versions(view: View, work: Mirror | Operation) -> list[StoredSpec]:
+    """The versions of the active tasks that use the home which is moved or mirrored."""
     names = (work.service, *work.sharers)
     keys = {
         (service.id, task.spec_version)
@@ -87,22 +88,22 @@ def short_name(reference: str) -> str:
 
 def keepers(view: View) -> list[Node]:
     """The nodes that can keep built images.  The first `COPIES` do: managers, since they get uploads."""
-    up = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
-    able = (node for node in up if node.feature_level >= BUILT_IMAGES_LEVEL)
-    return sorted(able, key=lambda node: (node.member is None, node.id))
+    ready = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
+    capable = (node for node in ready if node.feature_level >= BUILT_IMAGES_LEVEL)
+    return sorted(capable, key=lambda node: (node.member is None, node.id))
 
 
 def needed_builds(view: View) -> list[str]:
     """The built images that a stored spec or a revision of a stack names."""
-    objects = (one for stack in view.stacks() for one in view.stack_objects(stack).values())
-    specs = (*view.all_specs(), *(one.service for one in objects if one.service))
+    objects = (record for stack in view.stacks() for record in view.stack_objects(stack).values())
+    specs = (*view.all_specs(), *(record.service for record in objects if record.service))
     return sorted(filter(built_parts, {stored.spec.image for stored in specs}))
 
 
 def needed(view: View, short_names: Container[str]) -> list[str]:
     """The references of all stored specs that have one of these names, and the ids of images."""
     used = {reference for stored in view.all_specs() for reference in references(stored)}
-    named = (one for one in view.all_specs() if short_name(one.spec.image) in short_names)
-    used.update(image_id for one in named for image_id in one.local_images.values())
+    named = (stored for stored in view.all_specs() if short_name(stored.spec.image) in short_names)
+    used.update(image_id for stored in named for image_id in stored.local_images.values())
     used.update(needed_builds(view))
     return sorted(r for r in used if short_name(r) in short_names or r.startswith("sha256:"))

@@ -16,9 +16,9 @@ from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.task import Task
 from swarmd.store.view import View
 
-#: Bytes that wait for one reader; then the agents wait.
+#: Bytes buffered for one reader before the agents must wait.
 READER_BYTES = 1 << 20
-#: Bytes that wait for all readers together, with those of the agents that wait.
+#: Bytes buffered for all readers together, including the batches of waiting agents.
 TOTAL_BYTES = 64 << 20
 MAX_READERS = 512
 #: The memory of a line or a batch, apart from its text.
@@ -31,27 +31,27 @@ Select = Callable[[View], Iterable[Task]]
 
 
 class _Reader:
-    """One reader."""
+    """One client's log subscription, with the batches buffered for it."""
 
-    def __init__(self, identity: str, select: Select, options: LogOptions) -> None:
-        self.id, self.select, self.options = identity, select, options
-        #: (number of its arrival at the broker, bytes, batch), oldest first
+    def __init__(self, reader_id: str, select: Select, options: LogOptions) -> None:
+        self.id, self.select, self.options = reader_id, select, options
+        #: (arrival number at the broker, bytes, batch), oldest first
         self.batches: deque[tuple[int, int, LogBatch]] = deque()
         self.held_bytes = 0
         self.is_dropped = False
         self.has_room = asyncio.Event()
         self.has_room.set()
-        #: the nodes whose batches wait beyond the room
+        #: the nodes whose batches exceed the buffer's limit
         self.waiting: set[NodeID] = set()
-        self._has_news = asyncio.Event()
+        self._is_readable = asyncio.Event()
         #: which node was asked for each task's lines
         self.asked: dict[TaskID, NodeID] = {}
 
     async def next_batch(self) -> LogBatch:
-        """The next one, or an empty one after a second.  Raises StateError once it is dropped."""
+        """Return the next batch, or an empty one after a second.  Raises StateError if dropped."""
         try:
             async with asyncio.timeout(SILENCE_S):
-                await self._has_news.wait()
+                await self._is_readable.wait()
         except TimeoutError:
             return LogBatch(subscription_id=self.id)
         if self.is_dropped:
@@ -62,19 +62,19 @@ class _Reader:
         _, size, batch = self.batches.popleft()
         self.held_bytes -= size
         if self.held_bytes <= READER_BYTES:
-            self._make_room()
+            self._release_publishers()
         if not self.batches:
-            self._has_news.clear()
+            self._is_readable.clear()
         return batch
 
     def add(self, arrival: int, batch: LogBatch, node_id: NodeID) -> None:
         """Queue a batch."""
-        texts = (len(one.data) + len(one.details) for one in batch.messages)
+        text_sizes = (len(message.data) + len(message.details) for message in batch.messages)
         lines = 1 + len(batch.messages) + len(batch.ended)
-        size = sum(texts) + sum(map(len, batch.errors.values())) + lines * _OVERHEAD_BYTES
+        size = sum(text_sizes) + sum(map(len, batch.errors.values())) + lines * _OVERHEAD_BYTES
         self.batches.append((arrival, size, batch))
         self.held_bytes += size
-        self._has_news.set()
+        self._is_readable.set()
         if self.held_bytes > READER_BYTES:
             self.has_room.clear()
             self.waiting.add(node_id)
@@ -83,10 +83,10 @@ class _Reader:
         """Free its batches, and release the agents that wait."""
         self.batches.clear()
         self.held_bytes, self.is_dropped = 0, True
-        self._make_room()
-        self._has_news.set()
+        self._release_publishers()
+        self._is_readable.set()
 
-    def _make_room(self) -> None:
+    def _release_publishers(self) -> None:
         self.waiting.clear()
         self.has_room.set()
 
@@ -128,8 +128,8 @@ class LogBroker:
         reader = self._readers.get(batch.subscription_id)
         if reader is None:
             return False
-        named = [*(message.task_id for message in batch.messages), *batch.ended, *batch.errors]
-        for task_id in named:
+        task_ids = [*(message.task_id for message in batch.messages), *batch.ended, *batch.errors]
+        for task_id in task_ids:
             if reader.asked.get(task_id) != node_id:
                 raise NotPermittedError(f"node {node_id} was not asked for logs of task {task_id}")
         while node_id in reader.waiting:  # it has cancelled its last call, or did not wait for it
@@ -143,16 +143,19 @@ class LogBroker:
 
     @property
     def held_bytes(self) -> int:
-        """What waits for all readers."""
+        """The bytes buffered for all readers."""
         return sum(reader.held_bytes for reader in self._readers.values())
 
     def _drop_slowest(self) -> None:
-        """The last one stays: a single reader of many nodes gets a batch from each at once."""
+        """Drop the readers that lag most, until the buffers fit the budget.
+
+        The last one stays: a single reader of many nodes gets a batch from each at once.
+        """
         while self.held_bytes > TOTAL_BYTES:
-            behind = [reader for reader in self._readers.values() if reader.batches]
-            if len(behind) == 1:
+            lagging = [reader for reader in self._readers.values() if reader.batches]
+            if len(lagging) == 1:
                 return
-            min(behind, key=lambda reader: reader.batches[0][0]).drop()
+            min(lagging, key=lambda reader: reader.batches[0][0]).drop()
             self._on_change()
 
     def wanted(self, view: View, node_id: NodeID) -> dict[str, LogSubscription]:
@@ -172,11 +175,15 @@ class SubscriptionFeed:
     """Tracks which log subscriptions were sent to one agent."""
 
     def __init__(self) -> None:
-        self._told: dict[str, LogSubscription] = {}
+        self._sent: dict[str, LogSubscription] = {}
 
     def next(self, wanted: dict[str, LogSubscription]) -> list[LogSubscription]:
         """The subscriptions to send: new and changed ones, then those that ended."""
-        news = [one for one in wanted.values() if self._told.get(one.id) != one]
-        news += [LogSubscription(id=i, close=True) for i in self._told if i not in wanted]
-        self._told = dict(wanted)
-        return news
+        updates = [
+            subscription
+            for subscription in wanted.values()
+            if self._sent.get(subscription.id) != subscription
+        ]
+        updates += [LogSubscription(id=i, close=True) for i in self._sent if i not in wanted]
+        self._sent = dict(wanted)
+        return updates

@@ -1,4 +1,4 @@
-"""What sessions write into the nodes' records."""
+"""Updates the nodes' records from their sessions."""
 
 import ipaddress
 import re
@@ -32,14 +32,14 @@ from swarmd.store.view import View
 
 #: Why a node gets no tasks, and after a grace is DOWN, though its daemon lives.
 ENGINE_AWAY = "engine not reachable"
-#: Of a full domain name.
+#: The length limit of a fully qualified domain name.
 MOST_HOSTNAME_CHARS = 255
-_MOST_VERSION_CHARS = 64
-#: Hundreds of labels, plugins and networks of the host.
+_MAX_VERSION_CHARS = 64
+#: Enough for hundreds of labels, plugins and host networks.
 MOST_DESCRIPTION_BYTES = 256 * 1024
 #: WireGuard's public keys: 32 bytes in base64.  `wg` reads no other spelling of the last bits, and no
 #: peer at all where one key cannot be read.
-_KEY = re.compile(r"[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
+_WIREGUARD_KEY = re.compile(r"[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
 _BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 _PORTS = range(1 << 16)
 #: How long a node's engine may be unreachable before its tasks move.
@@ -69,8 +69,8 @@ def registered(
     if node is None:
         return ()
     before = node.status
-    # An engine's grace counts from when it went away, not from when the node was last seen to come.
-    is_as_before = (
+    # An engine's grace period counts from its outage, not from the node's latest registration.
+    is_unchanged = (
         before.state is NodeState.READY and before.engine_reachable == request.engine_reachable
     )
     status = msgspec.structs.replace(
@@ -79,13 +79,13 @@ def registered(
         message="",
         addr=host or before.addr,
         engine_reachable=request.engine_reachable,
-        since=before.since if is_as_before else now,
+        since=before.since if is_unchanged else now,
         is_host_up=False,
     )
     _check_data_path(view, node, request.description, status.addr)
-    description = _readable(view, node, request.description, status.addr)
+    description = _sanitize_description(view, node, request.description, status.addr)
     ended = accepted(view, node_id, request.interrupted)
-    return [*ended, *_put(node, status=status, description=description)]
+    return [*ended, *_update_node(node, status=status, description=description)]
 
 
 def described(view: View, node_id: NodeID, description: NodeDescription) -> Sequence[Change]:
@@ -94,7 +94,9 @@ def described(view: View, node_id: NodeID, description: NodeDescription) -> Sequ
     if node is None:
         return ()
     _check_data_path(view, node, description, node.status.addr)
-    return _put(node, description=_readable(view, node, description, node.status.addr))
+    return _update_node(
+        node, description=_sanitize_description(view, node, description, node.status.addr)
+    )
 
 
 def _check_data_path(view: View, node: Node, description: NodeDescription, host: str) -> None:
@@ -103,7 +105,7 @@ def _check_data_path(view: View, node: Node, description: NodeDescription, host:
     All other nodes would refuse to set up that network.  `host` is the address that the node's
     connection comes from, which is more than a claim.
     """
-    text = _written(ipaddress.ip_address, description.data_path_address)
+    text = _normalize(ipaddress.ip_address, description.data_path_address)
     if text in ("", host, node.description and node.description.data_path_address):
         return
     for network in view.networks().values():
@@ -118,8 +120,10 @@ def _check_data_path(view: View, node: Node, description: NodeDescription, host:
                 )
 
 
-def _readable(view: View, node: Node, description: NodeDescription, host: str) -> NodeDescription:
-    """Addresses as this manager writes them, and none for what is no address; a name of one line.
+def _sanitize_description(
+    view: View, node: Node, description: NodeDescription, host: str
+) -> NodeDescription:
+    """Normalize a node's addresses, drop invalid values, and limit its name to one line.
 
     A wrong address would end the allocation; the data path and the tunnel's key become part of commands
     on other nodes.  Docker's clients refuse the whole list of nodes for one value that they cannot decode.
@@ -128,47 +132,47 @@ def _readable(view: View, node: Node, description: NodeDescription, host: str) -
     return msgspec.structs.replace(
         description,
         hostname=one_line(description.hostname)[:MOST_HOSTNAME_CHARS],
-        swarmd_version=one_line(description.swarmd_version)[:_MOST_VERSION_CHARS],
-        resources=_resources(description.resources),
-        tls_info=_tls_info(description.tls_info),
-        data_path_address=_written(ipaddress.ip_address, description.data_path_address),
+        swarmd_version=one_line(description.swarmd_version)[:_MAX_VERSION_CHARS],
+        resources=_sanitize_resources(description.resources),
+        tls_info=_sanitize_tls_info(description.tls_info),
+        data_path_address=_normalize(ipaddress.ip_address, description.data_path_address),
         subnets=tuple(
-            filter(None, (_written(ipaddress.ip_network, s) for s in description.subnets))
+            filter(None, (_normalize(ipaddress.ip_network, s) for s in description.subnets))
         ),
-        tunnel_key=_tunnel_key(view, node, description.tunnel_key, host),
+        tunnel_key=_sanitize_tunnel_key(view, node, description.tunnel_key, host),
         tunnel_port=description.tunnel_port if description.tunnel_port in _PORTS else 0,
         port=description.port if description.port in _PORTS else 0,
-        other_addresses=tuple(filter(None, (_written(ipaddress.IPv4Address, a) for a in others))),
+        other_addresses=tuple(filter(None, (_normalize(ipaddress.IPv4Address, a) for a in others))),
         homes=forgotten_changes(view, node, description.homes),
     )
 
 
-def _resources(told: Resources) -> Resources:
-    """Without amounts that do not fit into Go's int64."""
+def _sanitize_resources(reported: Resources) -> Resources:
+    """Drop the amounts that do not fit into Go's int64."""
     return Resources(
-        nano_cpus=int64_or_zero(told.nano_cpus),
-        memory_bytes=int64_or_zero(told.memory_bytes),
+        nano_cpus=int64_or_zero(reported.nano_cpus),
+        memory_bytes=int64_or_zero(reported.memory_bytes),
         generic_resources=tuple(
-            one
-            for one in told.generic_resources
-            if (count := one.discrete_resource_spec) is None
+            resource
+            for resource in reported.generic_resources
+            if (count := resource.discrete_resource_spec) is None
             or int64_or_zero(count.value) == count.value
         ),
     )
 
 
-def _tls_info(told: TLSInfo | None) -> TLSInfo | None:
-    """None unless its issuer is in base64."""
-    texts = (told.cert_issuer_subject, told.cert_issuer_public_key) if told else ()
-    return told if all(map(_BASE64.fullmatch, texts)) else None
+def _sanitize_tls_info(reported: TLSInfo | None) -> TLSInfo | None:
+    """Return the TLS info if its issuer fields are valid base64, else None."""
+    texts = (reported.cert_issuer_subject, reported.cert_issuer_public_key) if reported else ()
+    return reported if all(map(_BASE64.fullmatch, texts)) else None
 
 
-def _tunnel_key(view: View, node: Node, text: str, host: str) -> str:
-    """Empty if it is no key, or another node's: traffic to either would go to one.
+def _sanitize_tunnel_key(view: View, node: Node, text: str, host: str) -> str:
+    """Return the key; empty if invalid or another node's, since one would get the traffic of both.
 
     A host that lost its state and joined again may still have the key of its former node.
     """
-    if not _KEY.fullmatch(text):
+    if not _WIREGUARD_KEY.fullmatch(text):
         return ""
     if node.description is not None and text == node.description.tunnel_key:
         return text
@@ -179,12 +183,15 @@ def _tunnel_key(view: View, node: Node, text: str, host: str) -> str:
     return "" if is_taken else text
 
 
-def _written(read: Callable[[str], object], text: str) -> str:
-    """Empty if `text` cannot be read, or has a zone: that is any text, and means something on one host only."""
+def _normalize(parse: Callable[[str], object], text: str) -> str:
+    """The canonical form of an address or subnet; empty if it is invalid or has a zone.
+
+    A zone can be any text, and has a meaning on one host only.
+    """
     if "%" in text:
         return ""
     try:
-        return str(read(text))
+        return str(parse(text))
     except ValueError:
         return ""
 
@@ -204,7 +211,7 @@ def engine_health(
         since=now,
         is_host_up=node.status.is_host_up and not is_reachable,
     )
-    return _put(node, status=status)
+    return _update_node(node, status=status)
 
 
 def down(
@@ -221,7 +228,7 @@ def down(
         since=now,
         is_host_up=is_host_up and level_of(view.cluster) >= SPARED_LEVEL,
     )
-    return _put(node, status=status)
+    return _update_node(node, status=status)
 
 
 def record_silent_host(view: View, checked: Node) -> Sequence[Change]:
@@ -230,7 +237,7 @@ def record_silent_host(view: View, checked: Node) -> Sequence[Change]:
     if node is None or node.status != checked.status:
         return ()
     status = msgspec.structs.replace(node.status, message=Cause.DEAD.value, is_host_up=False)
-    return _put(node, status=status)
+    return _update_node(node, status=status)
 
 
 def left(view: View, node_id: NodeID, now: Timestamp) -> Sequence[Change]:
@@ -247,9 +254,9 @@ def left(view: View, node_id: NodeID, now: Timestamp) -> Sequence[Change]:
         is_host_up=False,
     )
     spec = msgspec.structs.replace(node.spec, role=Role.WORKER)
-    return _put(node, status=status, spec=spec, role=Role.WORKER, member=None)
+    return _update_node(node, status=status, spec=spec, role=Role.WORKER, member=None)
 
 
-def _put(node: Node, **parts: object) -> Sequence[Change]:
-    changed = msgspec.structs.replace(node, **parts)
+def _update_node(node: Node, **fields: object) -> Sequence[Change]:
+    changed = msgspec.structs.replace(node, **fields)
     return () if changed == node else (PutNode(record=changed),)

@@ -29,7 +29,7 @@ def payload_for(
         raise NotPermittedError(
             f"task {task.id} has ended or is being stopped: it needs no {request.kind}"
         )
-    if request.id not in _named(view, task, request.kind):
+    if request.id not in _referenced_ids(view, task, request.kind):
         raise NotPermittedError(f"task {task.id} does not use {request.kind} {request.id}")
     payload = (view.secret if request.kind == "secret" else view.config)(request.id)
     if payload is None:
@@ -41,8 +41,8 @@ def payload_for(
     )
 
 
-def _named(view: View, task: Task, kind: str) -> set[str]:
+def _referenced_ids(view: View, task: Task, kind: str) -> set[str]:
     """Ids of the secrets, or of the configs, in a task's spec."""
     stored = view.stored_spec(task.service_id, task.spec_version)
     container = stored.spec.task_template.container_spec if stored else None
-    return {one.id for one in payload_references(container) if one.kind == kind}
+    return {reference.id for reference in payload_references(container) if reference.kind == kind}

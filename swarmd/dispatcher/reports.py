@@ -11,7 +11,7 @@ from swarmd.model.ids import NodeID
 from swarmd.ports import Timestamp
 
 _MAX_SUBJECT_CHARS = 64
-#: Of counts and ages.  So many seconds are three years.
+#: The upper bound of counts and ages.  In seconds, it is three years.
 _MAX_NUMBER = 10**8
 
 

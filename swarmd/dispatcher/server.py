@@ -102,7 +102,7 @@ class Dispatcher:
         self._store, self._term = store, term
         self._clock, self._random, self._crypto = ports.clock, ports.random, ports.crypto
         self._witness = witness
-        #: the highest that a node may have been told in this term
+        #: the highest heartbeat slowdown that a node may have been sent in this term
         self._slowdown = 1
         self._sessions = Sessions(self._period_s(store.view()))
         self._clones = Clones()
@@ -118,16 +118,19 @@ class Dispatcher:
         self._floating: FloatingPlan | None = None
         self._managers_in = Memo(managers_of)
         self._digests = DigestLoop(self._planes, store, ports.clock)
-        #: all that is there is to be learned: taking office
-        self._to_learn = Bell()
-        #: set when sessions may be told of the data plane
-        self._has_learned = asyncio.Event()
-        #: nodes that are to be told something, news or not, so that they answer with a beat
+        #: rung to load the whole data plane, as at the start of a term
+        self._plane_reload = Bell()
+        #: set once the data plane can be sent to sessions
+        self._plane_loaded = asyncio.Event()
+        #: nodes that get a message even without a change, so that they answer with a heartbeat
         self._probed: set[NodeID] = set()
-        self._is_over = False
-        self._checks = DownChecks(self._sessions, witness, ports.clock, self._ask_for_beat)
+        self._has_term_ended = False
+        self._checks = DownChecks(self._sessions, witness, ports.clock, self._request_heartbeat)
         self._hosts = HostWatch(
-            witness, lambda node_id: store.glance().node(node_id), self.has_session, self._lose_host
+            witness,
+            lambda node_id: store.glance().node(node_id),
+            self.has_session,
+            self._on_host_silent,
         )
 
     # ---- the loop
@@ -138,10 +141,10 @@ class Dispatcher:
         unwatch = self._store.watch(self._on_change)
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._expire())
-                group.create_task(self._learn())
+                group.create_task(self._expire_sessions())
+                group.create_task(self._load_plane())
                 wake = partial(self._plane_streams.wake_all, can_wait=True)
-                group.create_task(self._digests.run(self._has_learned, wake))
+                group.create_task(self._digests.run(self._plane_loaded, wake))
                 group.create_task(self._streams.run())
                 group.create_task(self._plane_streams.run())
                 group.create_task(self._checks.run())
@@ -150,6 +153,7 @@ class Dispatcher:
             unwatch()
 
     def _take_over(self, view: View) -> None:
+        """Start the term: give live nodes a grace period, and check those that may have died."""
         alive = [n.id for n in view.nodes().values() if n.status.state is not NodeState.DOWN]
         self._sessions.takeover(alive, self._clock.monotonic())
         self._sessions.expected = held_lost(view.cluster, self._store.now())
@@ -162,9 +166,9 @@ class Dispatcher:
             self._hosts.watch(node_id)
 
     def end(self) -> None:
-        """The term is over: every stream ends with NoLeaderError."""
-        self._is_over = True
-        self._has_learned.set()
+        """End the term: every stream ends with NoLeaderError."""
+        self._has_term_ended = True
+        self._plane_loaded.set()
         self._streams.wake_all_at_once()
         self._plane_streams.wake_all_at_once()
 
@@ -177,50 +181,59 @@ class Dispatcher:
         """Begin the check of a node that gossip suspects, and may soon report dead."""
         self._checks.hear(self._store.view().node(node_id), Report.SUSPECTED)
 
-    def _ask_for_beat(self, node_id: NodeID) -> None:
+    def _request_heartbeat(self, node_id: NodeID) -> None:
         self._probed.add(node_id)
         self._streams.wake(node_id)
 
-    async def _expire(self) -> None:
+    async def _expire_sessions(self) -> None:
+        """Mark nodes down whose session or engine timed out, and delete abandoned containers."""
         was_in_doubt = False
         while True:
             await self._checks.found.wait(TICK_S)
-            # Beats that lie in the sockets are handled before anybody is judged by their absence.
+            # Handle the heartbeats that wait in the sockets before any counts as missing.
             await asyncio.sleep(0)
             await asyncio.sleep(0)
             expired = self._sessions.expire(self._clock.monotonic())
-            for one in expired:
-                self._clones.forget(one.node_id)
-                self.reports.forget(one.node_id)
-                self._probed.discard(one.node_id)
+            for expiry in expired:
+                self._clones.forget(expiry.node_id)
+                self.reports.forget(expiry.node_id)
+                self._probed.discard(expiry.node_id)
             if self._sessions.is_in_doubt and not was_in_doubt:
                 log.warning(
                     "many nodes went silent at once, so this manager's own network may be at fault: waiting before they are marked down"
                 )
             was_in_doubt = self._sessions.is_in_doubt
             view = self._store.view()
-            gone = [(one.node_id, one.cause.value) for one in expired if view.node(one.node_id)]
+            failed = [
+                (expiry.node_id, expiry.cause.value)
+                for expiry in expired
+                if view.node(expiry.node_id)
+            ]
             self._sessions.period_s = self._period_s(view)
-            gone += [(node_id, ENGINE_AWAY) for node_id in without_engine(view, self._store.now())]
+            failed += [
+                (node_id, ENGINE_AWAY) for node_id in without_engine(view, self._store.now())
+            ]
             async with asyncio.TaskGroup() as group:  # the store commits them as one batch
-                for node_id, cause in gone:
+                for node_id, cause in failed:
                     log.warning("marked a node down", extra={"node": node_id, "cause": cause})
-                    group.create_task(self._write_retried(partial(_down, node_id, cause)))
-            for node_id, _ in gone:
+                    group.create_task(self._write_with_retry(partial(_mark_down, node_id, cause)))
+            for node_id, _ in failed:
                 self._hosts.watch(node_id)
             if any(forgotten(view, self._store.now())):
-                await self._write_retried(lambda view, now: tuple(forgotten(view, now)))
+                await self._write_with_retry(lambda view, now: tuple(forgotten(view, now)))
 
-    async def _lose_host(self, node: Node) -> None:
+    async def _on_host_silent(self, node: Node) -> None:
         log.warning("the host of a node that is down no longer answers", extra={"node": node.id})
-        await self._write_retried(lambda view, _: record_silent_host(view, node))
+        await self._write_with_retry(lambda view, _: record_silent_host(view, node))
 
     def _period_s(self, view: View) -> float:
         self._slowdown = max(self._slowdown, slowdown(view))
         return heartbeat_period_s(view) * self._slowdown
 
-    async def _write_retried(self, decide: Callable[[View, Timestamp], Sequence[Change]]) -> None:
-        """What must be written as long as this manager leads."""
+    async def _write_with_retry(
+        self, decide: Callable[[View, Timestamp], Sequence[Change]]
+    ) -> None:
+        """Retry a write until it commits, or this manager stops leading."""
         while True:
             try:
                 await self._write(decide)
@@ -244,19 +257,19 @@ class Dispatcher:
         """Whether the stored statuses of the node's tasks may be out of date."""
         return self._sessions.is_silent(node_id)
 
-    # ---- who is told
+    # ---- waking streams
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         if touched is None:
             self._managers, self._floating = (), None
-            self._to_learn.ring()
-            self._wake_everybody()
+            self._plane_reload.ring()
+            self._wake_all_streams()
             return
         before = self._planes.end
         if self._planes.changed(self._store.glance(), touched):
             # A backend cannot wait: the task that it replaces is told to stop at once.
             self._plane_streams.wake_all(can_wait=self._planes.is_only_nodes_since(before))
-        kinds = {one.kind for one in touched}
+        kinds = {change.kind for change in touched}
         if kinds & {Kind.NODE, Kind.CLUSTER}:
             announced, self._floating = self._floating, floating_plan(self._store.glance())
             if announced != self._floating:
@@ -264,24 +277,24 @@ class Dispatcher:
         managers = managers_of(self._store.glance()) if Kind.NODE in kinds else self._managers
         if kinds & {Kind.CLUSTER, Kind.LOGIN} or managers != self._managers:
             self._managers = managers
-            self._wake_everybody()
+            self._wake_all_streams()
             return
-        for one in touched:
-            for node_id in () if one.is_status else told_of(self._store.glance(), one):
+        for change in touched:
+            for node_id in () if change.is_status else told_of(self._store.glance(), change):
                 self._streams.wake(node_id)
 
-    def _wake_everybody(self) -> None:
+    def _wake_all_streams(self) -> None:
         self._streams.wake_all()
         self._plane_streams.wake_all()
 
-    async def _learn(self) -> None:
-        """Follow the data plane from what is there now; others have their turn meanwhile."""
-        self._to_learn.ring()
+    async def _load_plane(self) -> None:
+        """Load the data plane from the store on each request, yielding to other tasks meanwhile."""
+        self._plane_reload.ring()
         while True:
-            await self._to_learn.wait()
+            await self._plane_reload.wait()
             for _ in self._planes.learn(self._store.glance()):
                 await asyncio.sleep(0)
-            self._has_learned.set()
+            self._plane_loaded.set()
             self._plane_streams.wake_all()
 
     # ---- what agents call
@@ -303,22 +316,22 @@ class Dispatcher:
         self._checks.hear(self._store.view().node(node_id), Report.CAME)
         self.on_heard()
         log.info("a node opened a session", extra={"node": node_id, "session": session_id})
-        if twin := self._clones.came(node_id, peer.host, self._clock.monotonic()):
+        if other_host := self._clones.came(node_id, peer.host, self._clock.monotonic()):
             log.warning(
                 "two hosts use the same node identity: on the clone, stop swarmd, move its "
                 "state directory away, start swarmd and join again",
-                extra={"node": node_id, "hosts": f"{twin},{peer.host}"},
+                extra={"node": node_id, "hosts": f"{other_host},{peer.host}"},
             )
-        told: SessionMessage | None = None
-        async for _ in self._changes(node_id, session_id):
+        last_sent: SessionMessage | None = None
+        async for _ in self._watch_changes(node_id, session_id):
             message = self._session_message(peer, session_id)
-            if message is not None and (message != told or node_id in self._probed):
+            if message is not None and (message != last_sent or node_id in self._probed):
                 self._probed.discard(node_id)
-                told = message
+                last_sent = message
                 yield pack(message)
 
     def _session_message(self, peer: Peer, session_id: str) -> SessionMessage | None:
-        """Apart from `session`, which would keep the view while it waits: one for each node."""
+        """Build a session's message.  Inside `session`, each waiting stream would retain a view."""
         view = self._store.view()
         return session_message(view, peer, session_id, self._term, self._managers_in(view))
 
@@ -358,7 +371,7 @@ class Dispatcher:
         """Store task statuses: StatusReport → empty, once committed."""
         report = unpack(payload, StatusReport)
         node_id = NodeID(peer.node_id)
-        self._check(node_id, report.session_id)
+        self._check_session(node_id, report.session_id)
         await self._write(
             lambda view, _: [
                 *first_images(view, node_id, report.images),
@@ -374,8 +387,8 @@ class Dispatcher:
         network = find_network(self._store.view(), request.network)
         if network.spec.is_node_local:
             check_attachable(network, request)
-            made = Attached(id=request.id, network_id=network.id, node_local=network.spec)
-            return pack(made)
+            reply = Attached(id=request.id, network_id=network.id, node_local=network.spec)
+            return pack(reply)
         if holder := holder_here(self._store.view(), node_id, request):
             return pack(Attached(id=request.id, network_id=network.id, holder=holder))
         await self._write(lambda view, now: attached(view, node_id, request, now))
@@ -388,19 +401,19 @@ class Dispatcher:
 
     async def containers(self, peer: Peer, payload: bytes) -> bytes:
         """Store a node's standalone containers: StandaloneContainers → Misplaced, once committed."""
-        told = unpack(payload, StandaloneContainers)
+        report = unpack(payload, StandaloneContainers)
         node_id = NodeID(peer.node_id)
-        self._check(node_id, told.session_id)
-        if any(followed(self._store.view(), node_id, told)):
-            await self._write(lambda view, _: tuple(followed(view, node_id, told)))
-        return pack(misplaced(self._store.view(), node_id, told))
+        self._check_session(node_id, report.session_id)
+        if any(followed(self._store.view(), node_id, report)):
+            await self._write(lambda view, _: tuple(followed(view, node_id, report)))
+        return pack(misplaced(self._store.view(), node_id, report))
 
     async def assignments(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
         """Stream a node's assignments: session id → Assignments."""
-        node_id, session_id = NodeID(peer.node_id), _session_id(payload)
-        self._check(node_id, session_id)
+        node_id, session_id = NodeID(peer.node_id), _decode_session_id(payload)
+        self._check_session(node_id, session_id)
         feed = AssignmentFeed(node_id, self._term, partial(header, self._crypto))
-        async for _ in self._changes(node_id, session_id):
+        async for _ in self._watch_changes(node_id, session_id):
             message: Assignments | None = feed.next(self._store.view())
             if message is not None:
                 yield pack(message)
@@ -409,39 +422,45 @@ class Dispatcher:
         """Serve a secret or config: PayloadRequest → PayloadData."""
         request = unpack(payload, PayloadRequest)
         node_id = NodeID(peer.node_id)
-        self._check(node_id, request.session_id)
+        self._check_session(node_id, request.session_id)
         return pack(payload_for(self._store.view(), self._crypto, node_id, request))
 
     def data_plane(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
         """Stream a node's data plane: session id → PlaneChanges."""
         node_id = NodeID(peer.node_id)
-        return self._plane(node_id, _session_id(payload), PlaneFeed(node_id, self._planes))
+        return self._stream_plane(
+            node_id, _decode_session_id(payload), PlaneFeed(node_id, self._planes)
+        )
 
     def resume_plane(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
-        """The same without what the node has already: PlaneRequest → PlaneChanges."""
+        """Like `data_plane`, without the shards that the node has: PlaneRequest → PlaneChanges."""
         node_id, request = NodeID(peer.node_id), unpack(payload, PlaneRequest)
-        return self._plane(node_id, request.session_id, PlaneFeed(node_id, self._planes, request))
+        return self._stream_plane(
+            node_id, request.session_id, PlaneFeed(node_id, self._planes, request)
+        )
 
-    async def _plane(
+    async def _stream_plane(
         self, node_id: NodeID, session_id: str, feed: PlaneFeed
     ) -> AsyncGenerator[bytes, None]:
-        self._check(node_id, session_id)
-        await self._has_learned.wait()
+        self._check_session(node_id, session_id)
+        await self._plane_loaded.wait()
         with self._digests.core.told_to(feed):
-            async for _ in self._changes(node_id, session_id, self._plane_streams):
+            async for _ in self._watch_changes(node_id, session_id, self._plane_streams):
                 for message in feed.next(self._store.view()):
                     yield message
                     await asyncio.sleep(0)  # a whole plane may be large
 
     async def log_subscriptions(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
         """Stream the requests for a node's logs: session id → LogSubscriptions."""
-        node_id, session_id = NodeID(peer.node_id), _session_id(payload)
-        self._check(node_id, session_id)
+        node_id, session_id = NodeID(peer.node_id), _decode_session_id(payload)
+        self._check_session(node_id, session_id)
         feed = SubscriptionFeed()
-        async for _ in self._changes(node_id, session_id):
-            news: list[LogSubscription] = feed.next(self.logs.wanted(self._store.view(), node_id))
-            for one in news:
-                yield pack(one)
+        async for _ in self._watch_changes(node_id, session_id):
+            subscriptions: list[LogSubscription] = feed.next(
+                self.logs.wanted(self._store.view(), node_id)
+            )
+            for subscription in subscriptions:
+                yield pack(subscription)
 
     async def publish_logs(self, peer: Peer, payload: bytes) -> bytes:
         """Pass logs to their reader: LogBatch → b"1", or empty once the reader has left."""
@@ -450,28 +469,28 @@ class Dispatcher:
 
     # ---- helpers
 
-    def _check(self, node_id: NodeID, session_id: str) -> None:
+    def _check_session(self, node_id: NodeID, session_id: str) -> None:
         if not self._sessions.is_current(node_id, session_id):
             raise NotPermittedError("session invalid")
 
-    async def _changes(
+    async def _watch_changes(
         self, node_id: NodeID, session_id: str, streams: Wakeups | None = None
     ) -> AsyncGenerator[None, None]:
-        """Now, and whenever something may have changed for the node, while the session is current."""
+        """Yield now and after each possible change for the node, while its session is current."""
         with (streams or self._streams).event(node_id) as event:
             while self._sessions.is_current(node_id, session_id):
-                if self._is_over:
+                if self._has_term_ended:
                     raise NoLeaderError
                 yield
                 await event.wait()
                 event.clear()
 
 
-def _down(node_id: NodeID, message: str, view: View, now: Timestamp) -> Sequence[Change]:
-    """A host counts as up until a check says otherwise: see `HostWatch`."""
+def _mark_down(node_id: NodeID, message: str, view: View, now: Timestamp) -> Sequence[Change]:
+    """Mark a node DOWN.  Its host counts as up until a check says otherwise: see `HostWatch`."""
     return down(view, node_id, message, now, is_host_up=message != Cause.DEAD.value)
 
 
-def _session_id(payload: bytes) -> str:
-    """What is none is nobody's."""
+def _decode_session_id(payload: bytes) -> str:
+    """Decode a session id.  Invalid bytes give an id that matches no session."""
     return payload.decode("ascii", "replace")

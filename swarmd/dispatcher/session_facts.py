@@ -22,16 +22,17 @@ from swarmd.store.homes import homes_of, recorded_changes
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 
-#: With each so many nodes, their heartbeats come one period later.
+#: The heartbeat interval grows by one period for each this many nodes.
 NODES_PER_PERIOD = 5_000
-#: A node may get a lease that long after its last heartbeat, and the shortest lasts four periods.
+#: The longest heartbeat interval, in periods.  A node may get a lease that long after its last
+#: heartbeat, and the shortest lease lasts four periods.
 MOST_PERIODS = 3
 
 
 def session_message(
     view: View, peer: Peer, session_id: str, term: int, managers: tuple[ManagerAddress, ...]
 ) -> SessionMessage | None:
-    """What a node is told in its session; None if it is not in the swarm."""
+    """Build the message of a node's session; None if the node is not in the swarm."""
     node, cluster = view.node(peer.node_id), view.cluster
     if node is None or cluster is None:
         return None
@@ -55,9 +56,9 @@ def session_message(
         homes=recorded_changes(view, node),
         leases=leases,
         operations=tuple(
-            msgspec.structs.replace(one, done_bytes=0, problem="")
-            for _, one in sorted(view.open_operations().items())
-            if one.is_under_way and node.id in (one.node_id, one.source)
+            msgspec.structs.replace(operation, done_bytes=0, problem="")
+            for _, operation in sorted(view.open_operations().items())
+            if operation.is_under_way and node.id in (operation.node_id, operation.source)
         ),
         mirrors=tuple(
             _without_progress(mirror)
@@ -105,7 +106,9 @@ def held_lost(cluster: Cluster | None, now: Timestamp) -> frozenset[NodeID]:
     """The managers demoted by a recovery or restore within the last `BEGINNING`."""
     if cluster is None or not cluster.begun_at or now > cluster.restored_at + BEGINNING:
         return frozenset()
-    return frozenset(one.node_id for one in cluster.demoted if one.at >= cluster.begun_at)
+    return frozenset(
+        demotion.node_id for demotion in cluster.demoted if demotion.at >= cluster.begun_at
+    )
 
 
 def managers_of(view: View) -> tuple[ManagerAddress, ...]:
@@ -133,5 +136,5 @@ def heartbeat_period_s(view: View) -> float:
 
 
 def slowdown(view: View) -> int:
-    """How many periods lie between the heartbeats of a node without leases.  Gossip is as quick."""
+    """The heartbeat interval of a node without leases, in periods.  Gossip is not slowed."""
     return min(1 + len(view.nodes()) // NODES_PER_PERIOD, MOST_PERIODS)

@@ -7,7 +7,7 @@ What must not look like a death:
 - a leader that stalled: `expire` runs after pending input was read, and a call that comes late
   moves every deadline by its lateness;
 - a network that broke at the leader's end: if more than a third of the nodes (two at least) would
-  go within one window, none does for a long grace;
+  expire within one window, none does for a long grace period;
 - a stop that announced itself: DISCONNECTED, with a grace of its own.
 
 Source: swarmkit manager/dispatcher/nodes.go (grace = 3 periods; 6 after a change of leader).
@@ -53,7 +53,7 @@ class Session(msgspec.Struct, kw_only=True):
     deadline: Seconds
     last_beat: Seconds
     cause: Cause = Cause.SILENT
-    #: what the node said when it registered is in the store
+    #: the node's registration is committed to the store
     is_recorded: bool = False
 
 
@@ -75,7 +75,7 @@ class Sessions:
         self.period_s = period_s
         self._sessions: dict[NodeID, Session] = {}
         #: no deadline is earlier, so `expire` need not look before
-        self._earliest: Seconds = math.inf
+        self._earliest_deadline: Seconds = math.inf
         self._last_tick: Seconds | None = None
         #: recent deaths: (when, node)
         self._deaths: list[tuple[Seconds, NodeID]] = []
@@ -93,14 +93,14 @@ class Sessions:
         for node_id in node_ids:
             fresh = Session(id="", deadline=now + grace, last_beat=now)
             self._sessions.setdefault(node_id, fresh)
-        self._watch(now + grace)
+        self._track_deadline(now + grace)
 
     def register(self, node_id: NodeID, session_id: str, now: Seconds) -> str:
         """Start a session; return the id of the one that it replaces, or ""."""
         old = self._sessions.get(node_id)
         grace = GRACE_PERIODS * self.period_s
         self._sessions[node_id] = Session(id=session_id, deadline=now + grace, last_beat=now)
-        self._watch(now + grace)
+        self._track_deadline(now + grace)
         return old.id if old else ""
 
     def beat(self, node_id: NodeID, session_id: str, now: Seconds) -> bool:
@@ -111,7 +111,7 @@ class Sessions:
         session.last_beat = now
         session.deadline = now + GRACE_PERIODS * self.period_s
         session.cause = Cause.SILENT
-        self._watch(session.deadline)
+        self._track_deadline(session.deadline)
         return True
 
     def is_current(self, node_id: NodeID, session_id: str) -> bool:
@@ -125,7 +125,7 @@ class Sessions:
         return session is not None and session.id != ""
 
     def recorded(self, node_id: NodeID, session_id: str) -> None:
-        """Note that the store has what the node said when it opened this session."""
+        """Note that the registration of this session is committed to the store."""
         if self.is_current(node_id, session_id):
             self._sessions[node_id].is_recorded = True
 
@@ -147,7 +147,7 @@ class Sessions:
         if session is not None and session.id == session_id:
             session.deadline = now + DISCONNECTED_S
             session.cause = Cause.GONE
-            self._watch(session.deadline)
+            self._track_deadline(session.deadline)
 
     def confirmed_dead(self, node_id: NodeID, asked_at: Seconds, now: Seconds) -> None:
         """Expire a node that gossip reported dead and whose host did not answer.
@@ -158,10 +158,10 @@ class Sessions:
         if session is not None and session.last_beat <= asked_at:
             session.deadline = min(session.deadline, now)
             session.cause = Cause.DEAD
-            self._watch(session.deadline)
+            self._track_deadline(session.deadline)
 
-    def _watch(self, deadline: Seconds) -> None:
-        self._earliest = min(self._earliest, deadline)
+    def _track_deadline(self, deadline: Seconds) -> None:
+        self._earliest_deadline = min(self._earliest_deadline, deadline)
 
     # ---- output
 
@@ -171,14 +171,16 @@ class Sessions:
         To be called every TICK_S, after pending input was handled.  A node returned once is not
         returned again unless it registers again.
         """
-        self._forgive_lateness(now)
-        if now < self._earliest:
+        self._extend_deadlines_after_stall(now)
+        if now < self._earliest_deadline:
             return ()
-        self._earliest = min((s.deadline for s in self._sessions.values()), default=math.inf)
+        self._earliest_deadline = min(
+            (s.deadline for s in self._sessions.values()), default=math.inf
+        )
         due = sorted(
             ((s.deadline, node_id) for node_id, s in self._sessions.items() if s.deadline <= now),
         )
-        if not due or self._is_doubted(due, now):
+        if not due or self._should_defer_expiry(due, now):
             return ()
         expired = []
         for _, node_id in due:
@@ -188,23 +190,23 @@ class Sessions:
                 self._deaths.append((now, node_id))
         return expired
 
-    def _forgive_lateness(self, now: Seconds) -> None:
+    def _extend_deadlines_after_stall(self, now: Seconds) -> None:
         last, self._last_tick = self._last_tick, now
         if last is None:
             return
-        late = now - last - TICK_S
-        if late > LATE_S:
+        lateness = now - last - TICK_S
+        if lateness > LATE_S:
             for session in self._sessions.values():
-                session.deadline += late
+                session.deadline += lateness
 
-    def _is_doubted(self, due: Sequence[tuple[Seconds, NodeID]], now: Seconds) -> bool:
-        """Too many at once: the fault is more likely here."""
+    def _should_defer_expiry(self, due: Sequence[tuple[Seconds, NodeID]], now: Seconds) -> bool:
+        """Whether to wait, because so many nodes fail at once that the leader may be at fault."""
         self._deaths = [death for death in self._deaths if death[0] > now - WINDOW_S]
-        going = {node_id for _, node_id in due}
-        going.update(i for i, since in self.unchecked.items() if self.is_awaited(i, since))
-        together = len(going - self.expected) + len(self._deaths)
+        failing = {node_id for _, node_id in due}
+        failing.update(i for i, since in self.unchecked.items() if self.is_awaited(i, since))
+        failures = len(failing - self.expected) + len(self._deaths)
         total = len(self._sessions) + len(self._deaths)
-        if together < 2 or together <= total * DOUBTED_SHARE:
+        if failures < 2 or failures <= total * DOUBTED_SHARE:
             return False
         if self._doubt_until == float("-inf") or self._doubt_until < now - WINDOW_S:
             self._doubt_until = now + DOUBT_S
@@ -217,7 +219,7 @@ class Sessions:
 
     def check(self) -> None:
         """Invariants: `expire` misses no deadline; only a dead node's is before its last heartbeat."""
-        assert all(s.deadline >= self._earliest for s in self._sessions.values())
+        assert all(s.deadline >= self._earliest_deadline for s in self._sessions.values())
         assert all(
             s.deadline >= s.last_beat or s.cause is Cause.DEAD for s in self._sessions.values()
         )

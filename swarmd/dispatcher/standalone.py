@@ -49,7 +49,7 @@ TOO_OLD = (
     "an older version of swarmd runs on a manager, and does not support standalone containers in "
     "swarm networks: upgrade all managers first"
 )
-#: For the records of one node's containers, which every manager stores: several thousand fit.
+#: The size limit of one node's container records, which every manager stores: thousands fit.
 MOST_BYTES_OF_NODE = 2 << 20
 _ID = re.compile(rf"[0-9a-z-]{{1,{ID_LENGTH}}}")
 
@@ -57,14 +57,14 @@ _ID = re.compile(rf"[0-9a-z-]{{1,{ID_LENGTH}}}")
 def attached(
     view: View, node_id: NodeID, request: AttachRequest, now: Timestamp
 ) -> Sequence[Change]:
-    """Addresses for a container, and for its node, in one network; nothing if it has them.
+    """Allocate addresses in one network for a container and its node, unless it has them.
 
     Raises SwarmError, in Docker's words where there are any.
     """
     if level_of(view.cluster) < STANDALONE_CONTAINERS_LEVEL:
         raise PreconditionError(TOO_OLD)
     draft = Draft(view, now)
-    # One that was created a moment ago has no subnet yet.
+    # A network that was just created has no subnet yet.
     draft.add(allocate_networks(draft.after))
     network = find_network(draft.after, request.network)
     check_attachable(network, request)
@@ -73,11 +73,11 @@ def attached(
     container = record_of(view, node_id, request) or StandaloneContainer(
         id=request.id, node_id=node_id, container_id=request.container_id
     )
-    if container.node_id != node_id or not _is_free(view, container.id):
+    if container.node_id != node_id or not _is_id_available(view, container.id):
         raise NotPermittedError(f"{container.id} is not a standalone container of node {node_id}")
     if container.in_network(network.id) is not None:
         return ()
-    address = _chosen(draft.after, network, request.address) or next(
+    address = _validate_address(draft.after, network, request.address) or next(
         free_addresses(network, draft.after.holders(network.id)), None
     )
     if address is None:
@@ -85,7 +85,7 @@ def attached(
     attachment = Attachment(network_id=network.id, addresses=(address,))
     attachments = (*container.attachments, attachment)
     draft.add([PutContainer(record=msgspec.structs.replace(container, attachments=attachments))])
-    _check_size(_of_node(draft.after, node_id).values())
+    _check_size(_containers_on(draft.after, node_id).values())
     if not request.address:
         draft.add([PutNetwork(record=msgspec.structs.replace(network, last_address=address))])
     draft.add(allocate_node(draft.after, node_id, [network.id]))
@@ -102,24 +102,27 @@ def holder_here(view: View, node_id: NodeID, request: AttachRequest) -> TaskID:
     refuses to start the second while the first runs.
     """
     node, network = view.node(node_id), find_network(view, request.network)
-    is_able = node is not None and node.feature_level >= SHARED_ADDRESSES_LEVEL
-    if request.container_id or not (request.address and is_able):
+    is_supported = node is not None and node.feature_level >= SHARED_ADDRESSES_LEVEL
+    if request.container_id or not (request.address and is_supported):
         return TaskID("")
     holder = view.container(
-        view.holders(network.id).get(str(_wished(network, request.address)), "")
+        view.holders(network.id).get(str(_parse_address(network, request.address)), "")
     )
     return holder.id if holder and holder.node_id == node_id and holder.container_id else TaskID("")
 
 
-def _is_free(view: View, identity: str) -> bool:
+def _is_id_available(view: View, record_id: str) -> bool:
     """Whether a node may choose this id: tasks, services and nodes share the data plane's ids."""
-    is_taken = view.task(identity) or view.service(identity) or view.node(identity)
-    return bool(_ID.fullmatch(identity)) and not is_taken
+    is_taken = view.task(record_id) or view.service(record_id) or view.node(record_id)
+    return bool(_ID.fullmatch(record_id)) and not is_taken
 
 
 def _check_size(containers: Iterable[StandaloneContainer]) -> None:
     # The data plane repeats a container's names in each of its networks.
-    sizes = (_size(one) + _size(one.names) * (len(one.attachments) - 1) for one in containers)
+    sizes = (
+        _encoded_size(container) + _encoded_size(container.names) * (len(container.attachments) - 1)
+        for container in containers
+    )
     if sum(sizes) > MOST_BYTES_OF_NODE:
         raise InvalidArgumentError(
             "the records of this node's standalone containers exceed "
@@ -127,7 +130,7 @@ def _check_size(containers: Iterable[StandaloneContainer]) -> None:
         )
 
 
-def _size(value: object) -> int:
+def _encoded_size(value: object) -> int:
     return len(msgspec.msgpack.encode(value))
 
 
@@ -154,7 +157,10 @@ def _check_encryption(view: View, node_id: NodeID, network: Network) -> None:
 
 
 def _check_segments(view: View, node_id: NodeID, network: Network) -> None:
-    """An older swarmd would send packets for other segments to its host's default gateway."""
+    """Raise PreconditionError if the node is too old for a network with several segments.
+
+    An older swarmd would send packets for other segments to its host's default gateway.
+    """
     node = view.node(node_id)
     if node and network.more_vnis and node.feature_level < SEGMENTS_LEVEL:
         raise PreconditionError(
@@ -168,38 +174,48 @@ def record_of(view: View, node_id: NodeID, request: AttachRequest) -> Standalone
     if not request.container_id:
         return view.container(request.id)
     return next(
-        (c for c in _of_node(view, node_id).values() if c.container_id == request.container_id),
+        (
+            c
+            for c in _containers_on(view, node_id).values()
+            if c.container_id == request.container_id
+        ),
         view.container(request.id),
     )
 
 
-def _chosen(view: View, network: Network, address: str) -> str:
-    """The address that a user chose, if he did.  Raises if it cannot be had."""
+def _validate_address(view: View, network: Network, address: str) -> str:
+    """The address that a user requested, if any.  Raises if it is invalid or unavailable."""
     if not address:
         return ""
-    wished = _wished(network, address)
+    requested = _parse_address(network, address)
     subnets = [ipaddress.ip_network(config.subnet) for config in network.used]
-    if not any(wished in subnet for subnet in subnets):
-        shown = ", ".join(map(str, subnets))
+    if not any(requested in subnet for subnet in subnets):
+        subnet_list = ", ".join(map(str, subnets))
         raise InvalidArgumentError(
-            f"address {address} is not in network {network.spec.name}: choose one of {shown}"
+            f"address {address} is not in network {network.spec.name}: choose one of {subnet_list}"
         )
     ends = {end for s in subnets for end in (s.network_address, s.broadcast_address)}
-    others = {a for c in network.subnets for a in (c.gateway, *c.auxiliary.values())}
-    if str(wished) in view.holders(network.id) or str(wished) in others or wished in ends:
+    reserved = {a for c in network.subnets for a in (c.gateway, *c.auxiliary.values())}
+    if (
+        str(requested) in view.holders(network.id)
+        or str(requested) in reserved
+        or requested in ends
+    ):
         raise ConflictError(
             f"Address already in use: {address} in network {network.spec.name}. Choose another, or "
             "leave --ip out"
         )
-    return str(wished)
+    return str(requested)
 
 
-def _wished(network: Network, address: str) -> ipaddress.IPv4Address:
+def _parse_address(network: Network, address: str) -> ipaddress.IPv4Address:
     try:
-        wished = ipaddress.ip_address(address)
+        requested = ipaddress.ip_address(address)
     except ValueError:
         raise InvalidArgumentError(f"invalid address {address}") from None
-    return _ipv4_of(network, wished) if isinstance(wished, ipaddress.IPv6Address) else wished
+    return (
+        _ipv4_of(network, requested) if isinstance(requested, ipaddress.IPv6Address) else requested
+    )
 
 
 def _ipv4_of(network: Network, address: ipaddress.IPv6Address) -> ipaddress.IPv4Address:
@@ -216,85 +232,95 @@ def _ipv4_of(network: Network, address: ipaddress.IPv6Address) -> ipaddress.IPv4
     )
 
 
-class _Follower:
-    """What a node told of its containers, held against the records."""
+class _Reconciler:
+    """Reconciles the records of a node's containers with its report."""
 
-    def __init__(self, view: View, node_id: NodeID, told: StandaloneContainers) -> None:
-        self._view, self._node_id, self._told = view, node_id, told
-        self._known = _of_node(view, node_id)
+    def __init__(self, view: View, node_id: NodeID, report: StandaloneContainers) -> None:
+        self._view, self._node_id, self._report = view, node_id, report
+        self._known = _containers_on(view, node_id)
         self._ids = {c.container_id: c.id for c in self._known.values() if c.container_id}
-        self._reserved = {(one.id, one.network_id) for one in told.reserved}
+        self._reserved = {(entry.id, entry.network_id) for entry in report.reserved}
 
     def changes(self) -> Iterator[Change]:
-        after = {container.id: container for container in self._recorded()}
+        after = {container.id: container for container in self._build_records()}
         for container in self._known.values():
             wanted = after.get(container.id, msgspec.structs.replace(container, attachments=()))
-            more = tuple(
+            reserved = tuple(
                 attachment
                 for attachment in container.attachments
                 if (container.id, attachment.network_id) in self._reserved
                 and wanted.in_network(attachment.network_id) is None
             )
             after[container.id] = msgspec.structs.replace(
-                wanted, attachments=(*wanted.attachments, *more)
+                wanted, attachments=(*wanted.attachments, *reserved)
             )
-        _check_size(one for one in after.values() if one.attachments)
-        for identity, wanted in after.items():
-            before = self._known.get(identity)
+        _check_size(container for container in after.values() if container.attachments)
+        for record_id, wanted in after.items():
+            before = self._known.get(record_id)
             if wanted.attachments and wanted != before:
                 yield PutContainer(record=wanted)
             elif before is not None and not wanted.attachments:
-                yield Delete(kind=Kind.CONTAINER, id=identity)
+                yield Delete(kind=Kind.CONTAINER, id=record_id)
 
     def misplaced(self) -> Iterator[tuple[str, NetworkID]]:
-        for identity, seen in self._seen():
-            for attachment in seen.attachments:
+        for record_id, reported in self._iter_reported():
+            for attachment in reported.attachments:
                 network = self._view.network(attachment.network_id)
                 other = self._known.get(self._holder(attachment))
-                is_twice = seen.is_running and other and other.is_running and other.id != identity
-                if network is not None and (is_twice or not self._may_have(identity, attachment)):
-                    yield seen.container_id, attachment.network_id
+                is_duplicate = (
+                    reported.is_running and other and other.is_running and other.id != record_id
+                )
+                if network is not None and (
+                    is_duplicate or not self._may_use_address(record_id, attachment)
+                ):
+                    yield reported.container_id, attachment.network_id
 
-    def _seen(self) -> Iterator[tuple[TaskID, StandaloneContainer]]:
-        for seen in self._told.containers:
-            yield self._identity(seen), seen
+    def _iter_reported(self) -> Iterator[tuple[TaskID, StandaloneContainer]]:
+        for reported in self._report.containers:
+            yield self._record_id(reported), reported
 
-    def _identity(self, seen: StandaloneContainer) -> TaskID:
-        """Of its record: known by the engine's id, or by an address that was reserved for it."""
-        if seen.container_id in self._ids:
-            return self._ids[seen.container_id]
-        for attachment in seen.attachments:
+    def _record_id(self, reported: StandaloneContainer) -> TaskID:
+        """Find a container's record id by its engine id or a reserved address, or derive one."""
+        if reported.container_id in self._ids:
+            return self._ids[reported.container_id]
+        for attachment in reported.attachments:
             holder = self._known.get(self._holder(attachment))
             if holder is not None and not holder.container_id:
                 return holder.id
-        return TaskID(id_from("container", self._node_id, seen.container_id))
+        return TaskID(id_from("container", self._node_id, reported.container_id))
 
-    def _recorded(self) -> Iterator[StandaloneContainer]:
-        """An address goes to a claimant that runs, else to its holder, else to the first.
+    def _build_records(self) -> Iterator[StandaloneContainer]:
+        """Yield the record of each reported container, with the addresses that it may keep.
 
+        A contested address goes to a running claimant, else to its holder, else to the first.
         A container has one address in each network.
         """
         granted: set[Attachment] = set()
         claims = sorted(
-            self._seen(), key=lambda one: (not one[1].is_running, one[0] not in self._known)
+            self._iter_reported(),
+            key=lambda claim: (not claim[1].is_running, claim[0] not in self._known),
         )
-        for identity, seen in claims:
+        for record_id, reported in claims:
             own: dict[NetworkID, Attachment] = {}
-            for attachment in seen.attachments:
-                if attachment not in granted and self._may_have(identity, attachment):
+            for attachment in reported.attachments:
+                if attachment not in granted and self._may_use_address(record_id, attachment):
                     granted.add(own.setdefault(attachment.network_id, attachment))
             yield msgspec.structs.replace(
-                seen, id=identity, node_id=self._node_id, attachments=tuple(own.values())
+                reported, id=record_id, node_id=self._node_id, attachments=tuple(own.values())
             )
 
-    def _may_have(self, identity: TaskID, attachment: Attachment) -> bool:
-        """Whether the network takes containers, and the address is free or this node's to give."""
+    def _may_use_address(self, record_id: TaskID, attachment: Attachment) -> bool:
+        """Whether the network is attachable, and the address is free or this node's to reassign."""
         network = self._view.network(attachment.network_id)
-        if network is None or not network.spec.attachable or not _is_in(network, attachment):
+        if (
+            network is None
+            or not network.spec.attachable
+            or not _is_valid_attachment(network, attachment)
+        ):
             return False
         holder = self._holder(attachment)
         is_ours = holder in self._known and (holder, attachment.network_id) not in self._reserved
-        return holder in ("", identity) or is_ours
+        return holder in ("", record_id) or is_ours
 
     def _holder(self, attachment: Attachment) -> TaskID:
         holders = self._view.holders(attachment.network_id)
@@ -304,12 +330,12 @@ class _Follower:
 def followed(view: View, node_id: NodeID, told: StandaloneContainers) -> Iterator[Change]:
     """The changes that make the records of a node's containers match its report."""
     if level_of(view.cluster) >= STANDALONE_CONTAINERS_LEVEL:
-        yield from _Follower(view, node_id, told).changes()
+        yield from _Reconciler(view, node_id, told).changes()
 
 
 def misplaced(view: View, node_id: NodeID, told: StandaloneContainers) -> Misplaced:
     """The reported containers that use an address allocated to something else."""
-    return Misplaced(places=tuple(_Follower(view, node_id, told).misplaced()))
+    return Misplaced(places=tuple(_Reconciler(view, node_id, told).misplaced()))
 
 
 def forgotten(view: View, now: Timestamp) -> Iterator[Change]:
@@ -320,12 +346,12 @@ def forgotten(view: View, now: Timestamp) -> Iterator[Change]:
             yield Delete(kind=Kind.CONTAINER, id=container.id)
 
 
-def _of_node(view: View, node_id: NodeID) -> Mapping[TaskID, StandaloneContainer]:
+def _containers_on(view: View, node_id: NodeID) -> Mapping[TaskID, StandaloneContainer]:
     return {c.id: c for c in view.containers().values() if c.node_id == node_id}
 
 
-def _is_in(network: Network, attachment: Attachment) -> bool:
-    """Whether it is one address of the network, written as everybody writes it."""
+def _is_valid_attachment(network: Network, attachment: Attachment) -> bool:
+    """Whether the attachment has exactly one address, in canonical form and inside the network."""
     try:
         (address,) = map(ipaddress.IPv4Address, attachment.addresses)
     except ValueError:

@@ -40,8 +40,8 @@ from swarmd.store.view import View
 MOST_TEXT_CHARS = 4096
 #: Nodes whose local image a version remembers: each one writes the spec again.
 MOST_LOCAL_IMAGES = 32
-#: Of the id of a container.
-_ID_CHARS = 64
+#: The length of a container id.
+_MAX_ID_CHARS = 64
 _PORTS = range(1 << 16)
 _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 #: A cluster network or one of its segments, in an engine's error.
@@ -49,19 +49,19 @@ _NETWORK = re.compile(rf"(?<=network ){engine_name(NetworkID('([a-z0-9]+)'))}(?:
 
 
 def accepted(view: View, node_id: NodeID, updates: Iterable[StatusUpdate]) -> Iterator[Change]:
-    """The changes that the reports of a node make.  Raises NotPermittedError."""
+    """Yield the changes for a node's new status reports.  Raises NotPermittedError."""
     for update in updates:
         task = view.task(update.task_id)
         if task is None:
             continue
         if task.node_id != node_id:
             raise NotPermittedError(f"task {task.id} is not assigned to node {node_id}")
-        status = _cut(_with_network_names(view, update.status), level_of(view.cluster))
+        status = _sanitize_status(_with_network_names(view, update.status), level_of(view.cluster))
         status = task.stopped_as(status)
         if status.port_state is PortState.CLOSED and _must_answer(view, task):
             status = msgspec.structs.replace(status, is_unready=True)
         if status.host_ports:
-            status = _with_own_ports(status, view.spec_of(task))
+            status = _with_valid_ports(status, view.spec_of(task))
         is_guess = status.is_interrupted or task.status.is_interrupted
         if task.is_terminal and (status.state is not task.state or is_guess):
             continue
@@ -82,20 +82,22 @@ def first_images(view: View, node_id: NodeID, images: Iterable[FoundImage]) -> I
     """Pin the images that a node reports: the first digest for all nodes, else its own image's id."""
     if not images or level_of(view.cluster) < DIGESTS_LEVEL:
         return
-    here = {(task.service_id, task.spec_version) for task in view.tasks_on(node_id).values()}
-    for image in {(one.service_id, one.version): one for one in images}.values():
+    assigned = {(task.service_id, task.spec_version) for task in view.tasks_on(node_id).values()}
+    for image in {
+        (reported.service_id, reported.version): reported for reported in images
+    }.values():
         stored = view.stored_spec(image.service_id, image.version)
-        is_theirs = (image.service_id, image.version) in here
-        if stored is None or stored.digest or not is_theirs:
+        is_assigned = (image.service_id, image.version) in assigned
+        if stored is None or stored.digest or not is_assigned:
             continue
         if _DIGEST.fullmatch(image.digest):
             yield PutSpec(record=msgspec.structs.replace(stored, digest=image.digest))
-        elif _DIGEST.fullmatch(image.image_id) and _takes_local_image(view, stored, node_id):
+        elif _DIGEST.fullmatch(image.image_id) and _can_pin_local_image(view, stored, node_id):
             ids = {**stored.local_images, node_id: image.image_id}
             yield PutSpec(record=msgspec.structs.replace(stored, local_images=ids))
 
 
-def _takes_local_image(view: View, stored: StoredSpec, node_id: NodeID) -> bool:
+def _can_pin_local_image(view: View, stored: StoredSpec, node_id: NodeID) -> bool:
     has_room = len(stored.local_images) < MOST_LOCAL_IMAGES and node_id not in stored.local_images
     return has_room and level_of(view.cluster) >= GOOD_VERSIONS_LEVEL
 
@@ -103,16 +105,18 @@ def _takes_local_image(view: View, stored: StoredSpec, node_id: NodeID) -> bool:
 def _with_network_names(view: View, status: TaskStatus) -> TaskStatus:
     """Replace the engine's names of networks in the error with the user's."""
 
-    def name(found: re.Match[str]) -> str:
-        network = view.network(NetworkID(found[1]))
-        return network.spec.name if network else found[0]
+    def network_name(match: re.Match[str]) -> str:
+        network = view.network(NetworkID(match[1]))
+        return network.spec.name if network else match[0]
 
     if not status.err:
         return status
-    return msgspec.structs.replace(status, err=_NETWORK.sub(name, status.err[:MOST_TEXT_CHARS]))
+    return msgspec.structs.replace(
+        status, err=_NETWORK.sub(network_name, status.err[:MOST_TEXT_CHARS])
+    )
 
 
-def _with_own_ports(status: TaskStatus, spec: ServiceSpec) -> TaskStatus:
+def _with_valid_ports(status: TaskStatus, spec: ServiceSpec) -> TaskStatus:
     """Keep only valid ports, and at most one of each address family for each port of the spec."""
     valid = (
         port
@@ -124,13 +128,14 @@ def _with_own_ports(status: TaskStatus, spec: ServiceSpec) -> TaskStatus:
     return msgspec.structs.replace(status, host_ports=tuple(islice(valid, 2 * len(spec.ports))))
 
 
-def _cut(status: TaskStatus, level: int) -> TaskStatus:
+def _sanitize_status(status: TaskStatus, level: int) -> TaskStatus:
+    """Truncate texts, and drop invalid numbers and the fields that the feature level lacks."""
     container = status.container
     if container is not None:
         output = container.health_output[:MOST_TEXT_CHARS] if level >= HISTORY_LEVEL else ""
         container = msgspec.structs.replace(
             container,
-            container_id=container.container_id[:_ID_CHARS],
+            container_id=container.container_id[:_MAX_ID_CHARS],
             pid=int64_or_zero(container.pid),
             exit_code=int64_or_zero(container.exit_code),
             health_output=output,

@@ -1,4 +1,4 @@
-"""The logins that belong to the swarm: which one an image gets, and what an engine is shown.
+"""The swarm's registry logins: which one applies to an image, and the header for the engine.
 
 An engine gets one header for a pull.  If the service has a login of its own too, that travels
 inside the swarm's, in a field that engines ignore.  So an older node uses the swarm's alone.
@@ -60,26 +60,29 @@ def is_in_scope(image: str, scope: str) -> bool:
 
 
 def login_of(view: View, image: str) -> Login | None:
-    """The login with the longest scope that has the image."""
-    fitting = (one for one in view.logins().values() if is_in_scope(image, one.scope))
-    return max(fitting, key=lambda one: len(one.scope), default=None)
+    """The login with the longest scope that covers the image."""
+    matching = (login for login in view.logins().values() if is_in_scope(image, login.scope))
+    return max(matching, key=lambda login: len(login.scope), default=None)
 
 
 def sealed(crypto: Crypto, login: Login, account: Account) -> Login:
-    """The login with this account.  Its `key` must be new."""
+    """The login with this account encrypted in it.  Its `key` must be new."""
     data = crypto.seal(login.key, NONCE, msgspec.json.encode(account))
     return msgspec.structs.replace(login, username=account.username, sealed=data)
 
 
 def account_of(crypto: Crypto, login: Login) -> Account | None:
-    """None if its key was destroyed: a manager that replays its log can still hold the record."""
+    """Decrypt a login's account; None if its key was destroyed.
+
+    A manager that replays its log can still hold such a record.
+    """
     if not login.key:
         return None
     return msgspec.json.decode(crypto.unseal(login.key, NONCE, login.sealed), type=Account)
 
 
 def header(crypto: Crypto, login: Login | None, own: str = "") -> str:
-    """The value of X-Registry-Auth: the swarm's login, and behind it the service's `own`."""
+    """The value of X-Registry-Auth: the swarm's login, with the service's `own` as a fallback."""
     account = account_of(crypto, login) if login else None
     if account is None:
         return own
@@ -90,7 +93,7 @@ def header(crypto: Crypto, login: Login | None, own: str = "") -> str:
 def fallback_in(auth: str) -> str:
     """The service's own login in a `header`; empty if it has none."""
     try:
-        found = msgspec.json.decode(base64.urlsafe_b64decode(auth), type=dict[str, str])
+        fields = msgspec.json.decode(base64.urlsafe_b64decode(auth), type=dict[str, str])
     except (*UNREADABLE, ValueError):
         return ""  # a client's own header may be anything
-    return found.get(_FALLBACK, "")
+    return fields.get(_FALLBACK, "")

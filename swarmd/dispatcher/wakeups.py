@@ -1,4 +1,4 @@
-"""Wakes the streams of the agents' sessions when they may have something to tell."""
+"""Wakes the streams of the agents' sessions when they may have something to send."""
 
 import asyncio
 from collections.abc import Iterator
@@ -9,11 +9,12 @@ from swarmd.lib.bell import Bell
 from swarmd.model.ids import NodeID
 from swarmd.ports import Seconds
 
-#: Nodes whose streams run in one turn of the loop.
+#: The batch size: nodes whose streams run in one iteration of the event loop.
 TOGETHER = 200
-#: For news that can wait, the leader pauses that long per node.  A message takes about half of it.
+#: The pause per node for updates that can wait.  Sending a message takes about half of it.
 PAUSE_S: Seconds = 0.0002
-#: Of one node.  A stream that is not read keeps a message and a view.  An agent has up to three in a connection.
+#: The limit per node: an unread stream retains a message and a view.
+#: An agent has up to three streams in a connection.
 MOST_STREAMS = 64
 
 
@@ -21,9 +22,9 @@ class Wakeups:
     """The waiting streams of one kind, by node."""
 
     def __init__(self) -> None:
-        #: in the order in which they came: a set of them would be woken in any order
+        #: in order of arrival: a set would be woken in arbitrary order
         self._events: dict[NodeID, dict[asyncio.Event, None]] = {}
-        self._urgent, self._leisurely = Bell(), Bell()
+        self._urgent, self._deferred = Bell(), Bell()
 
     @contextmanager
     def event(self, node_id: NodeID) -> Iterator[asyncio.Event]:
@@ -47,7 +48,7 @@ class Wakeups:
     def wake_all(self, *, can_wait: bool = False) -> None:
         """Wake all streams.  If there are many, `run` does it; the calls until then count as one."""
         if len(self._events) > TOGETHER:
-            (self._leisurely if can_wait else self._urgent).ring()
+            (self._deferred if can_wait else self._urgent).ring()
         else:
             self.wake_all_at_once()
 
@@ -59,14 +60,14 @@ class Wakeups:
     async def run(self) -> None:
         """Serve `wake_all` until cancelled, and let heartbeats and requests through meanwhile.
 
-        News that can wait goes round slowly.  So many joins in a row reach a node in one message,
+        Updates that can wait are paced.  Thus many joins in a row reach a node in one message,
         and cost the leader no more messages a second than a few do.
         """
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._serve(self._urgent, 0))
-            group.create_task(self._serve(self._leisurely, PAUSE_S * TOGETHER))
+            group.create_task(self._wake_in_batches(self._urgent, 0))
+            group.create_task(self._wake_in_batches(self._deferred, PAUSE_S * TOGETHER))
 
-    async def _serve(self, bell: Bell, pause_s: Seconds) -> None:
+    async def _wake_in_batches(self, bell: Bell, pause_s: Seconds) -> None:
         while True:
             await bell.wait()
             for number, node_id in enumerate(list(self._events), 1):

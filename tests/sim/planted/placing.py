@@ -37,7 +37,7 @@ def a_node_forgotten_by_its_task(patch: pytest.MonkeyPatch) -> None:
     "was marked down although it had no fault",
 )
 def its_own_silence_taken_for_that_of_nodes(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Sessions, "_forgive_lateness", lambda _sessions, _now: None)
+    patch.setattr(Sessions, "_extend_deadlines_after_stall", lambda _sessions, _now: None)
 
 
 @breaks(

@@ -30,7 +30,7 @@ def test_the_first_set_is_complete_and_carries_each_spec_once() -> None:
     assert len(first.specs) == 1
 
 
-def test_a_node_without_tasks_is_told_so() -> None:
+def test_a_node_without_tasks_gets_an_empty_set() -> None:
     first = AssignmentFeed(N1, term=1).next(Cluster(nodes=1).tables.view())
     assert first is not None
     assert first.is_complete
@@ -46,7 +46,7 @@ def test_what_an_agent_reported_is_not_echoed() -> None:
     assert feed.next(cluster.tables.view()) is None
 
 
-def test_a_changed_wish_and_a_deleted_task_are_told() -> None:
+def test_desired_state_changes_and_deletions_are_sent() -> None:
     cluster = Cluster(nodes=1)
     cluster.deploy(spec(1))
     cluster.settle()
@@ -119,7 +119,7 @@ def test_reports_of_other_nodes_tasks_are_refused() -> None:
         list(accepted(cluster.tables, N1, [update]))
 
 
-def test_reports_that_go_back_repeat_or_concern_nobody_change_nothing() -> None:
+def test_stale_duplicate_and_unknown_reports_are_ignored() -> None:
     cluster = Cluster(nodes=1)
     cluster.deploy(spec(1))
     cluster.settle()
@@ -133,7 +133,7 @@ def test_reports_that_go_back_repeat_or_concern_nobody_change_nothing() -> None:
 
 
 @pytest.mark.parametrize("later", [TaskState.SHUTDOWN, TaskState.FAILED, TaskState.ORPHANED])
-def test_a_task_ends_once(later: TaskState) -> None:
+def test_a_terminal_state_is_final(later: TaskState) -> None:
     """The work of a job that completed would be done again."""
     cluster = Cluster(nodes=1)
     cluster.deploy(spec(1))
@@ -144,7 +144,7 @@ def test_a_task_ends_once(later: TaskState) -> None:
     assert list(accepted(cluster.tables, N1, [update])) == []
 
 
-def test_a_reported_text_is_cut_and_its_repetition_is_no_news() -> None:
+def test_a_long_text_is_truncated_and_its_repetition_ignored() -> None:
     """Every manager keeps it, for as long as the task is in the history."""
     cluster = Cluster(nodes=1)
     cluster.deploy(spec(1))
@@ -172,7 +172,7 @@ def found(cluster: Cluster, digit: str, node: NodeID = N1) -> str:
     return stored.digest.removeprefix("sha256:")[:1]
 
 
-def test_the_first_digest_holds_and_goes_to_nodes_with_their_next_task() -> None:
+def test_the_first_digest_is_pinned_and_sent_with_the_next_task() -> None:
     cluster = Cluster(nodes=1)
     cluster.ask(spec(1))
     feed = AssignmentFeed(N1, term=1)
@@ -200,7 +200,7 @@ def test_a_service_that_is_only_scaled_keeps_its_image_and_a_forced_update_does_
     assert found(cluster, "b") == "b"
 
 
-def test_nodes_tell_only_of_images_that_they_run() -> None:
+def test_image_reports_count_only_for_tasks_of_the_node() -> None:
     cluster = Cluster(nodes=2)
     cluster.ask(spec(0))
     assert found(cluster, "a") == ""

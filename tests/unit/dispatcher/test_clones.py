@@ -8,13 +8,13 @@ from swarmd.model.ids import NodeID
 NODE = NodeID("n1")
 
 
-def test_a_host_and_its_copy_that_end_one_anothers_sessions_are_told_apart() -> None:
+def test_two_hosts_that_replace_each_others_sessions_are_detected() -> None:
     twins, hosts = Clones(), itertools.cycle(("10.0.0.1", "10.0.0.9"))
     told = [twins.came(NODE, next(hosts), 5.0 * number) for number in range(12)]
     assert [other for other in told if other] == ["10.0.0.9", "10.0.0.9"]
 
 
-def test_a_host_that_opens_sessions_or_moves_is_one() -> None:
+def test_a_host_that_reconnects_or_moves_is_not_a_clone() -> None:
     """A leader that is overloaded; a laptop between two networks."""
     twins = Clones()
     for number in range(100):

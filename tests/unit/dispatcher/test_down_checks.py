@@ -87,13 +87,13 @@ async def test_a_dead_host_is_checked_while_gossip_suspects_it(
 
 
 @in_virtual_time
-async def test_a_daemon_behind_a_firewall_has_its_time_after_gossips_verdict() -> None:
+async def test_a_firewalled_daemon_gets_its_full_timeout_after_the_gossip_verdict() -> None:
     async with joined(has_firewall=True) as worker:
         assert await worker.down_after_s() == pytest.approx(SUSPICION_S + CONFIRM_S, abs=0.02)
 
 
 @in_virtual_time
-async def test_a_suspicion_alone_ends_no_node() -> None:
+async def test_a_suspicion_alone_does_not_mark_a_node_down() -> None:
     async with joined() as worker:
         assert await worker.down_after_s(None) is None
 
@@ -128,7 +128,7 @@ async def test_a_verdict_after_a_heartbeat_is_checked_anew() -> None:
 
 
 @in_virtual_time
-async def test_a_host_that_goes_after_its_daemon_is_noticed() -> None:
+async def test_a_host_that_dies_after_its_daemon_is_detected() -> None:
     async with joined() as worker:
         worker.knocks = iter([True, True])
         assert await worker.down_after_s() == pytest.approx(SUSPICION_S + 3.1, abs=0.02)
@@ -152,7 +152,7 @@ async def test_a_node_that_is_said_to_have_left_stays_if_its_session_answers() -
 @pytest.mark.slow
 @pytest.mark.parametrize(("cut_off", "down"), [(400, 0), (300, 300)])
 @in_virtual_time
-async def test_a_third_of_a_large_swarm_is_doubted_although_its_checks_take_turns(
+async def test_a_mass_failure_is_doubted_even_while_its_checks_are_queued(
     cut_off: int, down: int
 ) -> None:
     async with joined() as worker:
@@ -169,7 +169,7 @@ async def test_a_third_of_a_large_swarm_is_doubted_although_its_checks_take_turn
 
 
 @in_virtual_time
-async def test_nodes_that_are_gone_are_forgotten_and_one_that_stays_is_not() -> None:
+async def test_only_nodes_without_a_session_are_pruned() -> None:
     async with joined() as worker:
         worker.knocks = itertools.repeat(True)
         for number in range(20):
@@ -180,5 +180,5 @@ async def test_nodes_that_are_gone_are_forgotten_and_one_that_stays_is_not() -> 
                 await asyncio.sleep(0.5)
                 worker.beat()
                 worker.sessions.expire(worker.clock.monotonic())
-        assert len(worker.checks._knockable) <= 4
-        assert worker.node.id in worker.checks._knockable
+        assert len(worker.checks._probeable) <= 4
+        assert worker.node.id in worker.checks._probeable

@@ -47,7 +47,7 @@ def old() -> Cluster:
     return cluster
 
 
-def test_a_task_waits_for_a_node_that_can_run_it_and_is_told_why(old: Cluster) -> None:
+def test_a_task_waits_for_a_capable_node_and_reports_why(old: Cluster) -> None:
     old.deploy(spec(2, container_spec=NEEDY))
     assert reasons(old) == {"no suitable node (swarmd too old on 3 nodes)"}
     run_version(old, PAYLOADS_LEVEL, ["n2"])
@@ -85,7 +85,7 @@ def test_hooks_and_other_namespaces_wait_for_an_upgraded_node(
     assert old.nodes_of() == old.nodes_of("partner")
 
 
-def test_a_global_service_runs_on_the_nodes_that_can(old: Cluster) -> None:
+def test_a_global_service_runs_only_on_capable_nodes(old: Cluster) -> None:
     run_version(old, PAYLOADS_LEVEL, ["n1"])
     old.deploy(spec(None, container_spec=NEEDY))
     old.settle()
@@ -93,7 +93,7 @@ def test_a_global_service_runs_on_the_nodes_that_can(old: Cluster) -> None:
     assert reasons(old) == {"swarmd too old on 1 node"}
 
 
-def test_what_every_version_can_do_goes_anywhere(old: Cluster) -> None:
+def test_a_spec_without_new_features_runs_on_any_node(old: Cluster) -> None:
     run_version(old, PAYLOADS_LEVEL, ["n1"])
     old.deploy(spec(3))
     old.settle()
@@ -120,10 +120,10 @@ def test_what_every_version_can_do_goes_anywhere(old: Cluster) -> None:
         ),
     ],
 )
-def test_a_spec_needs_what_it_uses(wanted: ServiceSpec, level: int) -> None:
+def test_the_required_feature_level_follows_from_the_spec(wanted: ServiceSpec, level: int) -> None:
     assert feature_level_needed(wanted) == level
 
 
-def test_a_node_that_reports_no_level_is_of_the_first() -> None:
+def test_a_node_that_reports_no_level_has_the_first_level() -> None:
     assert msgspec.msgpack.decode(b"\x80", type=NodeDescription).feature_level == FIRST_LEVEL
     assert describe(None, NodeFacts(hostname="h", feature_level=7)).feature_level == 7

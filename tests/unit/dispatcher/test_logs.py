@@ -14,7 +14,7 @@ from tests.virtual import in_virtual_time
 
 
 @in_virtual_time
-async def test_a_reader_hears_within_a_second_that_there_is_nothing() -> None:
+async def test_an_idle_reader_gets_an_empty_batch_within_a_second() -> None:
     """It looks then whether the nodes that it waits for are still there."""
     broker = LogBroker(lambda: None)
     loop = asyncio.get_running_loop()
@@ -30,7 +30,7 @@ async def test_a_reader_hears_within_a_second_that_there_is_nothing() -> None:
 
 
 @in_virtual_time
-async def test_a_node_says_nothing_of_tasks_that_others_run() -> None:
+async def test_a_node_cannot_publish_logs_of_other_nodes_tasks() -> None:
     """Neither lines, nor that there will be no more, nor why they could not be read."""
     cluster, broker = Cluster(nodes=2), LogBroker(lambda: None)
     cluster.deploy(spec(2))
@@ -102,7 +102,7 @@ async def test_one_reader_too_many_is_refused_until_another_leaves() -> None:
 
 
 @in_virtual_time
-async def test_a_node_that_does_not_wait_adds_only_one_batch_beyond_a_readers_room() -> None:
+async def test_a_node_that_does_not_wait_overfills_a_buffer_by_only_one_batch() -> None:
     cluster, broker = Cluster(nodes=1), LogBroker(lambda: None)
     cluster.deploy(spec(1))
     cluster.settle()

@@ -33,7 +33,7 @@ def state_of_n1(cluster: Cluster) -> tuple[NodeState, str]:
     return node.status.state, node.status.message
 
 
-def test_an_engine_that_is_away_shortly_moves_no_task() -> None:
+def test_a_short_engine_outage_moves_no_task() -> None:
     cluster = Cluster(nodes=2)
     cluster.deploy(spec(2))
     cluster.settle()
@@ -43,7 +43,7 @@ def test_an_engine_that_is_away_shortly_moves_no_task() -> None:
     assert cluster.nodes_of() == ["n1", "n2"]
 
 
-def test_an_engine_that_stays_away_takes_its_node_down() -> None:
+def test_a_long_engine_outage_marks_the_node_down() -> None:
     cluster = Cluster(nodes=2)
     cluster.deploy(spec(2))
     cluster.settle()
@@ -64,7 +64,7 @@ def test_an_engine_that_is_back_makes_its_node_ready() -> None:
     assert state_of_n1(cluster) == (NodeState.READY, "")
 
 
-def test_a_node_that_comes_anew_without_its_engine_has_the_whole_grace() -> None:
+def test_a_node_that_registers_without_its_engine_gets_the_full_grace_period() -> None:
     """Its session broke while its engine was restarted: seed 2 of the simulator, at first."""
     cluster = Cluster(nodes=2)
     cluster.now += 2 * ENGINE_GRACE
@@ -74,7 +74,7 @@ def test_a_node_that_comes_anew_without_its_engine_has_the_whole_grace() -> None
     assert without_engine(cluster.tables, cluster.now + ENGINE_GRACE) == [N1]
 
 
-def test_what_a_node_tells_as_addresses_and_is_none_is_left_out() -> None:
+def test_invalid_reported_addresses_are_dropped() -> None:
     """Else one node's word would end the allocation for all."""
     cluster = Cluster(nodes=1)
     wrong = NodeDescription(
@@ -108,7 +108,7 @@ def test_what_a_node_tells_as_addresses_and_is_none_is_left_out() -> None:
         (" 192.0.2.7", ""),
     ],
 )
-def test_the_others_send_to_an_address_that_the_leader_wrote(told: str, kept: str) -> None:
+def test_the_data_path_address_is_normalized_by_the_leader(told: str, kept: str) -> None:
     """A node's data path stands in commands on every node that shares a network with it."""
     cluster = Cluster(nodes=1)
     told_subnets = (f"{told}/128", "fd00:1::%x/64", "FD00:2::/64")
@@ -137,7 +137,7 @@ KEY, OTHER_KEY = "k" * 43 + "=", "o" * 43 + "="
         ((OTHER_KEY, 51820), ("", 51820)),
     ],
 )
-def test_a_nodes_tunnel_key_is_one_and_its_own(
+def test_a_tunnel_key_must_be_valid_and_unique(
     told: tuple[str, int], kept: tuple[str, int]
 ) -> None:
     """It stands in the configuration of every node that shares an encrypted network with it."""
@@ -163,7 +163,7 @@ def test_a_nodes_version_is_stored_as_one_short_line() -> None:
     assert (len(stored.swarmd_version), stored.swarmd_version.isprintable()) == (64, True)
 
 
-def test_a_hosts_other_addresses_reach_all_nodes_if_they_are_addresses() -> None:
+def test_only_valid_other_addresses_reach_the_nodes() -> None:
     """They stand in the rules of every node."""
     cluster = Cluster(nodes=2)
     told = NodeDescription(other_addresses=("203.0.113.5", "1.2.3.4 } drop", "::1", "10.0.0.0/8"))
@@ -172,7 +172,7 @@ def test_a_hosts_other_addresses_reach_all_nodes_if_they_are_addresses() -> None
     assert [node.other_addresses for node in nodes] == [("203.0.113.5",), ()]
 
 
-def test_a_hosts_name_is_one_line_and_no_longer_than_names_are() -> None:
+def test_a_hostname_is_limited_to_one_line_of_bounded_length() -> None:
     cluster = Cluster(nodes=1)
     cluster.commit(*described(cluster.tables, N1, NodeDescription(hostname="a\nb" + "c" * 300)))
     node = cluster.tables.node(N1)

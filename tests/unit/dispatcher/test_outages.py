@@ -157,7 +157,9 @@ def cut_off_from_leader(story: Story) -> None:
         cut_off_from_leader,
     ],
 )
-def test_it_serves_throughout(story: Story, fault: Callable[[Story], None]) -> None:
+def test_a_spared_task_serves_throughout_an_outage(
+    story: Story, fault: Callable[[Story], None]
+) -> None:
     fault(story)
     story.check_paths(ALL_PATHS, 100)
     problems = story.read_problems()
@@ -170,7 +172,7 @@ def test_it_serves_throughout(story: Story, fault: Callable[[Story], None]) -> N
 
 
 @pytest.mark.parametrize("fault", [hang_engine, stop_engine_with_live_containers])
-def test_without_its_engine_it_answers_a_new_client_that_depends_on_it(
+def test_a_task_without_its_engine_serves_a_new_dependent_client(
     story: Story, fault: Callable[[Story], None]
 ) -> None:
     fault(story)
@@ -196,7 +198,7 @@ def test_a_pinned_task_serves_too_and_also_without_any_leader(story: Story) -> N
     story.check_is_untouched()
 
 
-def test_a_partition_takes_its_traffic_and_restarts_nothing(story: Story) -> None:
+def test_a_partition_stops_traffic_to_the_task_and_restarts_nothing(story: Story) -> None:
     story.swarm.cut_off(story.home)
     story.user.wait(5)
     story.check_paths(set(), 60)
@@ -226,7 +228,7 @@ def test_a_new_leader_notices_when_the_host_dies_too(story: Story) -> None:
 
 @pytest.mark.parametrize("story", [{"flags": "--sticky --replicas 3"}], indirect=True)
 @pytest.mark.parametrize("fault", [kill_swarmd, hang_engine])
-def test_other_replicas_take_the_connections_and_it_keeps_its_own_name(
+def test_other_replicas_take_the_connections_and_the_task_keeps_its_name(
     story: Story, fault: Callable[[Story], None]
 ) -> None:
     fault(story)

@@ -41,7 +41,7 @@ def test_a_long_value_does_not_stall_the_leader() -> None:
 
 
 @pytest.mark.parametrize("pattern", ["(a)*", "(a){2}", "(?=a)a", r"(a)\1", "a*+", "a" * 1025])
-def test_what_cannot_be_matched_cheaply_is_refused(pattern: str) -> None:
+def test_expensive_patterns_are_rejected(pattern: str) -> None:
     with pytest.raises(InvalidArgumentError, match=r"too slow|at most"):
         parse_pattern(pattern)
 

@@ -63,7 +63,7 @@ def test_the_node_of_a_task_gets_what_the_task_uses() -> None:
     )
 
 
-def test_no_other_node_gets_it() -> None:
+def test_other_nodes_are_refused_the_payload() -> None:
     scene = Scene()
     other = "n1" if scene.task.node_id == "n2" else "n2"
     with pytest.raises(NotPermittedError, match="is not assigned to node"):
@@ -78,7 +78,7 @@ def test_a_task_gets_only_what_its_spec_names(kind: str, payload_id: str) -> Non
         Scene().asks(kind, payload_id)
 
 
-def test_a_task_that_has_ended_or_is_to_end_gets_nothing() -> None:
+def test_an_ended_or_stopping_task_gets_no_payload() -> None:
     scene = Scene()
     scene.cluster.set_status(scene.task, TaskState.FAILED)
     with pytest.raises(NotPermittedError, match="has ended"):
@@ -89,7 +89,7 @@ def test_a_task_that_has_ended_or_is_to_end_gets_nothing() -> None:
         scene.asks("secret", "s1")
 
 
-def test_what_was_removed_or_destroyed_is_named() -> None:
+def test_the_error_names_a_removed_or_destroyed_payload() -> None:
     scene = Scene()
     scene.cluster.commit(Delete(kind=Kind.SECRET, id="s1"))
     with pytest.raises(NotFoundError, match="secret s1 not found"):
@@ -99,5 +99,5 @@ def test_what_was_removed_or_destroyed_is_named() -> None:
         scene.asks("secret", "s1")
 
 
-def test_an_answer_does_not_show_its_bytes() -> None:
+def test_the_repr_of_a_response_hides_its_data() -> None:
     assert repr(PayloadData(data=b"tell nobody")) == "PayloadData(11 bytes)"

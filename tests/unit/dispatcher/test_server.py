@@ -145,14 +145,14 @@ async def test_a_second_registration_ends_all_streams_of_the_first_session() -> 
         await second.aclose()
 
 
-async def test_a_new_leader_asks_after_nodes_that_died_before_its_term() -> None:
+async def test_a_new_leader_probes_nodes_that_died_before_its_term() -> None:
     """The former leader's host lost power: gossip knew it before the election was over."""
     gossip = Gossip(dead=[N2])
     async with leading(gossip):
         assert await gossip.asked.get() == N2
 
 
-async def test_a_node_that_is_down_already_is_not_asked_after() -> None:
+async def test_a_node_that_is_already_down_is_not_probed() -> None:
     gossip = Gossip(dead=[N2, NodeID("n3")])
     scene = Scene(gossip, SystemClock())
     async with asyncio.TaskGroup() as group:
@@ -184,7 +184,7 @@ async def _end(dispatcher: Dispatcher) -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_beat_that_came_with_the_tick_is_heard_before_anybody_is_judged(seed: int) -> None:
+def test_pending_heartbeats_are_handled_before_sessions_expire(seed: int) -> None:
     """The leader was busy: what wakes it finds a deadline passed and the beat beside it."""
 
     async def story() -> None:
@@ -202,14 +202,14 @@ def test_a_beat_that_came_with_the_tick_is_heard_before_anybody_is_judged(seed: 
     told(story(), seed=seed)
 
 
-async def test_a_session_id_that_is_no_text_is_nobodys() -> None:
+async def test_an_undecodable_session_id_is_rejected() -> None:
     async with leading() as scene:
         for stream in ("assignments", "data_plane", "log_subscriptions"):
             with pytest.raises(NotPermittedError, match="session invalid"):
                 await anext(getattr(scene.dispatcher, stream)(_peer(N1), b"\xff\xfe"))
 
 
-async def test_a_node_that_says_too_much_of_itself_is_told_what_to_shorten() -> None:
+async def test_an_oversized_description_is_rejected_with_advice() -> None:
     """Before anything of it is kept: neither a session nor a change of it gets through."""
     description = NodeDescription(engine=EngineDescription(labels={"a": "x" * 300_000}))
     async with leading() as scene:
@@ -229,7 +229,7 @@ async def test_a_node_that_says_too_much_of_itself_is_told_what_to_shorten() -> 
         ("manager", Role.WORKER, Role.WORKER),
     ],
 )
-def test_a_node_whose_certificate_is_older_than_its_demotion_is_told_a_role_that_makes_it_renew(
+def test_a_certificate_older_than_a_demotion_is_made_to_renew(
     certificate: str, record: Role, is_told: Role
 ) -> None:
     """It was promoted, or demoted, or both, while it heard of nothing."""
@@ -295,7 +295,7 @@ async def test_a_node_that_said_goodbye_is_down_as_soon_as_its_host_stops_answer
         assert scene.store.view().node(node_id).status.state is state
 
 
-def test_nodes_of_a_large_swarm_beat_less_often_and_keep_their_grace_when_it_shrinks(monkeypatch):
+def test_heartbeats_slow_down_in_a_large_swarm_and_the_grace_stays_when_it_shrinks(monkeypatch):
     async def story():
         monkeypatch.setattr("swarmd.dispatcher.session_facts.NODES_PER_PERIOD", 1)
         async with leading(clock=LoopClock()) as scene:
@@ -316,7 +316,7 @@ def test_nodes_of_a_large_swarm_beat_less_often_and_keep_their_grace_when_it_shr
     told(story())
 
 
-async def test_a_node_with_a_lease_beats_as_often_in_a_large_swarm(monkeypatch):
+async def test_a_node_with_a_lease_keeps_its_heartbeat_rate_in_a_large_swarm(monkeypatch):
     monkeypatch.setattr("swarmd.dispatcher.session_facts.NODES_PER_PERIOD", 1)
     leases = {"swarmd.home.db.1": Lease(stop_after=1, kill_after=2)}
     monkeypatch.setattr("swarmd.dispatcher.session_facts.leases_on", lambda *_: leases)
@@ -327,9 +327,7 @@ async def test_a_node_with_a_lease_beats_as_often_in_a_large_swarm(monkeypatch):
 
 @pytest.mark.parametrize("turns", range(4))
 @in_virtual_time
-async def test_what_changes_while_a_new_leader_learns_the_plane_is_told_when_it_changes_back(
-    monkeypatch, turns
-):
+async def test_a_change_during_the_plane_load_is_sent_when_it_is_reverted(monkeypatch, turns):
     monkeypatch.setattr("swarmd.dispatcher.feed.plane_log.PORTION_PARTS", 1)
     async with leading(clock=LoopClock()) as scene:
         node = scene.store.view().node("n3")

@@ -36,28 +36,28 @@ def test_a_node_is_down_after_three_silent_periods() -> None:
     raise AssertionError("never down")
 
 
-def test_a_beat_of_an_older_session_counts_for_nothing() -> None:
+def test_a_heartbeat_of_an_older_session_is_rejected() -> None:
     core = sessions(A)
     assert core.register(A, "new", 1.0) == "session of a"
     assert not core.beat(A, "session of a", 2.0)
     assert core.beat(A, "new", 2.0)
 
 
-def test_a_node_that_gossip_and_its_host_call_dead_goes_at_once() -> None:
+def test_a_node_confirmed_dead_expires_at_once() -> None:
     core = sessions(A, *MANY)
     core.expire(0.75)
     core.confirmed_dead(A, asked_at=0.0, now=1.0)
     assert [(one.node_id, one.cause) for one in core.expire(1.0)] == [(A, Cause.DEAD)]
 
 
-def test_a_beat_after_the_question_saves_the_node() -> None:
+def test_a_heartbeat_after_the_probe_keeps_the_node_alive() -> None:
     core = sessions(A, *MANY)
     core.beat(A, "session of a", 0.5)
     core.confirmed_dead(A, asked_at=0.2, now=1.2)
     assert core.expire(1.25) == ()
 
 
-def test_a_leader_that_stalled_calls_nobody_dead() -> None:
+def test_a_stalled_leader_expires_no_session() -> None:
     core = sessions(A, B)
     core.expire(0.25)
     assert core.expire(60.0) == ()  # the process was stopped for a minute
@@ -65,7 +65,7 @@ def test_a_leader_that_stalled_calls_nobody_dead() -> None:
     assert core.beat(A, "session of a", 73.0)
 
 
-def test_too_many_deaths_at_once_are_doubted_for_a_while() -> None:
+def test_a_mass_failure_defers_expiry() -> None:
     core = sessions(*MANY)
     for node in MANY[5:]:
         core.register(node, "later", 14.0)
@@ -79,13 +79,13 @@ def test_too_many_deaths_at_once_are_doubted_for_a_while() -> None:
     assert tick(core, 28.25, 29.0) == []
 
 
-def test_doubt_ends() -> None:
+def test_deferred_sessions_expire_in_the_end() -> None:
     core = sessions(*MANY)
     gone = tick(core, 0.25, 15.0 + DOUBT_S + 1)
     assert {node for node, _ in gone} == set(MANY)
 
 
-def test_nodes_that_an_operator_holds_to_be_lost_are_not_doubted() -> None:
+def test_nodes_declared_lost_do_not_defer_expiry() -> None:
     """Others that go with them are, as ever."""
     core = sessions(*MANY)
     core.expected = frozenset(MANY[:5])
@@ -96,7 +96,7 @@ def test_nodes_that_an_operator_holds_to_be_lost_are_not_doubted() -> None:
     assert core.is_in_doubt
 
 
-def test_a_new_leader_gives_everybody_one_fresh_grace() -> None:
+def test_a_new_leader_gives_each_node_a_fresh_grace_period() -> None:
     core = Sessions(5.0)
     core.takeover([A, *MANY], 100.0)
     for node in MANY:
@@ -135,7 +135,7 @@ def test_a_node_counts_as_heard_from_its_recorded_registration_until_its_goodbye
     assert core.is_silent(A)
 
 
-def test_a_deadline_that_comes_nearer_is_not_missed() -> None:
+def test_a_shortened_deadline_is_not_missed() -> None:
     """The heartbeat period is shortened after the leader last looked at all deadlines."""
     core = sessions(A)
     core.beat(A, "session of a", 14.0)

@@ -155,7 +155,7 @@ def test_a_node_that_cannot_encrypt_joins_no_encrypted_network(cluster: Cluster)
         (NET, "::1", UnsupportedError, "IPv6"),
     ],
 )
-def test_what_cannot_be_had_is_refused_in_words(
+def test_an_impossible_attachment_is_refused_with_a_reason(
     network: str, address: str, kind: type[SwarmError], words: str, cluster: Cluster
 ) -> None:
     with pytest.raises(kind) as refused:
@@ -163,7 +163,7 @@ def test_what_cannot_be_had_is_refused_in_words(
     assert words in str(refused.value)
 
 
-def test_an_address_that_the_user_chose_is_given_once(cluster: Cluster) -> None:
+def test_a_requested_address_is_allocated_once(cluster: Cluster) -> None:
     assert attach(cluster, address="10.9.0.9").attachments[0].addresses == ("10.9.0.9",)
     with pytest.raises(ConflictError):
         attach(cluster, id=TaskID("p2"), address="10.9.0.9")
@@ -176,7 +176,7 @@ def test_a_full_network_says_what_to_do(cluster: Cluster) -> None:
         attach(cluster, id=TaskID("last"))
 
 
-def test_managers_that_know_no_such_records_are_not_given_any(cluster: Cluster) -> None:
+def test_attaching_is_refused_while_a_manager_is_too_old(cluster: Cluster) -> None:
     record = cluster.tables.cluster
     assert isinstance(record, ClusterRecord)
     cluster.commit(PutCluster(record=msgspec.structs.replace(record, feature_level=1)))
@@ -186,7 +186,7 @@ def test_managers_that_know_no_such_records_are_not_given_any(cluster: Cluster) 
     assert list(followed(cluster.tables.view(), N1, told)) == []
 
 
-def test_what_was_reserved_becomes_the_container_s_when_it_is_seen(cluster: Cluster) -> None:
+def test_a_reported_container_takes_over_its_reservation(cluster: Cluster) -> None:
     container = attach(cluster)
     reserved = (Reserved(id=container.id, network_id=NET),)
     tell(cluster, reserved=reserved)
@@ -223,14 +223,14 @@ def test_an_address_is_free_when_the_container_is_gone(cluster: Cluster) -> None
     attach(cluster, address="10.9.0.9")
 
 
-def test_a_node_s_containers_are_no_matter_to_another(cluster: Cluster) -> None:
+def test_a_report_does_not_affect_the_containers_of_other_nodes(cluster: Cluster) -> None:
     attach(cluster)
     tell(cluster, seen("c", (NET, "10.9.0.2")))
     tell(cluster, node_id=N2)
     assert places(cluster) == {"c": {NET: "10.9.0.2"}}
 
 
-def test_what_a_node_has_is_believed_unless_it_is_another_s(cluster: Cluster) -> None:
+def test_a_reported_address_is_accepted_unless_it_is_taken(cluster: Cluster) -> None:
     """Its records were given up while it was away: the container kept its address."""
     assert tell(cluster, seen("c", (NET, "10.9.0.7"))) == Misplaced()
     there = tell(cluster, seen("d", (NET, "10.9.0.7")), node_id=N2)
@@ -239,14 +239,14 @@ def test_what_a_node_has_is_believed_unless_it_is_another_s(cluster: Cluster) ->
 
 
 @pytest.mark.parametrize("address", ["10.7.0.1", "x", "::1", "10.9.0.07"])
-def test_an_address_that_no_network_has_is_nobody_s(address: str, cluster: Cluster) -> None:
+def test_an_address_outside_any_network_is_not_recorded(address: str, cluster: Cluster) -> None:
     """Every node would write it into its tables."""
     tell(cluster, seen("c", (NET, address), ("closed", "10.8.0.9"), ("gone", "10.9.0.9")))
     assert places(cluster) == {}
 
 
 @pytest.mark.parametrize(("hours", "is_there"), [(23, True), (25, False)])
-def test_a_dead_node_s_containers_are_given_up_after_a_day(
+def test_containers_of_a_dead_node_are_deleted_after_a_day(
     hours: int, is_there: bool, cluster: Cluster
 ) -> None:
     attach(cluster)
@@ -255,14 +255,14 @@ def test_a_dead_node_s_containers_are_given_up_after_a_day(
     assert (not list(forgotten(cluster.tables.view(), later))) is is_there
 
 
-def test_a_removed_node_s_containers_are_given_up_at_once(cluster: Cluster) -> None:
+def test_containers_of_a_removed_node_are_deleted_at_once(cluster: Cluster) -> None:
     attach(cluster)
     cluster.commit(Delete(kind=Kind.NODE, id=N1))
     cluster.commit(*forgotten(cluster.tables.view(), cluster.now))
     assert places(cluster) == {}
 
 
-def test_a_task_that_waits_for_an_address_gets_that_of_a_container(cluster: Cluster) -> None:
+def test_a_waiting_task_gets_the_address_that_a_container_frees(cluster: Cluster) -> None:
     for number in range(11):
         attach(cluster, id=TaskID(f"p{number}"))
     cluster.deploy(spec(1, networks=test_allocate.attached(NET)))
@@ -273,7 +273,7 @@ def test_a_task_that_waits_for_an_address_gets_that_of_a_container(cluster: Clus
     assert len(cluster.running()) == 1
 
 
-def test_a_snapshot_has_them(cluster: Cluster) -> None:
+def test_a_snapshot_includes_standalone_containers(cluster: Cluster) -> None:
     record = attach(cluster)
     restored = restore(snapshot(cluster.tables.view()))
     assert restored.containers() == {record.id: record}
@@ -283,7 +283,7 @@ def test_a_snapshot_has_them(cluster: Cluster) -> None:
 # ---- what nodes are told
 
 
-def test_every_node_knows_the_way_and_the_names_while_it_runs(cluster: Cluster) -> None:
+def test_all_nodes_get_the_endpoint_and_names_of_a_running_container(cluster: Cluster) -> None:
     node = Follower(cluster, N2)
     node.next()
     attach(cluster, node_id=N2, id=TaskID("p2"))
@@ -309,7 +309,7 @@ def test_every_node_knows_the_way_and_the_names_while_it_runs(cluster: Cluster) 
     assert "10.9.0.4" not in str(node.plane)
 
 
-def test_the_names_of_a_dead_node_s_containers_lead_nowhere(cluster: Cluster) -> None:
+def test_names_of_containers_on_a_dead_node_do_not_resolve(cluster: Cluster) -> None:
     attach(cluster, node_id=N2, id=TaskID("p2"))
     node = Follower(cluster, N2)
     tell(cluster, seen("c", (NET, "10.9.0.9"), names=("db",)))

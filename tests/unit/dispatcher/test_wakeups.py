@@ -11,7 +11,7 @@ from tests.beside import beside
 from tests.virtual import in_virtual_time
 
 
-async def test_many_streams_are_woken_a_portion_in_each_turn_of_the_loop():
+async def test_many_streams_are_woken_in_batches():
     wakeups, counts = Wakeups(), []
     with ExitStack() as streams:
         events = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(3 * TOGETHER)]
@@ -23,7 +23,7 @@ async def test_many_streams_are_woken_a_portion_in_each_turn_of_the_loop():
     assert sorted(set(counts)) == [0, TOGETHER, 2 * TOGETHER, 3 * TOGETHER]
 
 
-async def test_news_during_a_round_reaches_the_streams_that_were_woken_before_it():
+async def test_a_change_during_a_round_wakes_earlier_streams_again():
     wakeups = Wakeups()
     with ExitStack() as streams:
         first, *_ = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(3 * TOGETHER)]
@@ -37,7 +37,7 @@ async def test_news_during_a_round_reaches_the_streams_that_were_woken_before_it
 
 
 @in_virtual_time
-async def test_news_that_can_wait_wakes_a_bounded_number_of_streams_a_second():
+async def test_deferred_wakeups_are_rate_limited():
     wakeups, count, woken = Wakeups(), 5 * TOGETHER, 0
     with ExitStack() as streams:
         first, *_ = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(count)]
@@ -51,7 +51,7 @@ async def test_news_that_can_wait_wakes_a_bounded_number_of_streams_a_second():
 
 
 @in_virtual_time
-async def test_news_that_cannot_wait_overtakes_a_slow_round():
+async def test_urgent_wakeups_overtake_a_deferred_round():
     wakeups, woken = Wakeups(), []
     with ExitStack() as streams:
         *_, last = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(5 * TOGETHER)]
@@ -64,7 +64,7 @@ async def test_news_that_cannot_wait_overtakes_a_slow_round():
     assert woken == [False, False, True]
 
 
-def test_a_node_keeps_only_so_many_streams_open():
+def test_open_streams_are_limited_per_node():
     wakeups = Wakeups()
     with ExitStack() as streams:
         for _ in range(MOST_STREAMS):
