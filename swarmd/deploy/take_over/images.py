@@ -1,6 +1,6 @@
 """Finds the images of a taken-over project again after `down`.
 
-One that no registry has is copied between nodes by its id, without its tag.  Once its service is
+An image in no registry is copied between nodes by its id, without its tag.  Once its service is
 removed, only the stack's revisions know which id the tag stood for.
 """
 
@@ -25,7 +25,7 @@ def fetch_former_specs(
     swarm: Swarm,
     is_published: Callable[[str], object],
 ) -> dict[str, Spec]:
-    """The last specs of the removed services whose image in the files is such a tag."""
+    """Fetch the last specs of removed services whose taken-over image is in no registry."""
     services = loaded.model["services"]
     tags = {name_in(stack, name): service.get("image", "") for name, service in services.items()}
     missing = tags.keys() - swarm.services.keys()

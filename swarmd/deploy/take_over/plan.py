@@ -38,11 +38,11 @@ class TakeOver:
         is_published: Callable[[str], object],
     ) -> None:
         origin = origin.apply_read_only(loaded)
-        self.origin, self._actual = origin, swarm
+        self.origin, self._current_swarm = origin, swarm
         #: an earlier attempt has handed the data over, and only the deployment is left
         self.is_resumed = origin.installation.phase.is_committed
         self._names = [name for name in loaded.model["services"] if origin.list_replicas(name)]
-        self._check(loaded)
+        self._check_preconditions(loaded)
         #: what the next `up` compares the files' image with
         self._image_labels: dict[str, str] = {}
         self._lines: list[str] = []
@@ -55,8 +55,8 @@ class TakeOver:
         self.adopted = set() if swarm.services else origin.name_volumes(loaded)
         self.swarm = swarm if self.is_resumed else origin.assume_taken_over(loaded, swarm)
 
-    def _check(self, loaded: compose.Loaded) -> None:
-        origin, services = self.origin, self._actual.services
+    def _check_preconditions(self, loaded: compose.Loaded) -> None:
+        origin, services = self.origin, self._current_swarm.services
         deployed = [name for name in self._names if name_in(origin.stack, name) in services]
         if origin.installation.phase is Phase.DEPLOYED and deployed != self._names:
             raise PreconditionError(f"{origin.stack} was taken over already: leave out --take-over")
@@ -67,7 +67,7 @@ class TakeOver:
                 "the swarm has a stack of that name. If Compose has the data that counts, first run "
                 f"`swarmd stack rm {origin.stack}`, which keeps all volumes"
             )
-        if self._actual.nodes[origin.node_id]["Spec"]["Availability"] != "active":
+        if self._current_swarm.nodes[origin.node_id]["Spec"]["Availability"] != "active":
             raise origin.refuse(
                 f"that node takes no tasks: run `swarmd node update --availability active {origin.host}`"
             )
@@ -79,8 +79,9 @@ class TakeOver:
     def _choose_image(
         self, loaded: compose.Loaded, name: str, is_published: Callable[[str], object]
     ) -> str:
+        """The image that the service ran under Compose: by digest if published, else by id."""
         full_name, container = name_in(self.origin.stack, name), self.origin.list_replicas(name)[0]
-        if deployed := self._actual.services.get(full_name):
+        if deployed := self._current_swarm.services.get(full_name):
             self._image_labels[full_name] = deployed["Labels"][IMAGE_LABEL]
             return str(deployed["TaskTemplate"]["ContainerSpec"]["Image"])
         if not container.image_id:
@@ -90,7 +91,7 @@ class TakeOver:
             )
         written: Spec = dict(loaded.written["services"][name])
         if "build" in written:
-            image, later = container.image_id, "; the next `up` builds it"
+            image, note = container.image_id, "; the next `up` builds it"
         else:
             references = (
                 _list_references(container) if written.get("pull_policy") != "never" else ()
@@ -98,22 +99,22 @@ class TakeOver:
             image = next(filter(is_published, references), container.image_id)
             self._image_labels[full_name] = container.image
             is_edited = written.get("image") != container.image
-            later = f"; the next `up` deploys {written.get('image')}" if is_edited else ""
-        digits = image.rpartition(":")[2][:12]
+            note = f"; the next `up` deploys {written.get('image')}" if is_edited else ""
+        short_id = image.rpartition(":")[2][:12]
         self._lines.append(
-            f"{name} keeps the image that ran ({short_image(container.image)}, {digits}){later}"
+            f"{name} keeps the image that ran ({short_image(container.image)}, {short_id}){note}"
         )
         return image
 
     @property
     def anonymous_targets(self) -> dict[str, tuple[str, ...]]:
-        """By short name, where the containers have volumes that the files do not name."""
+        """The mount paths of the containers' anonymous volumes, by short service name."""
         return {
             name: tuple(
                 m.target for m in self.origin.list_replicas(name)[0].mounts if m.is_anonymous
             )
             for name in self._names
-            if name_in(self.origin.stack, name) not in self._actual.services
+            if name_in(self.origin.stack, name) not in self._current_swarm.services
         }
 
     @property
@@ -125,7 +126,7 @@ class TakeOver:
         """Plan the copies for these specs, and return the specs as they are sent."""
         services: dict[str, Any] = dict(specs.services)
         if not self.is_resumed:
-            self._copies = self.origin.plan_copies(services, self._actual)
+            self._copies = self.origin.plan_copies(services, self._current_swarm)
             self._homes = self.origin.plan_homes(services)
             self.networks = self.origin.plan_networks(specs.networks)
         for name, image in self._image_labels.items():
@@ -134,11 +135,11 @@ class TakeOver:
         return replace(specs, services=services)
 
     def add_homes(self, data: DataPlan) -> DataPlan:
-        """A plan whose `set_homes` makes true what `swarm` assumes of the nodes' labels."""
-        return replace(data, swarm=self._actual, homes={**data.homes, **self._homes})
+        """Add the take-over's homes, so that `set_homes` writes the labels that `swarm` assumes."""
+        return replace(data, swarm=self._current_swarm, homes={**data.homes, **self._homes})
 
     def make_order(self) -> Order:
-        """What the node is to do."""
+        """Build the node's instructions: what to stop, copy and replace."""
         return Order(
             run=os.urandom(12).hex(),
             containers=tuple(container.id for container in self.origin.installation.containers),
@@ -151,7 +152,7 @@ class TakeOver:
         )
 
     def describe(self) -> Iterator[str]:
-        """The plan, for people."""
+        """Yield the plan as lines for the user."""
         if self.is_resumed:
             yield f"Docker Compose on {self.origin.host} has handed its data over already"
         else:
@@ -165,7 +166,7 @@ class TakeOver:
         yield from (f"network {name} is replaced by the stack's" for name in self.networks)
 
     def list_warnings(self, specs: compose.StackSpecs) -> Iterator[str]:
-        """Where the stack will differ from the installation."""
+        """Yield a warning for each way in which the stack will differ from the installation."""
         services: Mapping[str, Spec] = specs.services
         for name in () if self.is_resumed else self._names:
             count = len(self.origin.list_replicas(name))
@@ -180,10 +181,10 @@ class TakeOver:
 
 
 def _list_references(container: ComposeContainer) -> Iterator[str]:
-    """The names by which the registry may know the very image of a container."""
+    """Yield the digest references under which a registry may have the container's image."""
     name = container.image.partition("@")[0]
-    for known in container.repo_digests:
-        repository, _, digest = known.partition("@")
+    for repo_digest in container.repo_digests:
+        repository, _, digest = repo_digest.partition("@")
         if f"{familiar_image(name)}:".startswith(f"{familiar_image(repository)}:"):
             yield f"{name}@{digest}"
 

@@ -18,17 +18,21 @@ from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Installation, Phase
 _POLL_INTERVAL_S = 1.0
 
 
-def _search(client: Client, stack: str, swarm: Swarm) -> tuple[list[Origin], Mapping[str, str]]:
-    """The installations, and by node why it was not searched."""
-    answer = client.find(path("swarmd", "stacks", stack, "installations"))
-    if answer is None:
+def _fetch_installations(
+    client: Client, stack: str, swarm: Swarm
+) -> tuple[list[Origin], Mapping[str, str]]:
+    """Return the project's Compose installations, and why each skipped node was not searched."""
+    response = client.find(path("swarmd", "stacks", stack, "installations"))
+    if response is None:
         return [], dict.fromkeys(swarm.nodes, "this manager is too old to ask it: upgrade swarmd")
     origins = [
         Origin(stack, node_id, swarm.names({node_id}), msgspec.convert(found, Installation))
-        for node_id, found in sorted(answer["Installations"].items())
+        for node_id, found in sorted(response["Installations"].items())
         if node_id in swarm.nodes
     ]
-    return origins, {key: why for key, why in answer["Missing"].items() if key in swarm.nodes}
+    return origins, {
+        key: reason for key, reason in response["Missing"].items() if key in swarm.nodes
+    }
 
 
 def _describe_busy(origin: Origin) -> str:
@@ -40,7 +44,7 @@ def find_origin(
 ) -> Origin:
     """The installation to take over, once an earlier attempt has ended.  Raises PreconditionError."""
     answers = poll(
-        lambda: _search(client, stack, swarm),
+        lambda: _fetch_installations(client, stack, swarm),
         interval_s=_POLL_INTERVAL_S,
         timeout_s=3 * CLIENT_TIMEOUT_S,
     )
@@ -52,8 +56,8 @@ def find_origin(
                     "`docker compose ls --all`, and that its host is in `swarmd node ls`"
                 ),
                 *(
-                    f"  {swarm.names({key})} was not searched: {why}"
-                    for key, why in missing.items()
+                    f"  {swarm.names({key})} was not searched: {reason}"
+                    for key, reason in missing.items()
                 ),
             ]
             raise PreconditionError("\n".join(map(one_line, lines)))
@@ -75,7 +79,7 @@ def check_installations(
 ) -> Iterator[str]:
     """Yield warnings.  Raises PreconditionError if a new service would lack its data from Compose."""
     new = [name for name in names if name_in(stack, name) not in swarm.services]
-    origins, missing = _search(client, stack, swarm) if new else ([], {})
+    origins, missing = _fetch_installations(client, stack, swarm) if new else ([], {})
     for origin in origins:
         phase = origin.installation.phase
         if phase.is_busy or phase is Phase.COMMITTED:
@@ -85,10 +89,10 @@ def check_installations(
             continue
         is_running = any(container.is_running for container in origin.installation.containers)
         state = f"{stack} {'runs' if is_running else 'is stopped'} under Docker Compose on {origin.host}"
-        if left := origin.find_left_behind(loaded, swarm, new):
+        if left_behind := origin.find_left_behind(loaded, swarm, new):
             lines = [
                 f"{state}, and would start here without this data:",
-                *(f"  {title}" for title in left),
+                *(f"  {title}" for title in left_behind),
                 (
                     "Run `swarmd up --take-over` to bring it along. For a second, empty installation, "
                     "give another --project-name."
@@ -96,28 +100,33 @@ def check_installations(
             ]
             raise PreconditionError("\n".join(map(one_line, lines)))
         yield one_line(f"{state}. `swarmd up --take-over` replaces it, with its images and data")
-    for node_id, why in missing.items():
-        yield from _check_unsearched(stack, loaded, swarm, new, (node_id, why))
+    for node_id, reason in missing.items():
+        yield from _check_unsearched(stack, loaded, swarm, new, (node_id, reason))
 
 
 def _check_unsearched(
     stack: str, loaded: compose.Loaded, swarm: Swarm, names: Collection[str], node: tuple[str, str]
 ) -> Iterator[str]:
-    """An older node tells only the names of the containers that have its volumes."""
-    node_id, why = node
+    """Refuse or warn if a node that was not searched may have the project's Compose data.
+
+    An older node reports only the names of the containers that use its volumes.
+    """
+    node_id, reason = node
     host = swarm.names({node_id})
     if {host, node_id}.intersection(swarm.ignored_nodes):
         return
     pattern = re.compile(rf"{re.escape(stack)}[-_]({'|'.join(map(re.escape, names))})[-_][0-9]+")
     for volume in swarm.volumes()["Volumes"]:
-        is_private = volume["NodeID"] == node_id and volume["IsAnonymous"]
-        for user in filter(pattern.fullmatch, volume["UsedBy"] if is_private else ()):
+        is_anonymous = volume["NodeID"] == node_id and volume["IsAnonymous"]
+        for user in filter(pattern.fullmatch, volume["UsedBy"] if is_anonymous else ()):
             raise PreconditionError(
                 one_line(
                     f"container {user} of Docker Compose on {host} has data that cannot be taken "
-                    f"over yet, because {why}. Then run `swarmd up --take-over`"
+                    f"over yet, because {reason}. Then run `swarmd up --take-over`"
                 )
             )
     mounts = (m for name in names for m in loaded.model["services"][name].get("volumes", ()))
     if any(mount.get("is_relative") and not mount.get("read_only") for mount in mounts):
-        yield one_line(f"If Docker Compose has {stack} on {host}, its folders stay behind: {why}")
+        yield one_line(
+            f"If Docker Compose has {stack} on {host}, its folders stay behind: {reason}"
+        )

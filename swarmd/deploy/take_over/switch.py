@@ -46,7 +46,7 @@ class Switch:
         self._client, self._plan, self._messages = client, plan, messages
         self._origin, self._order = plan.origin, plan.make_order()
         self._status = Status(phase=Phase.NONE)
-        self._own = filters({"label": [f"{NAMESPACE_LABEL}={plan.origin.stack}"]})
+        self._stack_filter = filters({"label": [f"{NAMESPACE_LABEL}={plan.origin.stack}"]})
 
     @contextlib.contextmanager
     def guard(self) -> Iterator[None]:
@@ -61,54 +61,57 @@ class Switch:
             is_deployed = self._status.phase is Phase.DEPLOYED
             self._messages.warn(one_line(self._describe_kept() if is_deployed else self._recover()))
             raise
-        self._say(f"{self._origin.stack} is taken over. {self._describe_kept()}")
-        self._say(
+        self._report(f"{self._origin.stack} is taken over. {self._describe_kept()}")
+        self._report(
             "What Compose keeps gets no more writes: point backups that read it at the swarm's "
             "volumes, and do not start Compose again."
         )
 
     def mark_deployed(self) -> None:
         """Tell the node that all services are sent."""
-        self._reach(Phase.DEPLOYED)
+        self._advance_to(Phase.DEPLOYED)
 
-    def _say(self, text: str) -> None:
+    def _report(self, text: str) -> None:
         self._messages.progress(one_line(text))
 
     def _hand_over(self) -> None:
-        self._say(f"Copying the data on {self._origin.host}")
-        self._reach(Phase.COPIED)
-        self._client.list("/services", self._own)  # nothing stops unless the leader answers
-        self._say("Stopping Compose's containers, and copying the rest")
-        self._reach(Phase.STOPPED)
-        self._reach(Phase.COMMITTED)
+        self._report(f"Copying the data on {self._origin.host}")
+        self._advance_to(Phase.COPIED)
+        self._client.list(
+            "/services", self._stack_filter
+        )  # nothing stops unless the leader answers
+        self._report("Stopping Compose's containers, and copying the rest")
+        self._advance_to(Phase.STOPPED)
+        self._advance_to(Phase.COMMITTED)
 
-    def _reach(self, goal: Phase) -> None:
+    def _advance_to(self, goal: Phase) -> None:
+        """Repeat the order until the node reaches the phase `goal`, reporting its progress."""
         deadline, next_report = Deadline(_STEP_TIMEOUT_S), Deadline(_PROGRESS_INTERVAL_S)
-        while (status := self._send(goal)).phase is not goal:  # the node delays its answer
+        while (status := self._send_order(goal)).phase is not goal:  # the node delays its answer
             if status.error and goal is not Phase.REVERTED:
                 text = f"the take-over failed on {self._origin.host}: {status.error}"
                 raise PreconditionError(one_line(text))
             if goal not in (Phase.COPIED, Phase.STOPPED) and deadline.has_passed:
                 raise UnavailableError(f"the take-over is still {status.phase}: see the node's log")
             if status.phase is Phase.COPYING and next_report.has_passed:
-                self._say(
+                self._report(
                     f"Copied {size_text(status.done_bytes)} of {size_text(status.total_bytes)}"
                 )
                 next_report = Deadline(_PROGRESS_INTERVAL_S)
 
-    def _send(self, goal: Phase) -> Status:
-        """An order may be repeated, so this waits out a short outage."""
+    def _send_order(self, goal: Phase) -> Status:
+        """Send the order and return the status.  Orders are idempotent, so outages are retried."""
         target = path("swarmd", "stacks", self._origin.stack, "take-over")
         body = msgspec.to_builtins(msgspec.structs.replace(self._order, goal=goal))
         query = {"node": self._origin.node_id}
-        answer = retry(
+        response = retry(
             lambda: self._client.post(target, body, query), max_outage_s=CLIENT_TIMEOUT_S
         )
-        self._status = msgspec.convert(answer, Status)
+        self._status = msgspec.convert(response, Status)
         return self._status
 
     def _recover(self) -> str:
-        """Bring Compose back if that loses nothing.  Returns how things stand."""
+        """Restore Compose's installation if that loses no data, and describe the outcome."""
         host, phase = self._origin.host, self._status.phase
         try:
             if self._plan.is_resumed or (phase.is_committed and not self._remove_unused_stack()):
@@ -117,8 +120,8 @@ class Switch:
                     f"Tasks may have written to the data, so Compose stays stopped. {self._describe_kept()} "
                     f"Correct the cause, and run `swarmd up{flag}`."
                 )
-            self._say("Going back to Compose")
-            self._reach(Phase.REVERTED)
+            self._report("Going back to Compose")
+            self._advance_to(Phase.REVERTED)
         except SwarmError as error:
             is_late = phase.is_committed or phase is Phase.STOPPED
             state = (
@@ -133,33 +136,35 @@ class Switch:
         return f"Compose's installation on {host} is as it was."
 
     def _remove_unused_stack(self) -> bool:
-        """Whether it is removed: it stays if one of its tasks may have written."""
-        if any(map(may_have_written, self._client.list("/tasks", self._own))):
+        """Remove the stack unless one of its tasks may have written; return whether it is gone."""
+        if any(map(may_have_written, self._client.list("/tasks", self._stack_filter))):
             return False
-        if self._send(self._status.phase).has_started:  # the leader may not know yet
+        if self._send_order(self._status.phase).has_started:  # the leader may not know yet
             return False
         # A task may start at any moment, and its removal would leave no trace of that.
-        if not self._stop_tasks() or self._send(self._status.phase).has_started:
+        if not self._stop_tasks() or self._send_order(self._status.phase).has_started:
             self._order_services("start")
             return False
         quiet = SILENT._replace(warn=self._messages.warn)
         for kind in ("service", "network"):
-            if remove_all(self._client, kind, self._client.list(f"/{kind}s", self._own), quiet):
+            if remove_all(
+                self._client, kind, self._client.list(f"/{kind}s", self._stack_filter), quiet
+            ):
                 raise UnavailableError(f"a {kind} of the stack was not removed")
         return True
 
     def _stop_tasks(self) -> bool:
-        """Whether all have ended in time.  Their containers stay."""
+        """Stop the stack's tasks, keeping their containers; return whether all ended in time."""
         self._order_services("stop")
         answers = poll(
-            lambda: self._client.list("/tasks", self._own),
+            lambda: self._client.list("/tasks", self._stack_filter),
             interval_s=_POLL_INTERVAL_S,
             timeout_s=_STEP_TIMEOUT_S,
         )
         return any(not any(map(_may_still_run, tasks)) for tasks in answers)
 
     def _order_services(self, verb: str) -> None:
-        for service in self._client.list("/services", self._own):
+        for service in self._client.list("/services", self._stack_filter):
             self._client.post(path("swarmd", "services", service["ID"], verb))
 
     def _describe_kept(self) -> str:

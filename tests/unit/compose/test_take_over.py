@@ -97,7 +97,7 @@ def test_each_source_is_copied_once_or_stays(case: str) -> None:
 
 
 @pytest.mark.parametrize("case", LOST)
-def test_data_without_a_place_is_refused(case: str) -> None:
+def test_data_without_a_destination_is_refused(case: str) -> None:
     with pytest.raises(PreconditionError, match="no task would have"):
         plan(*LOST[case])
 
