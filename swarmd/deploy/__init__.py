@@ -21,7 +21,7 @@
     volume_targets  finds the volume that a project's short name means
     folders         plans and sends the files of mounted folders
     folder_scans    lists such a folder, and packs a version of it
-    long_calls      repeats a pull or a look at a folder after an outage
+    long_calls      repeats a pull or a folder query after an outage
     tar_streams     reads a folder or an archive as a stream
 
 The command line and the console call it.  It prints nothing, and blocks while it waits.  The caller

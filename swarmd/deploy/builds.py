@@ -50,7 +50,9 @@ def prefer_pulls(
 
 
 def _find_builds(loaded: compose.Loaded) -> dict[str, Spec]:
-    return {name: keys for name, keys in loaded.written["services"].items() if "build" in keys}
+    return {
+        name: service for name, service in loaded.written["services"].items() if "build" in service
+    }
 
 
 def _get_deployed_image(deployed: Mapping[str, Spec], stack: str, name: str) -> str:
@@ -62,12 +64,13 @@ def replace_builds(loaded: compose.Loaded, images: Mapping[str, str]) -> compose
     services: dict[str, Spec] = dict(loaded.written["services"])
     secrets: list[str] = []
     for name in images:
-        keys = dict(services[name])
-        build = keys.pop("build", None)
-        if isinstance(build, dict) and isinstance(read := build.get("secrets"), list):
+        service = dict(services[name])
+        build = service.pop("build", None)
+        if isinstance(build, dict) and isinstance(build_secrets := build.get("secrets"), list):
             secrets += [
-                str(item.get("source") if isinstance(item, dict) else item) for item in read
+                str(item.get("source") if isinstance(item, dict) else item)
+                for item in build_secrets
             ]
-        services[name] = keys
+        services[name] = service
     written = cast("Model", {**loaded.written, "services": services})
     return replace(with_images(loaded, images, secrets), written=written)

@@ -26,26 +26,27 @@ _RELEASE_TIMEOUT_S, _POLL_INTERVAL_S = 30.0, 0.5
 
 
 def external_objects(loaded: compose.Loaded | None) -> set[tuple[str, str]]:
-    """Kind and name of what the files call external.  It may have the stack's label all the same."""
+    """The kind and name of each external object in the files.  It may have the stack's label."""
     sections: Mapping[str, Any] = loaded.model if loaded else {}
     return {
-        (kind, one["name"])
+        (kind, definition["name"])
         for kind in ("secret", "config", "network", "volume")
-        for one in sections.get(f"{kind}s", {}).values()
-        if one.get("external")
+        for definition in sections.get(f"{kind}s", {}).values()
+        if definition.get("external")
     }
 
 
 def own_volumes(
     stack: str, swarm: Swarm, loaded: compose.Loaded | None, *, are_its_files: bool
 ) -> Callable[[str], bool]:
-    """Tells the volumes that the files declare, or that the services mount, and that are not external.
+    """Return a predicate for the volumes that belong to the project.
 
+    These are the ones that its files declare or its services mount, except external ones.
     Files that may be another project's count only for names that begin with the stack's.
     """
     declared = loaded.model["volumes"] if loaded else {}
-    written = (volume_name(stack, key, one) for key, one in declared.items())
-    names = {name for name in written if are_its_files or name.startswith(f"{stack}_")}
+    declared_names = (volume_name(stack, key, definition) for key, definition in declared.items())
+    names = {name for name in declared_names if are_its_files or name.startswith(f"{stack}_")}
     sources = [
         mount["Source"]
         for spec in swarm.services.values()
@@ -53,8 +54,8 @@ def own_volumes(
         if mount.get("VolumeOptions", {}).get("Labels", {}).get(NAMESPACE_LABEL) == stack
     ]
     patterns = [re.escape(name) for name in (*names, *sources)]
-    patterns = [one.replace(re.escape("{{.Task.Slot}}"), "[0-9]+") for one in patterns]
-    patterns += [re.escape(f"{stack}_{one}") + ".+" for one in (UNNAMED, DATA_DIRECTORY)]
+    patterns = [pattern.replace(re.escape("{{.Task.Slot}}"), "[0-9]+") for pattern in patterns]
+    patterns += [re.escape(f"{stack}_{infix}") + ".+" for infix in (UNNAMED, DATA_DIRECTORY)]
     external = external_objects(loaded)
     matches = re.compile("|".join(patterns)).fullmatch
 
@@ -84,31 +85,35 @@ def remove_volumes(
     Returns the nodes that keep one, and the problems.
     """
     kept, problems = set(), []
-    for one in volumes:
-        what = one_line(f"volume {one['Name']} on {one['Hostname']}")
-        if one["Name"].startswith(f"{stack}_{DATA_DIRECTORY}"):
-            messages.progress(f"Keeping {what}: it is a data directory, which Compose keeps too")
-            kept.add(one["NodeID"])
+    for volume in volumes:
+        subject = one_line(f"volume {volume['Name']} on {volume['Hostname']}")
+        if volume["Name"].startswith(f"{stack}_{DATA_DIRECTORY}"):
+            messages.progress(f"Keeping {subject}: it is a data directory, which Compose keeps too")
+            kept.add(volume["NodeID"])
             continue
-        if KEPT_SUFFIX.search(one["Name"]):
-            command = one_line(f"swarmd volume rm --force --node {one['NodeID']} {one['Name']}")
-            messages.progress(f"Keeping {what}, which was set aside. To delete it: {command}")
+        if KEPT_SUFFIX.search(volume["Name"]):
+            command = one_line(
+                f"swarmd volume rm --force --node {volume['NodeID']} {volume['Name']}"
+            )
+            messages.progress(f"Keeping {subject}, which was set aside. To delete it: {command}")
             continue
-        if containers := one.get("ForeignContainers"):
-            reason = describe_holders(containers, one["Hostname"])
-            problems.append(one_line(f"{what} stays, because {reason}"))
-            kept.add(one["NodeID"])
+        if containers := volume.get("ForeignContainers"):
+            reason = describe_holders(containers, volume["Hostname"])
+            problems.append(one_line(f"{subject} stays, because {reason}"))
+            kept.add(volume["NodeID"])
             continue
-        messages.progress(f"Removing {what}")
+        messages.progress(f"Removing {subject}")
         try:
-            _remove(client, one)
+            _remove_volume(client, volume)
         except (ApiError, UnavailableError) as error:
-            problems.append(f"failed to remove {what}: {error}")
-            kept.add(one["NodeID"])
+            problems.append(f"failed to remove {subject}: {error}")
+            kept.add(volume["NodeID"])
     return kept, problems
 
 
-def _remove(client: Client, volume: Json) -> None:
+def _remove_volume(client: Client, volume: Json) -> None:
+    """Remove a volume, retrying for a while as long as it is in use."""
+
     def try_removal() -> ApiError | None:
         try:
             client.delete(path("swarmd", "volumes", volume["Name"]), {"node": volume["NodeID"]})
@@ -138,8 +143,10 @@ def forget_homes(
     `names` are those of the files' services, in full.
     """
     services = {*swarm.services, *names}
-    marks = {old_copy_label(one["Name"]) for one in removed}
+    old_copy_labels = {old_copy_label(volume["Name"]) for volume in removed}
     for node_id in sorted(swarm.nodes.keys() - set(kept)):
-        own = swarm.nodes[node_id]["Spec"]["Labels"]
-        if labels := [key for key in own if home_service(key) in services or key in marks]:
+        node_labels = swarm.nodes[node_id]["Spec"]["Labels"]
+        if labels := [
+            key for key in node_labels if home_service(key) in services or key in old_copy_labels
+        ]:
             retry(partial(relabel, client, node_id, remove=labels))

@@ -29,7 +29,7 @@ def load_files(  # noqa: PLR0913 - all that the outcome depends on
     `folder` is the first file's, absolute.
     `read_text` gets each of `names` as it is, and every other file by its absolute path.
     With `is_compose` they have Compose's meaning, and `variables` include those of the `.env`.
-    Without it, notes say where that meaning would be another.
+    Without it, notes say where that meaning would differ.
 
     Raises:
         InvalidArgumentError: a file is wrong.
@@ -38,17 +38,17 @@ def load_files(  # noqa: PLR0913 - all that the outcome depends on
     texts = {name: read_text(name) for name in names}
 
     def read(name: str) -> str:
-        shown = os.path.normpath(Path(names[0]).parent / name)
-        if shown not in texts:
-            texts[shown] = read_text(str(folder / name))
-        return texts[shown]
+        display_name = os.path.normpath(Path(names[0]).parent / name)
+        if display_name not in texts:
+            texts[display_name] = read_text(str(folder / name))
+        return texts[display_name]
 
     load = partial(
         compose.load,
         [(name, texts[name]) for name in names],
         variables
         if is_compose
-        else compose.Variables(variables, lambda: _dotenv(folder, variables, read_text)),
+        else compose.Variables(variables, lambda: _read_dotenv(folder, variables, read_text)),
         asked_profiles=profiles,
         named=named,
         interpolate=interpolate,
@@ -62,7 +62,7 @@ def load_files(  # noqa: PLR0913 - all that the outcome depends on
     return loaded, [{"Name": name, "Text": texts[name]} for name in texts if name in parsed]
 
 
-def _dotenv(
+def _read_dotenv(
     folder: Path, variables: Mapping[str, str], read_text: Callable[[str], str]
 ) -> dict[str, str]:
     """The variables of the `.env` in a folder, if there is one."""

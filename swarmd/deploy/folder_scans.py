@@ -27,17 +27,17 @@ _BLOCK_BYTES = 4096
 
 
 def scan_folder(project: Path, folder: Folder) -> Scan:
-    """No link below the folder is followed, and no database is read."""
-    top, top_name = Path(os.path.realpath(folder.path)), folder.file_name or ROOT
-    origin = hashlib.sha256(os.fsencode(f"{platform.node()}:{top}")).hexdigest()[:8]
+    """List a folder's entries with their digests.  Follows no link in it, and reads no database."""
+    root, root_name = Path(os.path.realpath(folder.path)), folder.file_name or ROOT
+    origin = hashlib.sha256(os.fsencode(f"{platform.node()}:{root}")).hexdigest()[:8]
     scan = Scan(origin=origin, covered=folder.covered)
-    if not os.path.lexists(top):
+    if not os.path.lexists(root):
         return scan
-    if not top.is_relative_to(project.resolve()):  # whoever reads the Compose file cannot see that
-        return Scan(problems={top_name: "it leads out of the project by a link"})
-    if not (top.is_file() if folder.file_name else top.is_dir()):
-        return Scan(problems={top_name: f"it is no {'file' if folder.file_name else 'folder'}"})
-    pending = [(top_name, top, frozenset[str]())]
+    if not root.is_relative_to(project.resolve()):  # the Compose file does not reveal the link
+        return Scan(problems={root_name: "it leads out of the project by a link"})
+    if not (root.is_file() if folder.file_name else root.is_dir()):
+        return Scan(problems={root_name: f"it is no {'file' if folder.file_name else 'folder'}"})
+    pending = [(root_name, root, frozenset[str]())]
     while pending:
         name, path, siblings = pending.pop()
         try:
@@ -57,7 +57,7 @@ def scan_folder(project: Path, folder: Folder) -> Scan:
 
 
 def _drop_placeholders(scan: Scan, folder: Folder) -> None:
-    """A database refuses to start in a directory that is not empty."""
+    """Drop placeholders if they are the only files: a database needs an empty directory."""
     files = [name for name, entry in scan.entries.items() if not is_directory(entry)]
     if not folder.file_name and all(name.rpartition("/")[2] in PLACEHOLDERS for name in files):
         for name in files:
@@ -67,7 +67,7 @@ def _drop_placeholders(scan: Scan, folder: Folder) -> None:
 def _add_entry(
     scan: Scan, name: str, path: Path, siblings: Collection[str], *, is_written: bool
 ) -> frozenset[str]:
-    """Returns the names to scan below it."""
+    """Add one path to the scan, and return the names of its children that are to be scanned."""
     info, names, content, size, is_database = path.lstat(), frozenset[str](), "", 0, False
     if stat.S_ISDIR(info.st_mode):
         children = () if name in scan.covered else path.iterdir()  # then it is only a mount point
@@ -104,7 +104,7 @@ def _add_entry(
 
 
 def pack_version(version: FolderVersion, files: Mapping[Path, Entry]) -> TarStream:
-    """The archive with a version and the contents of these files."""
+    """Build the archive of a version's manifest and the contents of these files."""
     version_id, data = version.encode()
     contents = {entry.content: (path, entry) for path, entry in files.items()}
 
@@ -128,6 +128,7 @@ def _pack_member(name: str, size: int, pieces: Iterator[bytes]) -> Iterator[byte
 
 
 def _read_unchanged(path: Path, entry: Entry) -> Iterator[bytes]:
+    """Yield a file's contents; raise InvalidArgumentError if they changed since the scan."""
     digest = hashlib.sha256()
     with explain_errors(str(path)), path.open("rb") as file:
         while piece := file.read(min(entry.size - file.tell(), _CHUNK_BYTES)):

@@ -55,13 +55,13 @@ class _FolderPlan:
     node_id: str = ""
     state: FolderState = field(default_factory=FolderState)
     update: Update = field(default_factory=Update)
-    #: the one that the specs name; empty for a folder without files
+    #: the version that the specs name; empty for a folder without files
     version: str = ""
     #: the folder is imported as a whole before its first version
     is_seeded: bool = False
     #: why nothing is sent
     obstacle: str = ""
-    #: of a new folder: the volume that a deployed service writes to in its place
+    #: for a new folder: the volume that a deployed service writes to in its place
     former_volume: str = ""
 
     @property
@@ -80,7 +80,7 @@ class _FolderPlan:
         return ", ".join(shown) + (f" and {more:,} more" if more > 0 else "")
 
     def make_flag(self, flag: str, paths: Collection[str]) -> str:
-        """The flag with no wider effect than on these paths, unless they are many."""
+        """Format the flag once for each path, or with a placeholder if there are many."""
         if len(paths) > _MAX_NAMED_PATHS:
             return f"{flag} PATH"
         return " ".join(f"{flag} {shlex.quote(self.join([name]))}" for name in sorted(paths))
@@ -103,7 +103,7 @@ class FolderPlanner:
         overwrite: Sequence[str] = (),
         adopted: Collection[str] = (),
     ) -> None:
-        """`levels` is `GET /swarmd/versions`.  The volumes `adopted` get their files otherwise.
+        """Scan and plan.  `levels` is `GET /swarmd/versions`; a take-over fills `adopted`.
 
         `keep` and `overwrite` are paths from the project's folder.  Raises SwarmError.
         """
@@ -111,7 +111,7 @@ class FolderPlanner:
         self._project, self._adopted = Path(plan.files.loaded.folder), adopted
         self._keep = self._resolve(keep, plan.files.folders)
         self._overwrite = self._resolve(overwrite, plan.files.folders)
-        self._plans = [self._plan(folder, plan.groups) for folder in plan.files.folders]
+        self._plans = [self._plan_folder(folder, plan.groups) for folder in plan.files.folders]
         for item in self._plans:
             item.former_volume = _find_former_volume(plan, item.folder) if item.is_new else ""
             if item.folder.volume not in self._overwrite:
@@ -124,8 +124,8 @@ class FolderPlanner:
         self.plan = replace(plan, files=replace(plan.files, loaded=loaded))
 
     def _resolve(self, names: Sequence[str], folders: Sequence[Folder]) -> dict[str, list[str]]:
-        """Each volume → the paths in it that a flag names."""
-        found: dict[str, list[str]] = {}
+        """Group the paths that a flag names by their volume, relative to its root."""
+        paths: dict[str, list[str]] = {}
         for name in names:
             full = os.path.normpath(self._project / name)
             holders = [folder for folder in folders if is_within(full, folder.path)]
@@ -137,10 +137,10 @@ class FolderPlanner:
                     f"{name} is in no mounted folder that is a volume: name a path in one ({choices})"
                 )
             folder = max(holders, key=lambda holder: len(holder.path))
-            found.setdefault(folder.volume, []).append(os.path.relpath(full, folder.path))
-        return found
+            paths.setdefault(folder.volume, []).append(os.path.relpath(full, folder.path))
+        return paths
 
-    def _plan(self, folder: Folder, groups: Sequence[Group]) -> _FolderPlan:
+    def _plan_folder(self, folder: Folder, groups: Sequence[Group]) -> _FolderPlan:
         swarm, scan = self._swarm, scan_folder(self._project, folder)
         group, deployed = _find_group(groups, folder), self._list_deployed_versions(folder.volume)
         item = _FolderPlan(
@@ -157,7 +157,7 @@ class FolderPlanner:
         has_store = item.version or (not deployed and swarm.copies(folder.volume + STORE_SUFFIX))
         if not (scan.has_files or has_store) or (item.obstacle and not item.is_new):
             if group and item.obstacle and not deployed and (has_store or swarm.takes_folders()):
-                item.version = UNKNOWN_VERSION  # the node would take none for a rollback
+                item.version = UNKNOWN_VERSION  # the node would mistake no version for a rollback
             return item
         if item.node_id and not item.obstacle:
             item.state = self._fetch_state(item)
@@ -178,8 +178,8 @@ class FolderPlanner:
             if item.is_new or not item.node_id:
                 return {}
             query = FolderQuery(paths=tuple(paths), is_read_only=not folder.is_written)
-            found: Entries = msgspec.convert(self._ask(item, query), Entries)
-            return found
+            entries: Entries = msgspec.convert(self._query_node(item, query), Entries)
+            return entries
 
         return plan_update(
             item.scan,
@@ -190,13 +190,13 @@ class FolderPlanner:
             overwrite=self._overwrite.get(folder.volume, ()),
         )
 
-    def _ask(self, item: _FolderPlan, query: FolderQuery) -> object:
+    def _query_node(self, item: _FolderPlan, query: FolderQuery) -> object:
         url = path("swarmd", "volumes", item.folder.volume, "files")
         body = msgspec.to_builtins(query)
         return post_with_retry(self._client, url, body, {"node": item.node_id})
 
     def _fetch_state(self, item: _FolderPlan) -> FolderState:
-        return msgspec.convert(self._ask(item, FolderQuery()), FolderState)
+        return msgspec.convert(self._query_node(item, FolderQuery()), FolderState)
 
     def _list_deployed_versions(self, volume: str) -> dict[str, str]:
         return {
@@ -208,7 +208,7 @@ class FolderPlanner:
         if group is None:
             return "each node has a volume of its own: to upload the files, mount them with :ro"
         node = self._levels.get("Nodes", {}).get(group.node_id, self._levels)
-        is_old = any(found.get("FeatureLevel", 0) < FOLDERS_LEVEL for found in (self._levels, node))
+        is_old = any(level.get("FeatureLevel", 0) < FOLDERS_LEVEL for level in (self._levels, node))
         if is_old or not (group.node_id or self._swarm.takes_folders()):
             return "a node has an older swarmd: upgrade all nodes, then run `swarmd up` again"
         if not group.node_id:
@@ -217,11 +217,11 @@ class FolderPlanner:
                 f"{group.owner} has lost its node: run `swarmd up` again when it has one" * is_lost
             )
         state = self._swarm.nodes[group.node_id]["Status"]["State"]
-        why = f"{self._swarm.names({group.node_id})} is {state}: run `swarmd up` when it is back"
-        return "" if state == "ready" else why
+        reason = f"{self._swarm.names({group.node_id})} is {state}: run `swarmd up` when it is back"
+        return "" if state == "ready" else reason
 
     def _keeps_owner(self, item: _FolderPlan, plan: DataPlan) -> bool:
-        """The engine gives an empty volume the image's owner, which need not fit the file's `user`."""
+        """Whether to set NoCopy, or an empty volume gets the image's owner, whatever `user` is."""
         volume = item.folder.volume
         if deployed := [
             m for spec in self._swarm.users(volume) for m in _find_mounts(spec, volume)
@@ -246,20 +246,20 @@ class FolderPlanner:
         )
 
     def describe(self) -> Iterator[str]:
-        """The plan, for people."""
+        """Yield the plan as lines for the user."""
         for item in self._plans:
             yield _describe_volume(item)
             yield from (f"  {line}" for line in _describe_changes(item))
 
     def list_warnings(self) -> Iterator[str]:
-        """The project's files that do not arrive."""
+        """Yield a warning for the project's files that are not sent."""
         for item in self._plans:
             yield from map(one_line, _describe_omissions(item))
 
     def send(
         self, plan: DataPlan, simulate: Callable[[], PlannedClient], messages: Messages
     ) -> None:
-        """Bring the files to their nodes.  A first home is where `simulate` starts the tasks."""
+        """Upload the files to their nodes.  A first home is where `simulate` starts the tasks."""
         forecast, homes = functools.cache(lambda: simulate().outcome()), dict[str, str]()
         for item in self._plans:
             group, folder = _find_group(plan.groups, item.folder), item.folder
@@ -281,14 +281,14 @@ class FolderPlanner:
                 item.node_id = homes[group.owner] = self._import(folder, target, source, messages)
 
     def _find_node(self, hostname: str) -> str:
-        """A host that has joined again has left a node of the same name."""
+        """The id of the host's ready node: one that rejoined has left another of the same name."""
         ready = (
             key for key, node in self._swarm.nodes.items() if node["Status"]["State"] == "ready"
         )
         return next((key for key in ready if self._swarm.names({key}) == hostname), "")
 
     def _import(self, folder: Folder, target: Target, source: TarStream, messages: Messages) -> str:
-        """Returns the node's id."""
+        """Upload an archive into a volume, and return the id of its node."""
         show_once = functools.cache(messages.progress)
 
         def on_progress(operation: Json) -> None:
@@ -333,10 +333,10 @@ class FolderPlanner:
         for item in self._plans:
             if (version := item.update.version) and item.node_id and not item.obstacle:
                 state = self._fetch_state(item)
-                left = {name for name, _ in state.entries.items() ^ version.entries.items()}
-                if left and state.version == item.version:
+                missing = {name for name, _ in state.entries.items() ^ version.entries.items()}
+                if missing and state.version == item.version:
                     raise PreconditionError(
-                        f"the services are deployed, but without your change of {item.join(left)}, "
+                        f"the services are deployed, but without your change of {item.join(missing)}, "
                         "which the application has changed meanwhile: run `swarmd up` again"
                     )
 
@@ -351,14 +351,15 @@ def _find_mounts(spec: Spec, volume: str) -> list[Spec]:
 
 
 def _find_host(forecast: Json, group: Group) -> str:
-    changed = (found for found in forecast["Differences"] if found["Name"] in group.services)
-    return next(
-        (task["After"] for found in changed for task in found["Tasks"] if task["After"]), ""
-    )
+    changed = (diff for diff in forecast["Differences"] if diff["Name"] in group.services)
+    return next((task["After"] for diff in changed for task in diff["Tasks"] if task["After"]), "")
 
 
 def _needs_seed(scan: Scan) -> bool:
-    """No version has a database, or only directories.  A new volume is like root's empty folder."""
+    """Whether a new volume needs an import, since no version holds a database or only directories.
+
+    An empty folder of root's needs none: a new volume is just that.
+    """
     is_plain = all(
         name == ROOT and (e.uid, e.mode) == (0, 0o755) for name, e in scan.entries.items()
     )
@@ -390,7 +391,7 @@ def _describe_replacement(item: _FolderPlan) -> str:
 
 
 def _check_not_stale(item: _FolderPlan) -> None:
-    """Under Compose, a renamed folder has the current database.  Here it has an old copy."""
+    """Refuse a renamed folder's database: under Compose it is current, here it is an old copy."""
     if item.former_volume and item.scan.databases:
         flag = item.make_flag("--overwrite-files", [ROOT])
         raise PreconditionError(
@@ -402,22 +403,22 @@ def _check_not_stale(item: _FolderPlan) -> None:
 
 
 def _check_complete(item: _FolderPlan) -> None:
-    """A new volume must not start with a part of its files."""
-    for name, why in sorted(item.scan.problems.items()):
+    """Refuse a new volume if some of its files cannot be sent."""
+    for name, reason in sorted(item.scan.problems.items()):
         advice = "correct that, or copy it into the image instead"
         if item.folder.is_written and not item.folder.file_name:
             command = f"swarmd volume import SERVICE {shlex.quote(item.folder.shown)}"
             advice = f"to bring the folder's data along, run `{command}` first"
-        raise PreconditionError(f"{item.join([name])} cannot be sent ({why}): {advice}")
+        raise PreconditionError(f"{item.join([name])} cannot be sent ({reason}): {advice}")
 
 
 def _list_archives(item: _FolderPlan) -> Iterator[tuple[str, TarStream]]:
-    folder, top = item.folder, Path(item.folder.path)
+    folder, root = item.folder, Path(item.folder.path)
     if item.is_seeded:
-        yield folder.volume, read_folder(top, with_files=bool(item.scan.databases))
+        yield folder.volume, read_folder(root, with_files=bool(item.scan.databases))
     if item.update.version and item.needs_sending:
         files = {
-            top if folder.file_name else top / name: entry
+            root if folder.file_name else root / name: entry
             for name, entry in item.update.merged.changes.items()
             if entry and entry.kind is EntryKind.FILE
         }
@@ -428,8 +429,8 @@ def _describe_volume(item: _FolderPlan) -> str:
     folder = item.folder
     if not folder.is_written:
         return f"{folder.shown} cannot be an upload: it is volume {folder.volume}, and is read-only"
-    what = "takes writes" if folder.file_name else "is a data directory"
-    line = f"{folder.shown} {what}: it is volume {folder.volume}"
+    label = "takes writes" if folder.file_name else "is a data directory"
+    line = f"{folder.shown} {label}: it is volume {folder.volume}"
     if not item.is_new:
         return line
     if item.scan.databases:
@@ -449,7 +450,7 @@ def _describe_changes(item: _FolderPlan) -> Iterator[str]:
     size = size_text(sum(entry.size for entry in files.values() if entry))
     store = make_store_target(item.folder.volume, item.version)
     databases = "copied once, and never updated" if item.is_seeded else "left as the volume has it"
-    for what, paths in (
+    for label, paths in (
         (f"sent ({size})", [name for name, entry in files.items() if entry]),
         ("deleted", [name for name, entry in files.items() if not entry]),
         (
@@ -464,7 +465,7 @@ def _describe_changes(item: _FolderPlan) -> Iterator[str]:
         ),
     ):
         if paths:
-            yield f"{what}: {item.join(paths)}"
+            yield f"{label}: {item.join(paths)}"
 
 
 def _describe_omissions(item: _FolderPlan) -> Iterator[str]:
@@ -472,9 +473,9 @@ def _describe_omissions(item: _FolderPlan) -> Iterator[str]:
         yield _describe_replacement(item)
     if item.obstacle and (item.scan.has_files or (item.is_new and item.scan.databases)):
         yield f"Nothing in {item.folder.shown} is sent, because {item.obstacle}"
-    for why in sorted(set(item.scan.problems.values())):
-        names = [name for name, text in item.scan.problems.items() if text == why]
-        yield f"Not sent ({why}): {item.join(names)}"
+    for reason in sorted(set(item.scan.problems.values())):
+        names = [name for name, text in item.scan.problems.items() if text == reason]
+        yield f"Not sent ({reason}): {item.join(names)}"
     if names := list(item.update.untouchable):
         yield f"Not sent, because the volume has a database or a special file there: {item.join(names)}"
     if names := list(item.update.stale):

@@ -11,18 +11,18 @@ from swarmd.deploy.messages import SILENT
 from swarmd.deploy.steps import Options, send
 from swarmd.errors import NotPermittedError, SwarmError
 
-_BUILD = "  building an image needs the grant build"
+_BUILD_REFUSAL = "  building an image needs the grant build"
 
 
 def find_missing_grants(error: BaseException | None) -> set[str]:
-    """Those that the daemon has named.  The steps of a deployment wrap its refusal in other errors."""
+    """The grants that the daemon's refusal names, even if other errors wrap that refusal."""
     while error is not None and not isinstance(error, ApiError):
         error = error.__cause__
     return set(error.missing_grants if error else ())
 
 
 class _OwnNeedsClient(PlannedClient):
-    """Its writes are not refused for what the stack's deployed services need."""
+    """A dry-run client that is not refused for grants which only deployed services need."""
 
     def _plan(self, requests: list[Json], query: Mapping[str, str]) -> Json:
         return super()._plan(requests, {**query, "own-needs": "1"})
@@ -31,7 +31,7 @@ class _OwnNeedsClient(PlannedClient):
 def _find_own_needs(
     client: Client, make_specs: Callable[[], compose.StackSpecs]
 ) -> tuple[str, set[str]]:
-    """The refusal that the specs get for themselves, and its grants."""
+    """Dry-run the specs alone; return the refusal's text and the missing grants."""
     try:
         send(_OwnNeedsClient(client.host), make_specs(), Options(resolve_image="never"), SILENT)
     except SwarmError as error:
@@ -43,7 +43,10 @@ def _find_own_needs(
 def name_missing_grants(
     client: Client, make_specs: Callable[[], compose.StackSpecs], *, builds: bool
 ) -> Iterator[None]:
-    """Complete a refusal in the block, which knows nothing of builds, and may precede any spec."""
+    """Extend a refusal raised in the block to all missing grants, and the command to add them.
+
+    The refusal itself knows nothing of builds, and may come before any spec is sent.
+    """
     refusal, grants = "", set[str]()
     try:
         yield
@@ -58,7 +61,9 @@ def name_missing_grants(
         return
     caller = client.get("/swarmd/caller")
     if builds and "build" not in caller["Grants"]:
-        refusal = f"{caller['Name']} lacks rights to ship images:\n{_BUILD}\n{refusal}".rstrip()
+        refusal = (
+            f"{caller['Name']} lacks rights to ship images:\n{_BUILD_REFUSAL}\n{refusal}".rstrip()
+        )
         grants.add("build")
     if refusal:
         flags = " ".join(f"--grant-add {grant}" for grant in sorted(map(shlex.quote, grants)))

@@ -49,11 +49,11 @@ def look_up_volumes(
 
     A service is left out if its image is built, or if none of its nodes has the image.
     """
-    found = {}
-    for short, service in loaded.model["services"].items() if has_safeguards(client) else ():
-        name, image = name_in(stack, short), service.get("image", "")
+    paths = {}
+    for short_name, service in loaded.model["services"].items() if has_safeguards(client) else ():
+        name, image = name_in(stack, short_name), service.get("image", "")
         if former := swarm.former.get(name):
-            found[short] = tuple(find_kept(stack, former))
+            paths[short_name] = tuple(find_kept(stack, former))
             continue
         spec = swarm.services.get(name)
         if spec is None or spec["Labels"].get(IMAGE_LABEL) != image:
@@ -63,15 +63,15 @@ def look_up_volumes(
             continue
         body = {"Image": image, "Service": name, "Policy": PullPolicy.NEVER}
         try:
-            answer = post_with_retry(client, path("swarmd", "stacks", stack, "pull"), body)
+            response = post_with_retry(client, path("swarmd", "stacks", stack, "pull"), body)
         except ApiError as error:
             if error.status != HTTPStatus.FORBIDDEN:
                 raise
             continue  # the rehearsal names all missing grants
-        assert isinstance(answer, dict)
-        if holders := [node for node in answer["Nodes"] if "ImageID" in node]:
-            found[short] = tuple(holders[0].get("Volumes", ()))
-    return found
+        assert isinstance(response, dict)
+        if holders := [node for node in response["Nodes"] if "ImageID" in node]:
+            paths[short_name] = tuple(holders[0].get("Volumes", ()))
+    return paths
 
 
 def read_built_volumes(loaded: compose.Loaded, built: Mapping[str, Json]) -> Paths:
@@ -91,12 +91,14 @@ class VolumePlanner:
     """
 
     def __init__(self, client: Client, plan: DataPlan, tasks: TaskPlan, declared: Paths) -> None:
-        """`declared` is by short names.  Raises SwarmError."""
+        """Plan with the images' `declared` paths, by short service name.  Raises SwarmError."""
         self._client, self._base, self._tasks = client, plan, tasks
         self._stack, self._swarm = plan.stack, plan.swarm
         self._chosen = {name_in(plan.stack, name) for name in plan.files.loaded.model["services"]}
         self._anonymous = list(adoption.list_task_volumes(plan.swarm))
-        self._held = {old.service for old in self._anonymous if self._is_old(old.node_id)}
+        self._on_old_nodes = {
+            old.service for old in self._anonymous if self._is_node_too_old(old.node_id)
+        }
         self._declared: dict[str, Collection[str]] = {}
         self._shown: set[str] = set()
         self._filled: set[str] = set()
@@ -113,12 +115,12 @@ class VolumePlanner:
         # Neither the anonymous volumes of older nodes nor those of other services can be adopted.
         kept = {}
         for name, wanted in naming.kept.items():
-            is_free = name in self._chosen and name not in self._held
-            if found := [p for p in wanted if is_free or p in self._find_deployed(name)]:
-                kept[name] = found
+            can_adopt = name in self._chosen and name not in self._on_old_nodes
+            if kept_paths := [p for p in wanted if can_adopt or p in self._find_kept_mounts(name)]:
+                kept[name] = kept_paths
         whole = add_mounts(whole, kept)
         planned = adoption.plan_adoptions(whole, self._swarm, self._chosen)
-        self._adoptions = [item for item in planned if self._is_owed(item.old.service, whole)]
+        self._adoptions = [item for item in planned if self._must_preserve(item.old.service, whole)]
         self._adopted = adoption.assume_adopted(self._swarm, self._adoptions)
         self.plan = replace(self._base, adopted=self._find_adopted())
         if kept or self._adoptions:
@@ -139,40 +141,44 @@ class VolumePlanner:
         return adopted
 
     def _find_paths(self, name: str) -> Collection[str]:
+        """The volume paths of the service's image or, if that is unknown, of its deployment."""
         running = (old.path for old in self._anonymous if old.service == name and old.path)
-        return self._declared.get(name, {*self._find_deployed(name), *running})
+        return self._declared.get(name, {*self._find_kept_mounts(name), *running})
 
-    def _find_deployed(self, name: str) -> Mapping[str, str]:
+    def _find_kept_mounts(self, name: str) -> Mapping[str, str]:
         spec = self._swarm.services.get(name)
         return find_kept(self._stack, spec) if spec else {}
 
-    def _is_old(self, node_id: str) -> bool:
+    def _is_node_too_old(self, node_id: str) -> bool:
         versions = self._tasks.versions
         levels = (versions, versions.get("Nodes", {}).get(node_id, {}))
-        return any(found.get("FeatureLevel", 0) < IMAGE_VOLUMES_LEVEL for found in levels)
+        return any(level.get("FeatureLevel", 0) < IMAGE_VOLUMES_LEVEL for level in levels)
 
-    def _is_owed(self, name: str, specs: compose.StackSpecs) -> bool:
-        """Whether its anonymous volumes must not be lost.  Once a plan has warned, they may be."""
+    def _must_preserve(self, name: str, specs: compose.StackSpecs) -> bool:
+        """Whether the service's anonymous volumes must be kept; not once a plan has warned."""
         services: Mapping[str, Spec] = specs.services
         if services[name]["Labels"].get(COMPOSE) == "no":
             return False
         return name not in self._warnings or COMPOSE not in self._swarm.services[name]["Labels"]
 
     def _check_silent_nodes(self) -> None:
-        """A node that gives no list may have anonymous volumes to adopt."""
+        """Raise PreconditionError if a node that did not answer may have volumes to adopt."""
         for name in sorted(self._chosen & self._swarm.services.keys()):
             is_new = COMPOSE not in self._swarm.services[name]["Labels"]
-            gains = set(self.plan.kept.get(name, ())) - self._find_deployed(name).keys()
-            if (gains or (is_new and name not in self._declared)) and self._swarm.volumes()[
+            new_paths = set(self.plan.kept.get(name, ())) - self._find_kept_mounts(name).keys()
+            if (new_paths or (is_new and name not in self._declared)) and self._swarm.volumes()[
                 "Missing"
             ]:
                 wanted = filters({"service": [name], "desired-state": ["running"]})
                 nodes = [task.get("NodeID", "") for task in self._client.list("/tasks", wanted)]
-                if doubt := self._swarm.explain_silence(f"an anonymous volume of {name}", nodes):
-                    raise PreconditionError(doubt)
+                if problem := self._swarm.explain_silence(f"an anonymous volume of {name}", nodes):
+                    raise PreconditionError(problem)
 
     def _plan_homes(self) -> None:
-        """The leader makes a running task's node its first home, so a caller need not label it."""
+        """Choose the homes of the slots that adopt volumes.
+
+        The leader makes a running task's node its first home, so a caller need not label it.
+        """
         homes = {}
         for old, _, is_set_aside in self._adoptions:
             labels = self._services[old.service]["Labels"]
@@ -196,45 +202,45 @@ class VolumePlanner:
         return self._chosen - self._declared.keys()
 
     def lines(self, filled: Collection[str] = ()) -> list[str]:
-        """The lines of the plan that are new.  The volumes `filled` get data before their tasks start."""
+        """The plan's lines not shown yet.  The volumes `filled` get data before tasks start."""
         self._filled.update(filled)
         self._shown.update(self.plan.lines())
         return self._select_new([*self._describe(), *self._describe_unknown()])
 
     def warnings(self) -> list[str]:
-        """The warnings that are new."""
-        found = [text for name, text in self._warnings.items() if name in self._chosen]
-        if names := self._join(self._held & self._chosen):
-            found.append(
+        """The warnings not shown yet."""
+        texts = [text for name, text in self._warnings.items() if name in self._chosen]
+        if names := self._format_names(self._on_old_nodes & self._chosen):
+            texts.append(
                 f"A restart empties the anonymous volumes of {names}: upgrade swarmd on all nodes, "
                 "then run `swarmd up` again"
             )
-        if names := self._join(self.adopters):
-            found.append(
+        if names := self._format_names(self.adopters):
+            texts.append(
                 f"Earlier versions of {names} do not mount the new volumes, and would start empty: "
                 "so no rollback leads back to them"
             )
-        return self._select_new(found)
+        return self._select_new(texts)
 
     def _select_new(self, texts: Sequence[str]) -> list[str]:
         new = [text for text in texts if text not in self._shown]
         self._shown.update(new)
         return new
 
-    def _join(self, names: Collection[str]) -> str:
+    def _format_names(self, names: Collection[str]) -> str:
         return ", ".join(sorted(name.removeprefix(f"{self._stack}_") for name in names))
 
     def _describe(self) -> Iterator[str]:
         for name, spec in self._services.items():
-            short, deployed = self._join([name]), self._find_deployed(name)
+            short_name, deployed = self._format_names([name]), self._find_kept_mounts(name)
             if paths := ", ".join(self.plan.kept.get(name, ())):
                 if not is_sticky(spec["Labels"]):
-                    yield f"{short} keeps {paths} in a volume of each node"
+                    yield f"{short_name} keeps {paths} in a volume of each node"
                 elif SHARED_HOME not in spec["Labels"]:
-                    yield f"each replica of {short} stays on its node, with its own {paths}"
+                    yield f"each replica of {short_name} stays on its node, with its own {paths}"
             for target in sorted(deployed.keys() - find_kept(self._stack, spec).keys()):
                 volume = expand_slot(deployed[target], 1)
-                yield f"{short} no longer mounts {volume} at {target}; the volume stays"
+                yield f"{short_name} no longer mounts {volume} at {target}; the volume stays"
         for item in self._adoptions:
             yield adoption.describe_adoption(self._stack, self._swarm, item)
         yield from adoption.describe_empty_volumes(
@@ -242,7 +248,7 @@ class VolumePlanner:
         )
 
     def _describe_unknown(self) -> Iterator[str]:
-        if names := self._join(
+        if names := self._format_names(
             [
                 name
                 for name in self.unknown
@@ -264,23 +270,26 @@ class VolumePlanner:
         return self.plan
 
     def _check_unknown_images(self) -> None:
-        """After `down`, only a service's image tells where its volumes belong."""
+        """Raise PreconditionError if a service would lack a volume because its image is unknown.
+
+        After `down`, only a service's image tells where its volumes belong.
+        """
         sources = (find_kept(self._stack, spec).values() for spec in self._services.values())
-        mounted = {expand_slot(source, 1) for found in sources for source in found}
+        mounted = {expand_slot(source, 1) for names in sources for source in names}
         for name in sorted(self.unknown - self._swarm.services.keys()):
             if self._services[name]["Labels"].get(COMPOSE) != "yes":
                 continue
-            short = self._join([name])
+            short_name = self._format_names([name])
             # The second form is that of a path with unusual characters.
-            prefix = re.escape(f"{self._stack}_{UNNAMED}{short}")
+            prefix = re.escape(f"{self._stack}_{UNNAMED}{short_name}")
             first_slot = re.compile(rf"{prefix}((\.[\w-]+)+|-.*\.\.[0-9a-f]{{6,}})")
             own = set(
                 filter(first_slot.fullmatch, (v["Name"] for v in self._swarm.volumes()["Volumes"]))
             )
             copies = {v for v in own if KEPT_SUFFIX.search(v) or INCOMING_INFIX in v}
-            if left := own - mounted - copies:
+            if unmounted := own - mounted - copies:
                 raise PreconditionError(
-                    f"{short} would start without volume {min(left)}, because no node could read "
+                    f"{short_name} would start without volume {min(unmounted)}, because no node could read "
                     "its image: run `swarmd up` again when its node can pull that, or list the "
                     "volume's path under the service's `volumes`"
                 )
@@ -289,8 +298,10 @@ class VolumePlanner:
         """Raises PreconditionError if a task is replaced whose anonymous volume nobody can keep."""
         replaced = functools.cache(lambda: _find_replaced(rehearse()))
         for old in self._anonymous:
-            is_owed = old.service in self._chosen and self._is_owed(old.service, self._specs)
-            if is_owed and self._is_old(old.node_id) and old.service in replaced():
+            must_preserve = old.service in self._chosen and self._must_preserve(
+                old.service, self._specs
+            )
+            if must_preserve and self._is_node_too_old(old.node_id) and old.service in replaced():
                 raise PreconditionError(
                     f"{old.service} would lose its anonymous volume {old.volume[:12]}: upgrade swarmd "
                     f"on {self._swarm.names({old.node_id})} and on all managers, then run `swarmd up` again"
@@ -302,13 +313,13 @@ class VolumePlanner:
         for old, name, is_set_aside in self._adoptions:
             if not is_set_aside or old.service in replaced():
                 body = {"Volume": old.volume, "Name": name, "IsSetAside": is_set_aside}
-                answer = self._client.post(path("swarmd", "tasks", old.task_id, "volumes"), body)
-                assert isinstance(answer, dict)
-                what = f"{old.path} of {old.service} on {self._swarm.names({old.node_id})}"
-                messages.progress(one_line(f"Keeping {what} as volume {answer['Name']}"))
+                response = self._client.post(path("swarmd", "tasks", old.task_id, "volumes"), body)
+                assert isinstance(response, dict)
+                subject = f"{old.path} of {old.service} on {self._swarm.names({old.node_id})}"
+                messages.progress(one_line(f"Keeping {subject} as volume {response['Name']}"))
 
 
 def _find_replaced(planned: PlannedClient) -> set[str]:
     """The services that get new tasks, or lose some."""
     differences: Sequence[Json] = planned.outcome()["Differences"]
-    return {found["Name"] for found in differences if found["Tasks"] or found["Waiting"]}
+    return {diff["Name"] for diff in differences if diff["Tasks"] or diff["Waiting"]}

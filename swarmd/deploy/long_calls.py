@@ -14,9 +14,12 @@ def post_with_retry(
     query: Mapping[str, str] | None = None,
     headers: Mapping[str, str] | None = None,
 ) -> object:
-    """As `Client.post`.  The patience begins with the outage: a pull may have taken minutes by then."""
+    """POST a request, and retry it during an outage.
 
-    def repeat() -> object:
+    The retry timeout starts with the outage: a pull may have taken minutes by then.
+    """
+
+    def post_again() -> object:
         # A manager answers from its own records, which it lacks after a restart until it has a leader.
         client.list("/nodes", filters({"role": ["manager"]}))
         return client.post(target, body, query, headers)
@@ -26,4 +29,4 @@ def post_with_retry(
     except (SwarmError, OSError) as error:
         if not is_outage(error):
             raise
-    return retry(repeat, advice="Run the command again when the managers answer")
+    return retry(post_again, advice="Run the command again when the managers answer")

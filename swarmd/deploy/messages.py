@@ -11,5 +11,5 @@ class Messages(NamedTuple):
     warn: Callable[[str], None]
 
 
-#: For a rehearsal: the deployment itself says it all.
+#: For dry runs, whose messages the real deployment would repeat.
 SILENT = Messages(lambda _: None, lambda _: None)

@@ -1,6 +1,6 @@
 """The sequence of steps that `swarmd up`, `run` and `pull` share.
 
-`plan_project` looks and refuses, and changes nothing.  `ProjectPlan.rehearse` asks the leader.
+`plan_project` inspects and validates, and changes nothing.  `ProjectPlan.rehearse` asks the leader.
 `ProjectPlan.prepare` brings to the nodes what tasks need, and only then is a service written.
 """
 
@@ -89,7 +89,7 @@ class ProjectPlan:
 
     @property
     def options(self) -> Options:
-        """How the specs are sent."""
+        """The options with which the specs are sent."""
         return Options(
             prune=self.request.remove_orphans,
             resolve_image=self.rollout.resolve_image,
@@ -107,7 +107,7 @@ class ProjectPlan:
         return self.data.has_builds
 
     def list_warnings(self) -> Iterator[str]:
-        """What may not work as the user expects."""
+        """Yield warnings about what may not work as the user expects."""
         yield from self.data.warnings()
         yield from self.folders.list_warnings()
         if self.request.is_one_off:
@@ -122,14 +122,14 @@ class ProjectPlan:
             yield f"The files no longer have {orphans}: add --remove-orphans to remove that"
 
     def describe(self) -> Iterator[str]:
-        """The plan of a deployment, for people."""
+        """Yield the plan as lines for the user."""
         yield from self.take_over.describe() if self.take_over else ()
         yield from self.folders.describe()
         yield from self.data.lines()
         filled = self.take_over.filled if self.take_over else ()
         yield from self.volumes.lines(filled) if self.volumes else ()
         yield from self.tasks.lines(self.specs)
-        yield from describe_backup_stops(self.specs, self._list_staying())
+        yield from describe_backup_stops(self.specs, self._list_untouched())
         yield from self.rollout.lines
         private = filter(self.request.logins, self._list_images()) if self.request.logins else ()
         for registry in sorted(set(map(registry_of, private))):
@@ -147,11 +147,11 @@ class ProjectPlan:
         return planned
 
     def rehearse(self, specs: compose.StackSpecs) -> None:
-        """Raise what the leader would refuse, so that nothing stops half way."""
+        """Dry-run the specs and raise any refusal, so that no deployment stops half way."""
         self._simulate(specs, replace(self.options, resolve_image="never", lookups={}), SILENT)
 
     def prepare(self, messages: Messages, *, is_build_quiet: bool = False) -> compose.StackSpecs:
-        """Bring to the nodes all that the tasks need, and return the final specs."""
+        """Build and pull images, adopt volumes and upload folders; return the final specs."""
         project, loaded = self.project, self.data.files.loaded
         built: dict[str, Json] = {}
         if self.needs_build:
@@ -228,13 +228,13 @@ class ProjectPlan:
                 list(self.folders.update_others(planned, specs))
         return planned
 
-    def _list_staying(self) -> dict[str, Spec]:
+    def _list_untouched(self) -> dict[str, Spec]:
         """The deployed services of the files that this deployment leaves as they are."""
         deployed = self.data.swarm.services
         return {name: deployed[name] for name in self.specs.left_out if name in deployed}
 
     def _list_recreated(self) -> frozenset[str]:
-        """As in Compose, the dependencies of named services stay."""
+        """The services that --force-recreate restarts; as in Compose, not their dependencies."""
         named = [name_in(self.project.name, name) for name in self.request.names]
         return frozenset((named or self.specs.services) if self.request.force_recreate else ())
 
@@ -251,7 +251,7 @@ def plan_project(
     wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
     swarm = look_at(client, project.name, request.ignored_nodes)
     for name in wanted if request.is_one_off else ():
-        loaded.model["services"][name].pop("waits_for", None)  # that is over, or not wanted
+        loaded.model["services"][name].pop("waits_for", None)  # already met, or not wanted
     take_over = _plan_take_over(client, project.name, loaded, swarm, request, warn)
     if take_over:
         loaded, swarm = take_over.loaded, take_over.swarm
@@ -307,7 +307,7 @@ def plan_project(
 
 @contextlib.contextmanager
 def _explain_refusal(client: Client, data: DataPlan, request: Request) -> Iterator[None]:
-    """A look at a folder or an image may lack a grant, and then no rehearsal names the others."""
+    """Name all missing grants if a folder or image query lacks one, since no dry run follows."""
     try:
         yield
     except SwarmError as error:
@@ -326,7 +326,7 @@ def _plan_take_over(
     request: Request,
     warn: Callable[[str], None],
 ) -> TakeOver | None:
-    """Unless one is asked for, only refuse what would start without its data from Compose."""
+    """Plan a take-over if requested; else refuse services that would lack their Compose data."""
     if not request.take_over:
         wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
         for warning in check_installations(client, stack, loaded, swarm, wanted):

@@ -19,17 +19,17 @@ from swarmd.deploy.files import load_files
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.storage.folders import FINDER_FILE
 
-_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-_OVERRIDES = (
+_DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_OVERRIDE_FILES = (
     "compose.override.yml",
     "compose.override.yaml",
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 )
 _NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
-#: Of one mounted folder that travels.
+#: Upload limits per bind-mounted directory.
 MOST_FILES, MOST_BYTES = 100, 2 << 20
-_INSTEAD = "copy it into the image instead"
+_COPY_ADVICE = "copy it into the image instead"
 
 
 class NoProjectError(InvalidArgumentError):
@@ -38,7 +38,7 @@ class NoProjectError(InvalidArgumentError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Asked:
-    """What the command line says of a project; all may be empty."""
+    """The command-line options that select a project; all may be empty."""
 
     files: Sequence[str] = ()
     name: str = ""
@@ -60,7 +60,7 @@ class Asked:
 class Project:
     """A project, before its files are checked."""
 
-    #: that of its stack
+    #: also the name of its stack
     name: str
     #: absolute
     folder: Path
@@ -71,7 +71,7 @@ class Project:
     def load(
         self, profiles: Sequence[str] = (), named: Sequence[str] = ()
     ) -> tuple[compose.Loaded, list[Json]]:
-        """As `load_files`, with Compose's meaning."""
+        """Load the project's files with Compose's semantics; see `load_files`."""
         return load_files(
             list(self.texts),
             profiles,
@@ -86,26 +86,26 @@ class Project:
 def find(
     asked: Asked, own: Mapping[str, str], warn: Callable[[str], None], *, needs_files: bool = True
 ) -> Project:
-    """The project of the current directory, or the one that is asked for.
+    """Find the project that the options select, by default that of the current directory.
 
-    `own` are the client's variables.  Without `needs_files`, a name is enough.
+    `own` is the client's environment.  Without `needs_files`, a name is enough.
     Raises InvalidArgumentError, and OSError for a file that cannot be read.
     """
-    start = _folder(asked, asked.files)
-    variables = _variables(asked, start, own, warn)
+    start = _project_directory(asked, asked.files)
+    variables = _load_variables(asked, start, own, warn)
     separator = variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
-    named = [one for one in variables.get("COMPOSE_FILE", "").split(separator) if one]
+    named = [entry for entry in variables.get("COMPOSE_FILE", "").split(separator) if entry]
     name = asked.name or variables.get(_NAME_VARIABLE, "")
-    files = list(asked.files) or named or _searched(start)
+    files = list(asked.files) or named or _find_compose_files(start)
     if not files and (needs_files or not name):
         raise NoProjectError(
-            f"there is no {_FILES[0]} in {start} or above it: name a file with --file"
+            f"there is no {_DEFAULT_FILES[0]} in {start} or above it: name a file with --file"
         )
-    folder = _folder(asked, files)
+    folder = _project_directory(asked, files)
     if folder != start and not asked.env_files:
-        variables = _variables(asked, folder, variables, warn)
+        variables = _load_variables(asked, folder, variables, warn)
     texts = {file: text(file) for file in files}
-    name = _checked(asked.name or variables.get(_NAME_VARIABLE, "")) or _own_name(
+    name = _validate_name(asked.name or variables.get(_NAME_VARIABLE, "")) or _default_name(
         texts, variables, folder
     )
     return Project(
@@ -113,41 +113,49 @@ def find(
     )
 
 
-def _folder(asked: Asked, files: Sequence[str]) -> Path:
+def _project_directory(options: Asked, files: Sequence[str]) -> Path:
     first = files[0] if files and files[0] != STDIN else "."
-    return Path(os.path.normpath(Path(asked.directory or Path(first).parent).absolute()))
+    return Path(os.path.normpath(Path(options.directory or Path(first).parent).absolute()))
 
 
-def _searched(start: Path) -> list[str]:
+def _find_compose_files(start: Path) -> list[str]:
+    """The nearest default Compose file in `start` or above it, with its override file."""
     for folder in (start, *start.parents):
         main, override = (
-            [n for n in names if (folder / n).is_file()] for names in (_FILES, _OVERRIDES)
+            [n for n in names if (folder / n).is_file()]
+            for names in (_DEFAULT_FILES, _OVERRIDE_FILES)
         )
         if main:
             return [os.path.relpath(folder / name) for name in (main[0], *override[:1])]
     return []
 
 
-def _variables(
-    asked: Asked, folder: Path, own: Mapping[str, str], warn: Callable[[str], None]
+def _load_variables(
+    options: Asked, folder: Path, environ: Mapping[str, str], warn: Callable[[str], None]
 ) -> dict[str, str]:
-    """The client's own over those of later files, over those of earlier ones."""
-    named = asked.env_files or [one for one in own.get("COMPOSE_ENV_FILES", "").split(",") if one]
-    is_off = own.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "true")
-    usual = folder / ".env"  # a password manager may keep a named pipe there
-    default = [os.path.relpath(usual)] if usual.exists() and not (is_off or usual.is_dir()) else []
-    found: dict[str, str] = {}
+    """Merge the env files and the environment.  The environment wins, then later files."""
+    named = options.env_files or [
+        entry for entry in environ.get("COMPOSE_ENV_FILES", "").split(",") if entry
+    ]
+    is_disabled = environ.get("COMPOSE_DISABLE_ENV_FILE", "").lower() in ("1", "true")
+    dotenv = folder / ".env"  # a password manager may keep a named pipe there
+    default = (
+        [os.path.relpath(dotenv)]
+        if dotenv.exists() and not (is_disabled or dotenv.is_dir())
+        else []
+    )
+    variables: dict[str, str] = {}
     for file in named or default:
-        found |= parse_as_compose(text(file), {**found, **own}, name=file, warn=warn)
-    return {**found, **own}
+        variables |= parse_as_compose(text(file), {**variables, **environ}, name=file, warn=warn)
+    return {**variables, **environ}
 
 
-def _normal(name: str) -> str:
+def _normalize_name(name: str) -> str:
     return re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
 
 
-def _checked(name: str) -> str:
-    if name != _normal(name):
+def _validate_name(name: str) -> str:
+    if name != _normalize_name(name):
         raise InvalidArgumentError(
             f'invalid project name "{name}": use lowercase letters, digits, - and _, and begin with '
             "a letter or digit"
@@ -155,7 +163,7 @@ def _checked(name: str) -> str:
     return name
 
 
-def _own_name(texts: Mapping[str, str], variables: Mapping[str, str], folder: Path) -> str:
+def _default_name(texts: Mapping[str, str], variables: Mapping[str, str], folder: Path) -> str:
     """The last `name` of the files, or that of the folder."""
     names = [
         str(interpolate(document.values["name"], Place(document, ("name",)), variables))
@@ -163,7 +171,7 @@ def _own_name(texts: Mapping[str, str], variables: Mapping[str, str], folder: Pa
         for document in parse(file, content, is_compose=True)
         if document.values.get("name")
     ]
-    if name := _normal("".join(names[-1:])) or _normal(folder.name):
+    if name := _normalize_name("".join(names[-1:])) or _normalize_name(folder.name):
         return name
     raise InvalidArgumentError(f"{folder} gives the project no name: add --project-name")
 
@@ -171,55 +179,60 @@ def _own_name(texts: Mapping[str, str], variables: Mapping[str, str], folder: Pa
 def local_files(
     folder: Path, mounted: str, covered: Collection[str] = ()
 ) -> list[LocalFile] | None:
-    """A `mounts.Look` for the project in `folder`.  It stops reading at the limits."""
-    top, found, size = Path(mounted), [], 0
+    """Read the files of a bind mount for upload; None if its source does not exist.
+
+    This is the project's `mounts.Look`.  Raises InvalidArgumentError at the upload limits.
+    """
+    root, files, size = Path(mounted), [], 0
     try:
-        if not top.exists():
+        if not root.exists():
             return None
-        allowed = (folder.resolve(), top.resolve())
-        is_astray = top.is_relative_to(folder) and not allowed[1].is_relative_to(allowed[0])
-        for path, mask in _walk(top, allowed, {top / name for name in covered}):
-            if is_astray:  # whoever reads the Compose file does not see that
+        allowed = (folder.resolve(), root.resolve())
+        escapes_project = root.is_relative_to(folder) and not allowed[1].is_relative_to(allowed[0])
+        for path, mask in _walk(root, allowed, {root / name for name in covered}):
+            if escapes_project:  # the Compose file does not reveal the link
                 raise InvalidArgumentError(
                     "leads out of the project by a link: to upload what is there, mount "
                     + os.path.relpath(allowed[1], folder)
                 )
             with path.open("rb") as file:
                 data, info = file.read(MOST_BYTES + 1), os.fstat(file.fileno())
-            name = "" if path == top else path.relative_to(top).as_posix()
+            name = "" if path == root else path.relative_to(root).as_posix()
             mode = stat.S_IMODE(info.st_mode) & ~mask
-            found.append(LocalFile(name, data, mode, info.st_uid, info.st_gid))
+            files.append(LocalFile(name, data, mode, info.st_uid, info.st_gid))
             size += len(data)
-            if len(found) > MOST_FILES or size > MOST_BYTES:
+            if len(files) > MOST_FILES or size > MOST_BYTES:
                 raise InvalidArgumentError(
                     f"is too large to upload, with more than {MOST_FILES} files or "
-                    f"{MOST_BYTES >> 20} MiB: {_INSTEAD}"
+                    f"{MOST_BYTES >> 20} MiB: {_COPY_ADVICE}"
                 )
     except OSError as error:
         raise InvalidArgumentError(
-            f"cannot be uploaded ({explained(error)}): {_INSTEAD}"
+            f"cannot be uploaded ({explained(error)}): {_COPY_ADVICE}"
         ) from error
-    return found
+    return files
 
 
 def _walk(
     path: Path,
     allowed: Sequence[Path],
     hidden: set[Path],
-    above: Sequence[Path] = (),
+    ancestors: Sequence[Path] = (),
     mask: int = 0,
 ) -> Iterator[tuple[Path, int]]:
-    """The regular files, each with the rights that its folders deny.  Links must stay inside."""
+    """Yield each regular file, with the mode bits that its folders deny.  No link may lead out."""
     real = path.resolve() if path.exists() else path
-    if above and (real in above or not any(map(real.is_relative_to, allowed))):
-        raise InvalidArgumentError(f"has the link {path.name}, which leads out of it: {_INSTEAD}")
+    if ancestors and (real in ancestors or not any(map(real.is_relative_to, allowed))):
+        raise InvalidArgumentError(
+            f"has the link {path.name}, which leads out of it: {_COPY_ADVICE}"
+        )
     if path.is_dir():
         mask |= 0 if path.stat().st_mode & stat.S_IXOTH else stat.S_IRWXO
         for entry in sorted(set(path.iterdir()) - hidden - {path / FINDER_FILE}):
-            yield from _walk(entry, allowed, hidden, (*above, real), mask)
+            yield from _walk(entry, allowed, hidden, (*ancestors, real), mask)
     elif path.is_file():
         yield path, mask
     else:
         raise InvalidArgumentError(
-            f"cannot be uploaded, because {path.name} is no regular file: {_INSTEAD}"
+            f"cannot be uploaded, because {path.name} is no regular file: {_COPY_ADVICE}"
         )

@@ -39,7 +39,7 @@ def read_policies(loaded: compose.Loaded, stack: str, flag: str) -> dict[str, Pu
 
 
 def look_up_digest(client: Client, logins: Logins | None, image: str) -> str:
-    """The image's digest in its registry; empty if that does not tell."""
+    """The image's digest in its registry; empty if the lookup fails."""
     try:
         headers = logins(image) if logins else None
         answer = client.call("GET", path("distribution", image, "json"), headers=headers)
@@ -81,57 +81,70 @@ class ProjectImages:
             if policy is PullPolicy.ALWAYS:
                 self.lookups[name] = image
             elif name in self._plan.swarm.former:
-                lines.append(f"{self._shorten(name)} {self._choose_by_id(name, image)}")
+                lines.append(f"{self._short_name(name)} {self._choose_by_id(name, image)}")
             elif policy is PullPolicy.MISSING:
-                choose = self._choose_first if self._is_new(name) else self._follow_pull
-                answers = self._ask(name, image, PullPolicy.NEVER) if is_mutable(image) else []
+                choose = (
+                    self._choose_new_image
+                    if self._has_new_image(name)
+                    else self._choose_pulled_image
+                )
+                answers = (
+                    self._query_nodes(name, image, PullPolicy.NEVER) if is_mutable(image) else []
+                )
                 if line := choose(name, image, [node for node in answers if "ImageID" in node]):
-                    lines.append(f"{self._shorten(name)} {line}")
+                    lines.append(f"{self._short_name(name)} {line}")
         return lines
 
-    def _is_new(self, name: str) -> bool:
+    def _has_new_image(self, name: str) -> bool:
         deployed = self._plan.swarm.services.get(name, {}).get("Labels", {})
         return bool(deployed.get(IMAGE_LABEL) != self._specs[name]["Labels"][IMAGE_LABEL])
 
-    def _choose_first(self, name: str, image: str, holders: Sequence[Json]) -> str:
+    def _choose_new_image(self, name: str, image: str, holders: Sequence[Json]) -> str:
+        """Pin a new tag to the image that a node already has, if any; return the plan's line."""
         if not holders:
             self.lookups[name] = image
             return ""
         for digest in holders[0].get("Digests", ()):
-            if self._look_up(f"{image}@{digest}"):
+            if self._resolve_digest(f"{image}@{digest}"):
                 self.lookups[name] = f"{image}@{digest}"
                 break
         return f"runs the {image} that {holders[0]['Hostname']} has"
 
     def _choose_by_id(self, name: str, image: str) -> str:
-        """The tag counts on the node of the service's data, or else on Compose's former host."""
+        """Pin a taken-over service's image by id; return the plan's line.
+
+        The tag is resolved on the node of the service's data, or else on Compose's former host.
+        """
         former = self._plan.swarm.former[name]
         has_home = any(name in group.services and group.node_id for group in self._plan.groups)
         origin = former["Labels"][TAKEN_FROM_LABEL]
-        for node in self._ask(name, image, PullPolicy.NEVER):
+        for node in self._query_nodes(name, image, PullPolicy.NEVER):
             if "ImageID" in node and (has_home or node["Hostname"] == origin):
                 self.lookups[name] = node["ImageID"]
                 return f"runs the {image} that {node['Hostname']} has"
         self.lookups[name] = _get_image(former)
         return f"runs the {image} that it ran last, because no registry has that"
 
-    def _follow_pull(self, name: str, image: str, holders: Sequence[Json]) -> str:
-        """Only the registry's current image counts: any other may be older than the deployed one."""
+    def _choose_pulled_image(self, name: str, image: str, holders: Sequence[Json]) -> str:
+        """Switch to a newer image that a node has under the same tag; return the plan's line.
+
+        Only the registry's current image counts: any other may be older than the deployed one.
+        """
         deployed = self._plan.swarm.services[name]
-        taken_id = _get_image(deployed) if _get_image(deployed).startswith("sha256:") else ""
-        for node in holders if taken_id else ():
+        adopted_id = _get_image(deployed) if _get_image(deployed).startswith("sha256:") else ""
+        for node in holders if adopted_id else ():
             is_origin = node["Hostname"] == deployed["Labels"].get(TAKEN_FROM_LABEL)
-            if is_origin and node["ImageID"] != taken_id:  # as Compose would on that host
+            if is_origin and node["ImageID"] != adopted_id:  # as Compose would on that host
                 self.lookups[name] = node["ImageID"]
                 return f"gets the other {image} that {node['Hostname']} has now"
         holders = [node for node in holders if "Digests" in node]
         if not holders:
             return ""
         current = self._client.get(path("swarmd", "services", name, "versions"))["Current"]
-        digest = taken_id or current["Image"].partition("@")[2] or current["Digest"]
+        digest = adopted_id or current["Image"].partition("@")[2] or current["Digest"]
         running = {digest} if digest else set(current["LocalImages"].values())
         others = [n for n in holders if running.isdisjoint((n["ImageID"], *n["Digests"]))]
-        if not (running and others) or (newest := self._look_up(image)) in running:
+        if not (running and others) or (newest := self._resolve_digest(image)) in running:
             return ""
         for node in others:
             if newest in node["Digests"]:
@@ -148,47 +161,54 @@ class ProjectImages:
             policy = self._policies[name]
             if policy is not PullPolicy.NEVER:
                 messages.progress(
-                    one_line(f"Pulling {self._images[name]} for {self._shorten(name)}")
+                    one_line(f"Pulling {self._images[name]} for {self._short_name(name)}")
                 )
             with report_progress(messages.progress, "still pulling"):
                 answers = [
-                    node for node in self._ask(name, image, policy) if "IsSilent" not in node
+                    node
+                    for node in self._query_nodes(name, image, policy)
+                    if "IsSilent" not in node
                 ]
             if answers and all("Error" in node or "ImageID" not in node for node in answers):
-                why = answers[0].get("Error", "the pull policy is never")
+                reason = answers[0].get("Error", "the pull policy is never")
                 raise PreconditionError(
                     one_line(
-                        f"{self._shorten(name)} cannot get {self._images[name]} on {answers[0]['Hostname']}, so "
-                        f"nothing was changed ({why}). Correct the name, log in, or load the image there"
+                        f"{self._short_name(name)} cannot get {self._images[name]} on {answers[0]['Hostname']}, so "
+                        f"nothing was changed ({reason}). Correct the name, log in, or load the image there"
                     )
                 )
 
     def fetch_volumes(self, unknown: Collection[str], messages: Messages) -> dict[str, list[str]]:
         """The paths that the new images declare, by short names.  One node pulls each, if need be."""
-        found = {}
+        paths = {}
         for name, tag in self._images.items():
-            if name not in self.lookups and not (name in unknown and self._is_new(name)):
+            if name not in self.lookups and not (name in unknown and self._has_new_image(name)):
                 continue
             image = self.lookups.get(name, tag)
             is_id = image.startswith("sha256:")
             image = tag if is_id else image  # nodes are not asked by id
-            nodes = [n for n in self._ask(name, image, PullPolicy.NEVER) if "IsSilent" not in n]
+            nodes = [
+                n for n in self._query_nodes(name, image, PullPolicy.NEVER) if "IsSilent" not in n
+            ]
             may_pull = self._policies[name] is not PullPolicy.NEVER and not is_id
             if nodes and may_pull and not any("ImageID" in node for node in nodes):
-                messages.progress(one_line(f"Pulling {tag} for {self._shorten(name)}"))
+                messages.progress(one_line(f"Pulling {tag} for {self._short_name(name)}"))
                 with report_progress(messages.progress, "still pulling"):
-                    nodes = self._ask(name, image, PullPolicy.MISSING, nodes[0]["Hostname"])
+                    nodes = self._query_nodes(name, image, PullPolicy.MISSING, nodes[0]["Hostname"])
             if holders := [node for node in nodes if "ImageID" in node]:
-                found[self._shorten(name)] = holders[0].get("Volumes", [])
-        return found
+                paths[self._short_name(name)] = holders[0].get("Volumes", [])
+        return paths
 
     def _list_needed(self) -> Iterator[tuple[str, str]]:
+        """Yield (service, image) for each image to fetch before the deployment."""
         for name, image in self._images.items():
             labels, policy = self._specs[name]["Labels"], self._policies[name]
             is_idle = self._specs[name]["Mode"].get("Replicated", {}).get("Replicas") == 0
             if is_idle or shares_image(labels) or prune_threshold(labels):
                 continue  # only the pre-pull copies an image, or records it for pruning
-            is_changed = name in self.lookups or (policy is PullPolicy.NEVER and self._is_new(name))
+            is_changed = name in self.lookups or (
+                policy is PullPolicy.NEVER and self._has_new_image(name)
+            )
             if policy is PullPolicy.ALWAYS or (is_changed and self._plan.swarm.services):
                 yield name, self.lookups.get(name, image)
 
@@ -198,37 +218,42 @@ class ProjectImages:
         """Pull each image on its service's nodes, and return what has failed."""
         problems = []
         for name in self._specs:
-            image, short = self._images.get(name), self._shorten(name)
+            image, short_name = self._images.get(name), self._short_name(name)
             if image is None or self._policies[name] is PullPolicy.NEVER:
-                why = "its pull policy is never" if image else "no registry has its image"
-                messages.progress(f"Skipping {short}: {why}")
+                reason = "its pull policy is never" if image else "no registry has its image"
+                messages.progress(f"Skipping {short_name}: {reason}")
                 continue
             if is_dry_run:
-                messages.progress(one_line(f"Would pull {image} for {short}"))
+                messages.progress(one_line(f"Would pull {image} for {short_name}"))
                 continue
-            messages.progress(one_line(f"Pulling {image} for {short}"))
+            messages.progress(one_line(f"Pulling {image} for {short_name}"))
             with report_progress(messages.progress, "still pulling"):
-                answers = self._ask(name, image, policy)
+                answers = self._query_nodes(name, image, policy)
             if not answers:
-                problems.append(f"{short}: no node can run it now: see `swarmd node ls`")
+                problems.append(f"{short_name}: no node can run it now: see `swarmd node ls`")
             for node in answers:
                 if "Error" in node:
                     problems.append(
-                        one_line(f"{short}: not pulled on {node['Hostname']}: {node['Error']}")
+                        one_line(f"{short_name}: not pulled on {node['Hostname']}: {node['Error']}")
                     )
                 else:
                     messages.progress(one_line(f"Pulled {image} on {node['Hostname']}"))
         return problems
 
-    def _ask(self, name: str, image: str, policy: PullPolicy, hostname: str = "") -> list[Json]:
-        """Raises PreconditionError if the image that has run on the service's data is unknown."""
+    def _query_nodes(
+        self, name: str, image: str, policy: PullPolicy, hostname: str = ""
+    ) -> list[Json]:
+        """Have the service's nodes inspect or pull an image, and return each node's result.
+
+        Raises PreconditionError if the image that has run on the service's data is unknown.
+        """
         homes = [g.node_id for g in self._plan.groups if name in g.services and g.node_id]
-        own = self._specs[name]["TaskTemplate"].get("Placement", {}).get("Constraints", ())
-        own = [f"node.hostname=={hostname}"] if hostname else own
+        constraints = self._specs[name]["TaskTemplate"].get("Placement", {}).get("Constraints", ())
+        constraints = [f"node.hostname=={hostname}"] if hostname else constraints
         body = {
             "Image": image,
             "Service": name,
-            "Constraints": [f"node.id=={home}" for home in homes] or own,
+            "Constraints": [f"node.id=={home}" for home in homes] or constraints,
             "Policy": policy,
         }
         target = path("swarmd", "stacks", self._plan.stack, "pull")
@@ -242,16 +267,16 @@ class ProjectImages:
         if homes and is_first and policy is PullPolicy.NEVER and nodes and "IsSilent" in nodes[0]:
             raise PreconditionError(
                 one_line(
-                    f"{nodes[0]['Hostname']} has the data of {self._shorten(name)}, and did not say which {image} it "
+                    f"{nodes[0]['Hostname']} has the data of {self._short_name(name)}, and did not say which {image} it "
                     f"has ({nodes[0]['Error']}): try again, or name the image by its digest"
                 )
             )
         return nodes
 
-    def _look_up(self, image: str) -> str:
+    def _resolve_digest(self, image: str) -> str:
         return look_up_digest(self._client, self._logins, image)
 
-    def _shorten(self, name: str) -> str:
+    def _short_name(self, name: str) -> str:
         return name.removeprefix(f"{self._plan.stack}_")
 
 

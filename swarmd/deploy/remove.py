@@ -7,7 +7,7 @@ from swarmd.deploy.messages import Messages
 
 
 def name_of(found: Json) -> str:
-    """Of a network, or of an object with a spec."""
+    """The name of a network, or of an object with a spec."""
     return str(found.get("Name") or found["Spec"]["Name"])
 
 

@@ -16,7 +16,7 @@ from swarmd.model.features import ROLLOUT_LEVEL
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Deployment:
-    """What a client has sent."""
+    """The result of sending a stack to the daemon."""
 
     stack: str
     #: all services that it wrote, changed or not
@@ -82,10 +82,11 @@ class DeploymentClient(Client):
         self._report(stack, {"Files": files})
 
     def _report(self, stack: str, body: Json) -> None:
+        """Report the deployment's files and outcome, and keep the resulting revision."""
         if not self._has_written:
             return
         try:
-            answer = self.post(path("swarmd", "stacks", stack, "report"), body)
+            response = self.post(path("swarmd", "stacks", stack, "report"), body)
         except SwarmError as error:
             if isinstance(error, ApiError) and error.is_not_found:
                 return  # Docker and earlier versions of swarmd keep no revisions
@@ -95,11 +96,11 @@ class DeploymentClient(Client):
             self._warn(one_line(f"The files were not saved with the revision: {error}"))
             self._report(stack, {**body, "Files": []})  # an atomic deployment waits for its report
         else:
-            self.revision = answer.get("Revision") if isinstance(answer, dict) else None
+            self.revision = response.get("Revision") if isinstance(response, dict) else None
 
 
 def terms_of(message: str, *, is_atomic: bool, timeout: int) -> list[str]:
-    """What a deployment tells the leader with each request (docs/api.md)."""
+    """The parameters of the deployment header, which each request carries (docs/api.md)."""
     if len(message) > MESSAGE_CHARS:
         raise InvalidArgumentError(
             f"the message has more than {MESSAGE_CHARS} characters: shorten it"
@@ -111,13 +112,13 @@ def terms_of(message: str, *, is_atomic: bool, timeout: int) -> list[str]:
 def apply_plan(client: Client, stack: str, plan_id: str, messages: Messages) -> Deployment:
     """Apply a saved plan."""
     try:
-        answer = client.post(path("swarmd", "stacks", stack, "apply"), query={"plan": plan_id})
+        response = client.post(path("swarmd", "stacks", stack, "apply"), query={"plan": plan_id})
     except ApiError as error:
         if error.is_not_found:
             advice = "A plan is kept for an hour and applies once: run `swarmd stack plan` again"
             raise ApiError(error.status, f"{error.message}. {advice}", error.code) from error
         raise
-    return announce(stack, answer, messages)
+    return announce(stack, response, messages)
 
 
 def announce(stack: str, answer: object, messages: Messages) -> Deployment:
@@ -127,12 +128,18 @@ def announce(stack: str, answer: object, messages: Messages) -> Deployment:
     if revision is None:
         messages.progress("Nothing had to change.")
         return Deployment(stack=stack, service_ids=(), revision=None)
-    for one in revision["Changed"]:
+    for change in revision["Changed"]:
         messages.progress(
-            one_line(f"{'Deployed' if one['ID'] else 'Removed'} {one['Kind']} {one['Name']}")
+            one_line(
+                f"{'Deployed' if change['ID'] else 'Removed'} {change['Kind']} {change['Name']}"
+            )
         )
     messages.progress(
         one_line(f"Stack {stack} is at revision {revision['Number']} ({revision['Action']}).")
     )
-    ids = [one["ID"] for one in revision["Changed"] if one["Kind"] == "service" and one["ID"]]
+    ids = [
+        change["ID"]
+        for change in revision["Changed"]
+        if change["Kind"] == "service" and change["ID"]
+    ]
     return Deployment(stack=stack, service_ids=ids, revision=revision)

@@ -20,7 +20,7 @@ class Rollout:
     #: None if the managers are too old
     images: ProjectImages | None = None
     policies: Mapping[str, PullPolicy] = field(default_factory=dict)
-    #: of the plan, for people
+    #: the plan's lines for the user
     lines: Sequence[str] = ()
     #: for `DeploymentClient`
     terms: Sequence[str] = ()
@@ -29,15 +29,15 @@ class Rollout:
 
     @property
     def lookups(self) -> Mapping[str, str]:
-        """For `Options`."""
+        """The image references to pin, for `Options.lookups`."""
         return self.images.lookups if self.images else {}
 
     def guard(self, specs: compose.StackSpecs) -> compose.StackSpecs:
-        """The specs as they are sent."""
+        """Add the rollout's safeguards to the specs, if the managers support them."""
         return add_safeguards(specs, self.policies) if self.images else specs
 
     def fetch_images(self, messages: Messages) -> None:
-        """See `ProjectImages.fetch`."""
+        """Pull new images on their nodes; see `ProjectImages.fetch`."""
         if self.images:
             self.images.fetch(messages)
 
@@ -50,7 +50,7 @@ def plan_rollout(
     logins: Logins | None,
     warn: Callable[[str], None],
 ) -> Rollout:
-    """Look at the nodes' images, and change nothing.  `pull` is the flag, or empty."""
+    """Choose images and safeguards, changing nothing.  `pull` is the flag's value, or empty."""
     if not has_safeguards(client):
         warn(
             "The managers are too old to take a failed deployment back, or to follow pull "
@@ -60,7 +60,7 @@ def plan_rollout(
     policies = read_policies(plan.files.loaded, plan.stack, pull)
     images = ProjectImages(client, plan, specs, policies, logins)
     safeguards = describe_safeguards(add_safeguards(specs, policies), plan.swarm.services)
-    # Taking a first deployment back would only remove its logs.
+    # Rolling back a first deployment would only remove its logs.
     terms = ("atomic", "guarded") if plan.swarm.services else ()
     return Rollout(
         images=images, policies=policies, lines=(*images.choose(), *safeguards), terms=terms

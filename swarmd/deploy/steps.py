@@ -25,7 +25,7 @@ from swarmd.lib.printable import in_lines
 from swarmd.model.names import NAMESPACE_LABEL
 
 #: A request has at most 16 MiB, and the writes add their headers to the specs.
-_PLANNED_BYTES = 12 << 20
+_MAX_DRY_RUN_BYTES = 12 << 20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,7 +50,7 @@ def prepare(
     client: Client, stack: str, loaded: compose.Loaded, read_data: ReadData, messages: Messages
 ) -> compose.StackSpecs:
     """The stack's specs for this swarm.  Each key without effect, or unsafe volume, gets a warning."""
-    loaded = compose.within_grants(loaded, lambda: _grants(client))
+    loaded = compose.within_grants(loaded, lambda: _fetch_grants(client))
     for note in (*loaded.notes, *start_notes(loaded)):
         messages.warn(in_lines(str(note)))
     specs = compose.specs(loaded, stack, read_data=read_data)
@@ -68,7 +68,7 @@ def send(
     _check_manager(client)
 
     def plan() -> Sequence[compose.Operation]:
-        existing = _existing(client, specs)
+        existing = _fetch_existing(client, specs)
         return compose.stack_plan(
             specs, existing, prune=options.prune, resolve_image=options.resolve_image
         )
@@ -82,37 +82,41 @@ def send(
     for _, group in groupby(operations, _is_for_service):
         batch = list(group)
         deployer.foresee(batch)
-        service_ids += [found for one in batch if (found := _carried_out(deployer, one, plan))]
+        service_ids += [
+            service_id
+            for operation in batch
+            if (service_id := _execute_with_replan(deployer, operation, plan))
+        ]
     return service_ids
 
 
 def rehearse(client: Client, specs: compose.StackSpecs, options: Options) -> None:
-    """Raise what the leader would refuse, so that `send` does not stop half way.
+    """Dry-run the specs and raise any refusal, so that `send` does not stop half way.
 
     Docker and earlier versions of swarmd are not asked.  Nor is the leader if the secrets and configs
     are too large for one request.
     """
     payloads = (*specs.secrets.specs.values(), *specs.configs.specs.values())
     size = len(json.dumps([*payloads, *specs.services.values()]))
-    if size < _PLANNED_BYTES and has_progress(client, specs.stack):
+    if size < _MAX_DRY_RUN_BYTES and has_progress(client, specs.stack):
         send(PlannedClient(client.host), specs, replace(options, resolve_image="never"), SILENT)
 
 
-def _carried_out(
+def _execute_with_replan(
     deployer: "_Deployer",
     operation: compose.Operation,
     plan: Callable[[], Sequence[compose.Operation]],
 ) -> str | None:
-    """An update is planned once more if the leader has rolled its service back since it was read."""
+    """Execute an operation.  Replan an update once if the leader has rolled its service back."""
     try:
-        return deployer.carry_out(operation)
+        return deployer.execute(operation)
     except SwarmError as error:
         is_stale = error.code is ErrorCode.OUT_OF_SEQUENCE
         if not (is_stale and isinstance(operation, compose.UpdateService)):
             raise
-        for again in plan():
-            if isinstance(again, compose.UpdateService) and again.id == operation.id:
-                return deployer.carry_out(again)
+        for replanned in plan():
+            if isinstance(replanned, compose.UpdateService) and replanned.id == operation.id:
+                return deployer.execute(replanned)
         raise
 
 
@@ -120,21 +124,21 @@ def _is_for_service(operation: compose.Operation) -> bool:
     return isinstance(operation, compose.CreateService | compose.UpdateService)
 
 
-def _grants(client: Client) -> list[list[str]]:
+def _fetch_grants(client: Client) -> list[list[str]]:
     return [node["Description"].get("Grants", []) for node in client.list("/nodes")]
 
 
-def _existing(client: Client, specs: compose.StackSpecs) -> compose.Existing:
-    own = filters({"label": [f"{NAMESPACE_LABEL}={specs.stack}"]})
+def _fetch_existing(client: Client, specs: compose.StackSpecs) -> compose.Existing:
+    stack_filter = filters({"label": [f"{NAMESPACE_LABEL}={specs.stack}"]})
     return compose.Existing(
-        services=client.list("/services", own),
+        services=client.list("/services", stack_filter),
         networks=client.list("/networks"),
-        secrets=list(_payloads(client, specs.secrets).values()),
-        configs=list(_payloads(client, specs.configs).values()),
+        secrets=list(_fetch_payloads(client, specs.secrets).values()),
+        configs=list(_fetch_payloads(client, specs.configs).values()),
     )
 
 
-def _payloads(client: Client, wanted: compose.StackPayloads) -> dict[str, Json]:
+def _fetch_payloads(client: Client, wanted: compose.StackPayloads) -> dict[str, Json]:
     """The secrets or configs that the stack names, as they are now: name → object."""
     return named(client, wanted.kind, [*wanted.specs, *wanted.external])
 
@@ -146,7 +150,7 @@ def _check_manager(client: Client) -> None:
 
 
 class _Deployer:
-    """Carries out operations, one call each."""
+    """Executes a stack's operations, with one API call each."""
 
     def __init__(
         self,
@@ -164,21 +168,21 @@ class _Deployer:
         self._messages = messages
         self._digests = Digests(client)
         self._names_services = names_services
-        #: `id` of an operation → what `_write` has returned for `foresee`
+        #: `id` of an operation → what `_build_request` has returned for `foresee`
         self._prepared: dict[int, tuple[Write, str]] = {}
 
     def foresee(self, operations: Sequence[compose.Operation]) -> None:
-        """Tell a client that plans which writes come next."""
+        """Announce the next writes to a dry-run client; do nothing for a real one."""
         if not isinstance(self._client, PlannedClient):
             return
         self._prepared = {}
-        with contextlib.suppress(SwarmError):  # `carry_out` raises it, after the writes before it
+        with contextlib.suppress(SwarmError):  # `execute` raises it, after the earlier writes
             for operation in operations:
-                self._prepared[id(operation)] = self._write(operation)
+                self._prepared[id(operation)] = self._build_request(operation)
         self._client.foresee([write for write, _ in self._prepared.values()])
 
-    def carry_out(self, operation: compose.Operation) -> str | None:
-        """Do one operation; the id of the service that it made or changed."""
+    def execute(self, operation: compose.Operation) -> str | None:
+        """Execute one operation, and return the id of the service that it created or updated."""
         match operation:
             case compose.RemoveService(id=service_id, name=name):
                 remove_all(
@@ -186,56 +190,60 @@ class _Deployer:
                 )
                 return None
             case compose.CreateNetwork(name=name):
-                self._make("network", name, lambda: self._create(operation))
+                self._announce_and_create("network", name, lambda: self._create(operation))
                 return None
             case compose.CreatePayload(kind=kind, name=name):
-                self._make(kind, name, lambda: self._create(operation))
+                self._announce_and_create(kind, name, lambda: self._create(operation))
                 return None
             case compose.UpdatePayload(kind=kind, name=name):
-                what = f"{kind} {name}"
-                newest = self._try("update", what, lambda: self._update_payload(operation))
+                subject = f"{kind} {name}"
+                newest = self._call_with_context(
+                    "update", subject, lambda: self._update_payload(operation)
+                )
                 if newest != operation.id:
-                    self._messages.progress(f"Updating {what}")
+                    self._messages.progress(f"Updating {subject}")
                 return None
             case compose.CreateService(name=name):
-                return self._make("service", name, lambda: self._create(operation))
+                return self._announce_and_create("service", name, lambda: self._create(operation))
             case compose.UpdateService(name=name, id=service_id):
                 if self._names_services:
                     self._messages.progress(f"Updating service {name} (id: {service_id})")
-                return self._try("update", f"service {name}", lambda: self._update(operation))
+                return self._call_with_context(
+                    "update", f"service {name}", lambda: self._update(operation)
+                )
 
-    def _make(self, kind: str, name: str, call: Callable[[], str]) -> str:
+    def _announce_and_create(self, kind: str, name: str, call: Callable[[], str]) -> str:
         if kind != "service" or self._names_services:
             self._messages.progress(in_lines(f"Creating {kind} {name}"))
-        return self._try("create", f"{kind} {name}", call)
+        return self._call_with_context("create", f"{kind} {name}", call)
 
-    def _try(self, verb: str, what: str, call: Callable[[], str]) -> str:
-        """What the daemon refuses is told with the place where it is declared."""
+    def _call_with_context(self, verb: str, subject: str, call: Callable[[], str]) -> str:
+        """Run `call`, adding to a refusal where the Compose file declares the object."""
         try:
             return call()
         except ApiError as error:
-            located = self._specs.declared[what].error(f"failed to {verb} {what}: {error}")
+            located = self._specs.declared[subject].error(f"failed to {verb} {subject}: {error}")
             raise located.with_code(error.code) from error
         except SwarmError as error:
-            raise PreconditionError(f"failed to {verb} {what}: {error}") from error
+            raise PreconditionError(f"failed to {verb} {subject}: {error}") from error
 
     def _post(self, operation: compose.Operation) -> Json:
         """Send an operation's write, and pass on the warnings about a service."""
         prepared = self._prepared.get(id(operation))
-        write, warning = prepared or self._write(operation)
-        answer = self._client.post(write.path, write.body, write.query, write.headers)
+        write, warning = prepared or self._build_request(operation)
+        response = self._client.post(write.path, write.body, write.query, write.headers)
         if isinstance(operation, compose.CreateService | compose.UpdateService):
-            for text in warnings_of(answer, warning, about=operation.name):
+            for text in warnings_of(response, warning, about=operation.name):
                 self._messages.warn(text)
-        return answer if isinstance(answer, dict) else {}
+        return response if isinstance(response, dict) else {}
 
     def _create(self, operation: compose.Operation) -> str:
-        """The id of the new object."""
-        answer = self._post(operation)
-        return str(answer.get("ID") or answer["Id"])
+        """Create an object, and return its id."""
+        response = self._post(operation)
+        return str(response.get("ID") or response["Id"])
 
     def _update_payload(self, operation: compose.UpdatePayload) -> str:
-        """The id that the name leads to afterwards: new data gets one of its own."""
+        """Update a secret or config, and return its current id: new data gets a new one."""
         self._post(operation)
         if isinstance(self._client, PlannedClient):
             return operation.id  # the plan shows the change, and asking would repeat all writes
@@ -246,7 +254,7 @@ class _Deployer:
         self._post(operation)
         return operation.id
 
-    def _write(self, operation: compose.Operation) -> tuple[Write, str]:
+    def _build_request(self, operation: compose.Operation) -> tuple[Write, str]:
         """The request for an operation, and a warning or ""."""
         match operation:
             case compose.RemoveService():
@@ -260,17 +268,19 @@ class _Deployer:
                 query = {"version": str(operation.version)}
                 return Write("POST", target, query, body=operation.spec), ""
             case _:
-                return self._service_write(operation)
+                return self._build_service_request(operation)
 
-    def _service_write(
+    def _build_service_request(
         self, operation: compose.CreateService | compose.UpdateService
     ) -> tuple[Write, str]:
-        headers = self._headers(operation.spec)
-        spec, warning = self._pinned(operation, headers)
+        headers = self._auth_headers(operation.spec)
+        spec, warning = self._resolve_spec(operation, headers)
         if isinstance(operation, compose.CreateService):
             return Write("POST", "/services/create", None, headers, spec), warning
-        looks = operation.resolves_image or self._specs.is_compose
-        if operation.name in self._restarted or (looks and self._was_rebuilt(operation.id, spec)):
+        checks_image = operation.resolves_image or self._specs.is_compose
+        if operation.name in self._restarted or (
+            checks_image and self._was_rebuilt(operation.id, spec)
+        ):
             template = spec["TaskTemplate"]
             spec = {
                 **spec,
@@ -297,15 +307,15 @@ class _Deployer:
         ran = local if ran_id == local["Id"] else self._client.find(path("images", ran_id, "json"))
         return ran is None or any(ran.get(part) != local.get(part) for part in ("RootFS", "Config"))
 
-    def _headers(self, spec: Mapping[str, Any]) -> dict[str, str]:
+    def _auth_headers(self, spec: Mapping[str, Any]) -> dict[str, str]:
         if self._logins is None:
             return {}
         return self._logins(spec["TaskTemplate"]["ContainerSpec"]["Image"])
 
-    def _pinned(
+    def _resolve_spec(
         self, operation: compose.CreateService | compose.UpdateService, headers: dict[str, str]
     ) -> tuple[Json, str]:
-        """The spec as it is posted, and a warning or ""."""
+        """Fill in payload ids and the image digest; return the spec, and a warning or ""."""
         spec = self._with_payloads(dict(operation.spec))
         if operation.name in self._lookups:
             spec["TaskTemplate"]["ContainerSpec"]["Image"] = self._lookups[operation.name]
@@ -317,15 +327,15 @@ class _Deployer:
         """The spec with the ids of the newest secrets and configs."""
         template = spec["TaskTemplate"]
         container = dict(template["ContainerSpec"])
-        for member, (kind, found) in self._newest.items():
-            if member in container:
-                container[member] = with_ids(kind, container[member], found)
+        for key, (kind, by_name) in self._newest_payloads.items():
+            if key in container:
+                container[key] = with_ids(kind, container[key], by_name)
         return {**spec, "TaskTemplate": {**template, "ContainerSpec": container}}
 
     @cached_property
-    def _newest(self) -> dict[str, tuple[str, dict[str, Json]]]:
-        """Asked for once all are made: member of a ContainerSpec → kind, name → object."""
+    def _newest_payloads(self) -> dict[str, tuple[str, dict[str, Json]]]:
+        """ContainerSpec key → (kind, objects by name), fetched once all payloads are written."""
         return {
-            f"{wanted.kind.capitalize()}s": (wanted.kind, _payloads(self._client, wanted))
+            f"{wanted.kind.capitalize()}s": (wanted.kind, _fetch_payloads(self._client, wanted))
             for wanted in (self._specs.secrets, self._specs.configs)
         }

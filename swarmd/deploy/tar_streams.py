@@ -52,31 +52,31 @@ class TarStream(NamedTuple):
 
     #: raises InvalidArgumentError before its end, if it would not be complete
     chunks: Iterator[bytes]
-    #: an estimate, for the check of room; 0 if there is none
+    #: an estimate, for the check of free space; 0 if there is none
     size_bytes: int = 0
     #: `.` if it begins with the folder itself, and so has that folder's owner
     first_name: str = "."
 
 
 def read_folder(folder: Path, *, with_files: bool = True) -> TarStream:
-    """With owners, modes, times, links and attributes.  Raises InvalidArgumentError.
+    """Stream a folder as a tar archive, with owners, modes, times, links and attributes.
 
-    A file is read like a folder that has only that file.
+    A file is read like a folder that has only that file.  Raises InvalidArgumentError.
     """
     with explain_errors(str(folder)):
-        size, fingerprint = _scan(folder)
+        size, fingerprint = _fingerprint(folder)
 
     def generate() -> Iterator[bytes]:
         with explain_errors(str(folder)):
             yield from _pack(folder, with_files=with_files)
-            if _scan(folder) != (size, fingerprint):
+            if _fingerprint(folder) != (size, fingerprint):
                 raise describe_change(folder)
 
     return TarStream(join_pieces(generate()), size)
 
 
 def join_pieces(pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """An archive's members in chunks, and then its end."""
+    """Join an archive's pieces into larger chunks, and append the end-of-archive marker."""
     buffer = bytearray()
     for piece in pieces:
         buffer += piece
@@ -88,7 +88,7 @@ def join_pieces(pieces: Iterator[bytes]) -> Iterator[bytes]:
 
 @contextlib.contextmanager
 def open_source(name: str) -> Iterator[TarStream]:
-    """A folder, an archive, or "-" for standard input.  Raises InvalidArgumentError."""
+    """Open a folder, an archive, or "-" for standard input.  Raises InvalidArgumentError."""
     if name != STDIN and Path(name).is_dir():
         yield read_folder(Path(name))
         return
@@ -101,8 +101,8 @@ def open_source(name: str) -> Iterator[TarStream]:
             magic = next(filter(raw.peek().startswith, _DECOMPRESSORS), None)
             file = stack.enter_context(_DECOMPRESSORS[magic](raw)) if magic else raw
             head = file.read(_CHUNK_BYTES)
-            with tarfile.open(fileobj=BytesIO(head), mode="r:") as beginning:
-                first = beginning.next()
+            with tarfile.open(fileobj=BytesIO(head), mode="r:") as archive:
+                first = archive.next()
 
         def generate() -> Iterator[bytes]:
             yield head
@@ -138,7 +138,7 @@ def _check_acls(chunks: Iterator[bytes]) -> Iterator[bytes]:
                     "make it with `tar -C FOLDER --xattrs -cf FILE .`, or import the folder"
                 )
             else:
-                size = int(found[1]) if (found := _EXTENDED_SIZE.search(extended)) else size
+                size = int(match[1]) if (match := _EXTENDED_SIZE.search(extended)) else size
                 extended = b""
             offset = start + size + -size % tarfile.BLOCKSIZE
         yield chunk
@@ -170,7 +170,7 @@ def describe_change(path: Path) -> InvalidArgumentError:
 
 
 def _walk(folder: Path) -> Iterator[tuple[str, Path, os.stat_result]]:
-    """Each directory comes before its entries.  No link below the folder is followed."""
+    """Yield a folder's entries, each directory before its contents, following no link in it."""
     pending = [(f"./{folder.name}" if folder.is_file() else ".", folder.resolve())]
     while pending:
         name, path = pending.pop()
@@ -183,8 +183,8 @@ def _walk(folder: Path) -> Iterator[tuple[str, Path, os.stat_result]]:
             )
 
 
-def _scan(folder: Path) -> tuple[int, bytes]:
-    """About the size of its archive, and a digest that changes with any of its files."""
+def _fingerprint(folder: Path) -> tuple[int, bytes]:
+    """Estimate the folder's archive size, and compute a digest that changes with any file."""
     size, digest = 0, hashlib.sha256()
     for name, _, info in _walk(folder):
         size += 4 * tarfile.BLOCKSIZE
@@ -212,11 +212,11 @@ def _read_file(path: Path, info: os.stat_result) -> Iterator[bytes]:
     with os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
         if not os.path.samestat(info, os.fstat(file.fileno())):
             raise describe_change(path)
-        left = info.st_size
-        while left:
-            if not (piece := file.read(min(left, _CHUNK_BYTES))):
+        remaining = info.st_size
+        while remaining:
+            if not (piece := file.read(min(remaining, _CHUNK_BYTES))):
                 raise describe_change(path)
-            left -= len(piece)
+            remaining -= len(piece)
             yield piece
     yield bytes(-info.st_size % tarfile.BLOCKSIZE)
 

@@ -21,7 +21,7 @@ class TaskPlan:
     loaded: compose.Loaded
     stack: str
     swarm: Swarm
-    #: of `--node`
+    #: the hosts that `--node` selects
     hostnames: Collection[str]
     #: `GET /swarmd/versions`
     versions: Json
@@ -36,7 +36,7 @@ class TaskPlan:
         return frozenset(name for name, obstacle in self.stopped.items() if not obstacle)
 
     def start_servers(self, client: Client) -> None:
-        """Call this after the services' updates, so that no former version starts."""
+        """Start the stopped servers.  Call it after the updates, so that no old version starts."""
         # The update has ended a user's stop, but the server may have exited before that.
         for name in sorted({*self.restarted, *self._list_resumed()}):
             target = path("swarmd", "services", self.progress[name]["ID"], "start")
@@ -48,25 +48,25 @@ class TaskPlan:
         return bool(self.restarted or self._list_resumed())
 
     def _list_resumed(self) -> list[str]:
-        return [name for name, found in self.progress.items() if found.get("IsStopped")]
+        return [name for name, status in self.progress.items() if status.get("IsStopped")]
 
     def lines(self, specs: compose.StackSpecs) -> Iterator[str]:
-        """The plan, for people."""
+        """Yield the plan as lines for the user."""
         for hostname in sorted(self.hostnames):
             yield f'the project runs on {hostname}, until you give another --node or --node ""'
         if self.restarted:
-            yield f"stopped, and started again: {self._join(self.restarted)}"
+            yield f"stopped, and started again: {self._format_names(self.restarted)}"
         if resumed := self._list_resumed():
-            yield f"no longer stopped: {self._join(resumed)}"
+            yield f"no longer stopped: {self._format_names(resumed)}"
         services: Mapping[str, Any] = specs.services
         if completed := [
             name
-            for name, found in self.progress.items()
-            if found["Text"].startswith("completed") and name not in self.stopped
+            for name, status in self.progress.items()
+            if status["Text"].startswith("completed") and name not in self.stopped
             if "Replicated" in services[name]["Mode"] and ONE_SHOT not in services[name]["Labels"]
         ]:
             yield (
-                f"completed, and run again only if changed: {self._join(completed)}. "
+                f"completed, and run again only if changed: {self._format_names(completed)}. "
                 "Give a server `restart: unless-stopped`"
             )
         for label, change in (
@@ -82,15 +82,15 @@ class TaskPlan:
                 if services[name]["Labels"].get(label, "") not in ("", "no")
                 if label not in self.swarm.services[name]["Labels"]
             ]:
-                yield f"future tasks of {self._join(names)} {change} ({label}); this replaces none"
+                yield f"future tasks of {self._format_names(names)} {change} ({label}); this replaces none"
 
     def warnings(self, specs: compose.StackSpecs) -> Iterator[str]:
-        """Where tasks will not behave like containers."""
+        """Yield a warning for each way in which tasks will not behave like Compose's containers."""
         yield from project_tasks.warn_of_sockets(specs.services, self.swarm)
         yield from filter(None, self.stopped.values())
         nodes = self.versions.get("Nodes", {})
-        old = {key for key in nodes.keys() & self.swarm.nodes.keys() if _is_old(nodes[key])}
-        if _is_old(self.versions):
+        old = {key for key in nodes.keys() & self.swarm.nodes.keys() if _is_too_old(nodes[key])}
+        if _is_too_old(self.versions):
             yield (
                 "Tasks keep a swarm's names and health checks, and stopped servers stay so: "
                 "upgrade swarmd on all managers, then run `swarmd up` again"
@@ -101,11 +101,11 @@ class TaskPlan:
                 "upgrade swarmd there"
             )
 
-    def _join(self, names: Collection[str]) -> str:
+    def _format_names(self, names: Collection[str]) -> str:
         return ", ".join(sorted(name.removeprefix(f"{self.stack}_") for name in names))
 
 
-def _is_old(versions: Json) -> bool:
+def _is_too_old(versions: Json) -> bool:
     return bool(versions.get("FeatureLevel", 0) < COMPOSE_LEVEL)
 
 
@@ -127,21 +127,21 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
     loaded = project_tasks.scale_services(loaded, stack, scales)
     loaded = project_tasks.pin_services(loaded, swarm, hostnames)
     versions, progress = client.find("/swarmd/versions") or {}, {}
-    if not _is_old(versions):
+    if not _is_too_old(versions):
         loaded = project_tasks.add_compose_labels(loaded)
         if deployed := {name_in(stack, name) for name in names} & swarm.services.keys():
             listed = client.get(path("swarmd", "stacks", stack, "progress"))["Services"]
-            progress = {found["Name"]: found for found in listed if found["Name"] in deployed}
+            progress = {status["Name"]: status for status in listed if status["Name"] in deployed}
     stopped = {
         name: _explain_obstacle(swarm, name)
-        for name, found in progress.items()
-        if found.get("StoppedSlots")
+        for name, status in progress.items()
+        if status.get("StoppedSlots")
     }
     return TaskPlan(loaded, stack, swarm, set(hostnames.values()), versions, progress, stopped)
 
 
 def _explain_obstacle(swarm: Swarm, name: str) -> str:
-    """What a new task of a stopped server would lose; empty if nothing."""
+    """Explain what data a stopped server would lose by a restart; empty if none."""
     for volume in swarm.volumes()["Volumes"]:
         is_own = any(task.partition(".")[0] == name for task in volume["UsedBy"])
         if is_own and volume["IsAnonymous"] and not any(swarm.users(volume["Name"])):

@@ -1,4 +1,4 @@
-"""The steps that `swarmd up` adds to a deployment: it looks at the swarm, plans the data, and tells addresses."""
+"""The steps that `swarmd up` adds to a deployment: inspect the swarm, plan data, list addresses."""
 
 import functools
 import os
@@ -38,7 +38,7 @@ def stack_services(client: Client, stack: str) -> list[Json]:
 
 
 def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> Swarm:
-    """What the swarm has.  Raises ApiError on a node that is no manager."""
+    """Fetch the stack's services, the nodes and, lazily, volumes.  Raises ApiError on a worker."""
 
     @functools.cache
     def volumes() -> Json:
@@ -67,8 +67,8 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
     def takes_folders() -> bool:
         versions = client.find("/swarmd/versions") or {}
         ready = {key for key, node in nodes.items() if node["Status"]["State"] == "ready"}
-        levels = (found for key, found in versions.get("Nodes", {}).items() if key in ready)
-        return all(found.get("FeatureLevel", 0) >= FOLDERS_LEVEL for found in (versions, *levels))
+        levels = (level for key, level in versions.get("Nodes", {}).items() if key in ready)
+        return all(level.get("FeatureLevel", 0) >= FOLDERS_LEVEL for level in (versions, *levels))
 
     specs = (service["Spec"] for service in stack_services(client, stack))
     services = {spec["Name"]: spec for spec in specs if not is_one_off(spec["Labels"])}
@@ -91,13 +91,13 @@ class DataPlan:
     swarm: Swarm
     files: Carried
     groups: Sequence[Group] = ()
-    #: of all services, also those that are not to be deployed; without `kept` and `groups`
+    #: the specs of all services, including unselected ones; without `kept` and `groups`
     whole: compose.StackSpecs | None = None
-    #: where volumes that have no name in the files get one
+    #: the mount paths whose anonymous volumes get a name
     kept: Paths = field(default_factory=dict)
-    #: the nodes of slots, over those of `groups`; empty for one that the leader binds by itself
+    #: each slot's node, overriding `groups`; empty for a slot that the leader binds by itself
     homes: Mapping[tuple[str, int], str] = field(default_factory=dict)
-    #: where an anonymous volume gets its name now, or has got it earlier
+    #: the mount paths whose existing anonymous volume is adopted, now or earlier
     adopted: Paths = field(default_factory=dict)
 
     @property
@@ -115,7 +115,7 @@ class DataPlan:
         return tied(label_adopted(specs, self.adopted), self.groups)
 
     def lines(self) -> Iterator[str]:
-        """The plan, for people."""
+        """Yield the plan as lines for the user."""
         for name, service in self.files.loaded.written["services"].items():
             if "build" in service:
                 yield f"{name} is built here, and changes too if its sources have changed"
@@ -127,7 +127,7 @@ class DataPlan:
             yield f"{', '.join(names)} {verb} on {node}, with {', '.join(group.data)}"
 
     def warnings(self) -> Iterator[str]:
-        """What could not be found out, and which data is lost."""
+        """Yield warnings about nodes whose volumes are unknown, and about lost data."""
         is_new = any(group.node_id not in self.swarm.homes(group.owner) for group in self.groups)
         for node in self.swarm.volumes()["Missing"] if is_new else ():
             yield f"Volumes on {node['Hostname'] or node['NodeID']} are not considered: {node['Error']}"
@@ -185,18 +185,20 @@ def relabel(
 
 
 def unbuilt(project: Project, loaded: compose.Loaded, swarm: Swarm) -> compose.Loaded:
-    """The project as it is planned: a service with `build` has the image that it runs, or a stand-in.
+    """Give each service with `build` its deployed image or a placeholder, for planning.
 
     Raises ComposeError for a `build` that cannot work.
     """
     wanted = recipes(loaded, str(project.folder), node_platforms(swarm.nodes.values()))
     names = {}
-    for one in wanted:
-        labels = swarm.services.get(name_in(project.name, one.service), {}).get("Labels", {})
-        stand_in = built_name(project.name, one.service, architecture_of(one.platform), NOT_BUILT)
+    for recipe in wanted:
+        labels = swarm.services.get(name_in(project.name, recipe.service), {}).get("Labels", {})
+        placeholder = built_name(
+            project.name, recipe.service, architecture_of(recipe.platform), NOT_BUILT
+        )
         is_built = labels.get(IMAGE_LABEL, "").startswith(BUILT)
-        names[one.service] = labels[IMAGE_LABEL] if is_built else stand_in
-    return with_images(loaded, names, [name for one in wanted for name in one.secrets])
+        names[recipe.service] = labels[IMAGE_LABEL] if is_built else placeholder
+    return with_images(loaded, names, [name for recipe in wanted for name in recipe.secrets])
 
 
 def plan_data(
@@ -207,31 +209,34 @@ def plan_data(
     With `names` only those services are deployed, but each stays with the data of all.
     """
     grants = [node.get("Description", {}).get("Grants", []) for node in swarm.nodes.values()]
-    part = compose.within_grants(only(loaded, names) if names else loaded, lambda: grants)
-    _check_others(project.name, part, loaded, swarm)
+    selected = compose.within_grants(only(loaded, names) if names else loaded, lambda: grants)
+    _check_dependencies(project.name, selected, loaded, swarm)
     uses = find_uses(loaded)
 
     @functools.cache
-    def look(mounted: str) -> list[LocalFile] | None:
+    def read_mount(mounted: str) -> list[LocalFile] | None:
         return local_files(project.folder, mounted, find_covered(uses[mounted]))
 
     has_volume = functools.partial(_has_data_directory, project.name, swarm)
-    chooser = FolderChooser(project.name, swarm, look, has_volume, os.path.isfile)
+    chooser = FolderChooser(project.name, swarm, read_mount, has_volume, os.path.isfile)
     folders = list(chooser.choose(loaded))
 
-    def planned(one: compose.Loaded) -> DataPlan:
-        files = carried(one, project.name, look, has_volume, folders)
+    def make_plan(source: compose.Loaded) -> DataPlan:
+        files = carried(source, project.name, read_mount, has_volume, folders)
         kept = keep_finder_files(files.loaded, project.name, swarm.services)
         return DataPlan(project.name, swarm, replace(files, loaded=kept))
 
-    plan, chosen = planned(part), {name_in(project.name, name) for name in part.model["services"]}
-    whole = plan if part.left_out == loaded.left_out else planned(loaded)
+    plan, chosen = (
+        make_plan(selected),
+        {name_in(project.name, name) for name in selected.model["services"]},
+    )
+    whole = plan if selected.left_out == loaded.left_out else make_plan(loaded)
     specs = whole.specs(whole.files.loaded)
     return replace(plan, groups=groups(specs, swarm, chosen), whole=specs)
 
 
 def _has_data_directory(stack: str, swarm: Swarm, volume: str) -> bool:
-    """Raises PreconditionError if a silent node may have it.
+    """Whether the volume exists.  Raises PreconditionError if a silent node may have it.
 
     Only `up` makes such a volume, so it can only be at the home of a service that was removed.
     """
@@ -243,24 +248,26 @@ def _has_data_directory(stack: str, swarm: Swarm, volume: str) -> bool:
             and home_service(label) not in swarm.services
         )
     )
-    if doubt := swarm.explain_doubt(volume, former_homes):
-        raise PreconditionError(doubt)
+    if problem := swarm.explain_doubt(volume, former_homes):
+        raise PreconditionError(problem)
     return False
 
 
-def _check_others(stack: str, part: compose.Loaded, whole: compose.Loaded, swarm: Swarm) -> None:
-    """Refuse a part that needs a service, or its image, which neither it nor the swarm has."""
+def _check_dependencies(
+    stack: str, selected: compose.Loaded, whole: compose.Loaded, swarm: Swarm
+) -> None:
+    """Refuse a selection that needs a service, or its image, that is not selected or deployed."""
     services = whole.model["services"]
-    for other in sorted(services.keys() - part.model["services"].keys()):
+    for other in sorted(services.keys() - selected.model["services"].keys()):
         if name_in(stack, other) in swarm.services:
             continue
-        for name, service in part.model["services"].items():
-            is_same = (
+        for name, service in selected.model["services"].items():
+            shares_image = (
                 "build" in services[other] and service.get("image") == services[other]["image"]
             )
-            if is_same or other in awaited(service):
+            if shares_image or other in awaited(service):
                 raise PreconditionError(
-                    f"{name} needs {'the image of ' * is_same}{other}, which is not deployed: "
+                    f"{name} needs {'the image of ' * shares_image}{other}, which is not deployed: "
                     f"name {other} too"
                 )
 
@@ -275,7 +282,7 @@ def check_builds(project: Project, plan: DataPlan) -> None:
 def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
     """A warning for each service that runs with a volume which only its image declares."""
     listed = (client.find("/swarmd/volumes") or {}).get("Volumes", ())
-    tasks = (name for one in listed if one["IsAnonymous"] for name in one["UsedBy"])
+    tasks = (name for volume in listed if volume["IsAnonymous"] for name in volume["UsedBy"])
     for name in sorted({task.rpartition(".")[0] for task in tasks} & specs.services.keys()):
         yield (
             f"{name} has a volume without a name, and its next task gets an empty one. If it keeps "
@@ -286,23 +293,25 @@ def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
 def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
     """Each route and published port of the stack, with its service."""
     host = client.get("/info")["Swarm"].get("NodeAddr") or "NODE"
-    for service in sorted(stack_services(client, stack), key=lambda one: one["Spec"]["Name"]):
+    for service in sorted(
+        stack_services(client, stack), key=lambda service: service["Spec"]["Name"]
+    ):
         name, labels = service["Spec"]["Name"].removeprefix(f"{stack}_"), service["Spec"]["Labels"]
         for route in option(labels, ROUTE) or ():
             yield name, f"https://{route.address}"
-        given = service.get("Endpoint", {}).get("Ports", ())
-        asked = service["Spec"].get("EndpointSpec", {}).get("Ports", ())
-        taken = set(map(key_of, asked))
-        for port in from_label(asked, labels):
+        allocated = service.get("Endpoint", {}).get("Ports", ())
+        requested = service["Spec"].get("EndpointSpec", {}).get("Ports", ())
+        taken = set(map(key_of, requested))
+        for port in from_label(requested, labels):
             chosen = (
-                one.get("PublishedPort")
-                for one in given
-                if one["TargetPort"] == port["TargetPort"] and key_of(one) not in taken
+                candidate.get("PublishedPort")
+                for candidate in allocated
+                if candidate["TargetPort"] == port["TargetPort"] and key_of(candidate) not in taken
             )
-            yield name, _address(port, port.get("PublishedPort") or next(chosen, None), host)
+            yield name, _format_address(port, port.get("PublishedPort") or next(chosen, None), host)
 
 
-def _address(port: Json, number: int | None, host: str) -> str:
+def _format_address(port: Json, number: int | None, host: str) -> str:
     target = f"{port['TargetPort']}/{port['Protocol']}"
     if port.get("PublishMode") == "host":
         where = f"{bracketed(port[HOST_IP])}:" if HOST_IP in port else "port "

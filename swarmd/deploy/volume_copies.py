@@ -29,7 +29,7 @@ class Target:
     node: str = ""
     #: no service mounts the volume.  `slot` is the one whose home will have it
     is_undeployed: bool = False
-    #: of the services that will mount it
+    #: the placement constraints of the services that will mount it
     constraints: Sequence[str] = ()
 
 
@@ -41,13 +41,13 @@ def import_volume(
     *,
     replace: bool = False,
 ) -> Json:
-    """Give the volume the archive's files, all or none, and return the ended operation.
+    """Import an archive into the volume atomically, and return the finished operation.
 
     With `replace`, a volume that has files is accepted, and they stay in another one.  Tasks that
     mount it stop for the switch.  Raises SwarmError.
     """
     request = {"Action": "import", "Replace": replace, "SizeBytes": source.size_bytes}
-    copy = _Copy(client, target, request, on_progress)
+    copy = _Transfer(client, target, request, on_progress)
     return copy.run(lambda url: client.post(url, copy.watch(source.chunks)))
 
 
@@ -64,7 +64,7 @@ def export_volume(
     Tasks that mount it stop meanwhile, unless `is_live`.  Raises SwarmError, or what `write` raises.
     """
     request = {"Action": "export", "Mode": "live" if is_live else "stopped"}
-    copy = _Copy(client, target, request, on_progress)
+    copy = _Transfer(client, target, request, on_progress)
 
     def download(url: str) -> None:
         for chunk in copy.watch(client.call("GET", url).chunks()):
@@ -73,8 +73,8 @@ def export_volume(
     return copy.run(download)
 
 
-class _Copy:
-    """Queues one operation, and accompanies its transfer."""
+class _Transfer:
+    """Queues one import or export, and monitors it while the archive is transferred."""
 
     def __init__(
         self, client: Client, target: Target, request: Json, on_progress: OnProgress
@@ -99,7 +99,7 @@ class _Copy:
     def run(self, transfer: Callable[[str], object]) -> Json:
         """Call `transfer` with the archive's URL when the operation has begun, and wait for its end."""
         try:
-            states = poll(self._fetch, advice="Nothing was copied: run the command again")
+            states = poll(self._fetch_operation, advice="Nothing was copied: run the command again")
             operation = next(state for state in states if state["Phase"] != "queued")
             try:
                 transfer(f"{OPERATIONS}/{self._id}/archive")
@@ -113,12 +113,14 @@ class _Copy:
             with contextlib.suppress(SwarmError):  # else the node gives up by itself
                 self._client.delete(f"{OPERATIONS}/{self._id}")
             raise
-        (ended,) = followed(self._client, [operation], lambda found: self._show(found[0]))
+        (ended,) = followed(
+            self._client, [operation], lambda states: self._report_progress(states[0])
+        )
         printable: Json = in_values(ended)
         return printable
 
     def watch(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
-        """The chunks, until the operation fails."""
+        """Pass the chunks through, and raise if the operation fails meanwhile."""
         next_check = Deadline(_PROGRESS_INTERVAL_S)
         for chunk in chunks:
             yield chunk
@@ -128,20 +130,20 @@ class _Copy:
 
     def _check_failure(self) -> None:
         with contextlib.suppress(ApiError, UnavailableError):  # a copy outlasts an election
-            self._fetch()
+            self._fetch_operation()
 
-    def _fetch(self) -> Json:
+    def _fetch_operation(self) -> Json:
         operations: list[Json] = self._client.get(OPERATIONS)["Operations"]
         for operation in operations:
             if operation["ID"] == self._id:
-                self._show(operation)
+                self._report_progress(operation)
                 return operation
         raise PreconditionError(
             "a later operation took the place of this one: see `swarmd history`"
         )
 
-    def _show(self, operation: Json) -> None:
-        """Raises PreconditionError if it has failed."""
+    def _report_progress(self, operation: Json) -> None:
+        """Report the operation's progress.  Raises PreconditionError if it has failed."""
         operation = in_values(operation)
         if operation["Phase"] == "failed":
             raise PreconditionError(f"the {operation['Title']} {operation['Text']}")

@@ -23,7 +23,7 @@ from swarmd.model.storage.writers import is_system_path
 
 
 def resolve_target(client: Client, project: Project, asked: Target, source: str = "") -> Target:
-    """The target in the swarm's names; unchanged unless it names a service or volume of the project.
+    """Translate a target that names a project's service or volume; return any other unchanged.
 
     Of several mounts, the one of the folder `source` is meant.  Raises SwarmError.
     """
@@ -67,6 +67,7 @@ def _match_mounts(service: Json, wanted: str) -> list[Json]:
 
 
 def _select_mounts(service: Json, wanted: str, source: str) -> list[Json]:
+    """The mounts that `wanted` names, else those of `source`, else all that may hold data."""
     if wanted:
         return _match_mounts(service, wanted)
     if source and (bound := _match_mounts(service, str(Path(source).absolute()))):
@@ -90,8 +91,8 @@ def _may_hold_data(path: str) -> bool:
 def _find_volume(spec: Spec, path: str) -> str:
     """The name of the plain local volume at that path; empty if there is none."""
     for volume in volumes(spec):
-        is_there = posixpath.normpath(volume.target) == posixpath.normpath(path)
-        if is_there and volume.is_local and not volume.device:
+        is_at_path = posixpath.normpath(volume.target) == posixpath.normpath(path)
+        if is_at_path and volume.is_local and not volume.device:
             return volume.name
     return ""
 
@@ -99,7 +100,7 @@ def _find_volume(spec: Spec, path: str) -> str:
 def _plan_target(project: Project, swarm: Swarm, name: str, slot: int, mount: Json) -> Target:
     """Plan as `up` will once this mount, and the folders that cannot be uploaded, are imported."""
 
-    def look(path: str) -> Sequence[LocalFile] | None:
+    def read_mount(path: str) -> Sequence[LocalFile] | None:
         if path == posixpath.normpath(mount.get("source", "")):
             return None
         try:
@@ -109,8 +110,10 @@ def _plan_target(project: Project, swarm: Swarm, name: str, slot: int, mount: Js
 
     loaded = unbuilt(project, project.load((), [name])[0], swarm)
     loaded = pin_services(loaded, swarm, choose_nodes(loaded, project.name, swarm, None))
-    chooser = FolderChooser(project.name, swarm, look, swarm.has_volume, os.path.isfile)
-    files = carried(loaded, project.name, look, swarm.has_volume, list(chooser.choose(loaded)))
+    chooser = FolderChooser(project.name, swarm, read_mount, swarm.has_volume, os.path.isfile)
+    files = carried(
+        loaded, project.name, read_mount, swarm.has_volume, list(chooser.choose(loaded))
+    )
     plan = DataPlan(project.name, swarm, files)
     specs, full_name = plan.specs(plan.files.loaded), name_in(project.name, name)
     services: Mapping[str, Spec] = specs.services

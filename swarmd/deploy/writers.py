@@ -36,7 +36,10 @@ class _Obstacle(NamedTuple):
 def check_writers(
     client: Client, plan: DataPlan, specs: StackSpecs, warn: Callable[[str], None]
 ) -> None:
-    """Raises PreconditionError with all commands that clear the way.  Warns of what may come back."""
+    """Refuse a deployment while another container writes to its data; warn of stopped ones.
+
+    Raises PreconditionError with all the commands that stop those writers.
+    """
     _check_renamed(client, plan, specs)
     found = dict.fromkeys(
         obstacle for spec in specs.services.values() for obstacle in _find_writers(plan, spec)
@@ -61,7 +64,10 @@ def check_writers(
 
 
 def _check_renamed(client: Client, plan: DataPlan, specs: StackSpecs) -> None:
-    """Even with --remove-orphans, the new service would start while the former one still stops."""
+    """Refuse a renamed service while its former self still writes to the same volume.
+
+    Even with --remove-orphans, the new service would start while the former one still stops.
+    """
     for former, name, volume in _find_renamed(plan, specs):
         tasks = client.list("/tasks", filters({"service": [former]}))
         if sum(task["Status"]["State"] in ("starting", "running") for task in tasks) == 1:
@@ -75,7 +81,7 @@ def _check_renamed(client: Client, plan: DataPlan, specs: StackSpecs) -> None:
 
 
 def _find_renamed(plan: DataPlan, specs: StackSpecs) -> Iterator[tuple[str, str, str]]:
-    """An orphan, a new service, and a volume that only the orphan has had at the same path."""
+    """Yield (orphan, new service, volume) where only the orphan had that volume at that path."""
     deployed = plan.swarm.services
     for name in sorted(specs.services.keys() - deployed.keys()):
         for volume in volumes(specs.services[name]):
@@ -101,21 +107,26 @@ def _find_writers(plan: DataPlan, spec: Spec) -> Iterator[_Obstacle]:
         for writer in writers or ():
             source = find_shared_source(sources, writer["Sources"])
             if source and excludes(spec["Labels"], writer["Project"]):
-                text = _describe(writer, describe_source(source), host)
+                text = _describe_writer(writer, describe_source(source), host)
                 yield _Obstacle(text, host, writer["Command"], writer["IsRunning"])
 
 
-def _describe(writer: Json, source: str, host: str) -> str:
-    who = f"container {writer['Name']}{' of Docker Compose' if writer['Project'] else ''} on {host}"
+def _describe_writer(writer: Json, source: str, host: str) -> str:
+    subject = (
+        f"container {writer['Name']}{' of Docker Compose' if writer['Project'] else ''} on {host}"
+    )
     if not writer["IsRunning"]:
-        return f"The stopped {who} starts again with its engine, and then writes to {source}"
+        return f"The stopped {subject} starts again with its engine, and then writes to {source}"
     if targets := ", ".join(writer["AnonymousTargets"]):
-        return f"{who} writes to {source}. Its anonymous volume at {targets} is not taken over"
-    return f"{who} writes to {source}"
+        return f"{subject} writes to {source}. Its anonymous volume at {targets} is not taken over"
+    return f"{subject} writes to {source}"
 
 
 def _find_users(volume: str, users: list[str], host: str) -> Iterator[_Obstacle]:
-    """An older swarmd does not tell readers from writers.  A user beside a task may be a sidecar."""
+    """Yield an obstacle for each foreign container that uses the volume on an older node.
+
+    An older swarmd does not tell readers from writers.  A user beside a task may be a sidecar.
+    """
     foreign = [user for user in users if not _TASK_NAME.fullmatch(user)]
     for name in foreign:
         text = f"container {name} on {host} has volume {volume}, and swarmd cannot tell there whether it writes"

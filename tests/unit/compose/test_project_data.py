@@ -91,7 +91,7 @@ def fill(folder: Path, files: Mapping[str, bytes]) -> None:
         (folder / name).chmod(0o600 if name.endswith(".key") else 0o644)
 
 
-def test_who_shares_data_or_a_namespace_is_in_one_group(tmp_path: Path) -> None:
+def test_services_that_share_data_or_a_namespace_form_one_group(tmp_path: Path) -> None:
     plan = planned(
         tmp_path,
         a="volumes: [one:/d]",
@@ -225,7 +225,7 @@ def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> No
         ("volumes: ['./above/out:/d:ro']", swarm(), "./above/out leads out of the project"),
     ],
 )
-def test_what_could_lose_or_split_data_is_refused(
+def test_a_plan_that_could_lose_or_split_data_is_refused(
     tmp_path: Path, body: str, there: Swarm, problem: str
 ) -> None:
     folder = tmp_path / "project"
@@ -241,7 +241,7 @@ def test_what_could_lose_or_split_data_is_refused(
         planned(folder, there, a=body)
 
 
-def test_files_travel_read_only_and_private_ones_as_secrets(tmp_path: Path) -> None:
+def test_files_are_uploaded_read_only_and_private_ones_as_secrets(tmp_path: Path) -> None:
     fill(tmp_path, {"a.conf": b"a", "site/x.key": b"k", "site/in/b": b"", "site/up/c": b"hidden"})
     plan = planned(tmp_path, a="volumes: [./a.conf:/etc/a.conf, './site:/www:ro', nfs:/www/up]")
     found = container(plan)
@@ -264,7 +264,7 @@ def test_the_files_of_a_private_folder_are_secrets(tmp_path: Path) -> None:
     assert [one["File"]["Name"] for one in found["Secrets"]] == ["/tls/private/in/b.pem"]
 
 
-def test_a_path_outside_the_project_travels_if_the_file_names_it(tmp_path: Path) -> None:
+def test_a_path_outside_the_project_is_uploaded_if_the_file_names_it(tmp_path: Path) -> None:
     fill(tmp_path, {"project/a": b"a", "kept/b": b"b"})
     (tmp_path / "out").symlink_to(tmp_path / "kept")
     (tmp_path / "linked").symlink_to(tmp_path / "project")
@@ -285,14 +285,14 @@ def test_a_directory_of_a_named_node_is_made_there(tmp_path: Path) -> None:
     assert container(plan)["Mounts"][0]["BindOptions"] == {"CreateMountpoint": True}
 
 
-def test_down_takes_no_volume_of_others_for_the_projects(tmp_path: Path) -> None:
+def test_down_does_not_mistake_foreign_volumes_for_its_own(tmp_path: Path) -> None:
     plan = planned(tmp_path, swarm("old@n1"), a="volumes: [one:/d, old:/e, /f]")
     is_own = own_volumes("s", swarm(services=specs_of(plan)), plan.files.loaded, are_its_files=True)
     names = ["s_one", "s_two", "s_at.a.f", "old", "s_one2", "s_eu_one", "s_one-before-1"]
     assert list(filter(is_own, names)) == names[:3]
 
 
-def test_who_may_not_label_nodes_is_stopped_only_if_a_home_has_to_change(
+def test_a_caller_who_may_not_label_nodes_is_refused_only_if_a_home_must_change(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_args: object) -> None:

@@ -64,7 +64,9 @@ def test_a_path_is_a_volume_if_it_is_written_or_large(
         ("./src:/c ./src/modules:/d", "", "overlaps"),
     ],
 )
-def test_what_cannot_work_is_refused(tmp_path: Path, mounts: str, keys: str, words: str) -> None:
+def test_an_unsupported_mount_is_refused(
+    tmp_path: Path, mounts: str, keys: str, words: str
+) -> None:
     with pytest.raises(ComposeError, match=words):
         plan(tmp_path, mounts, keys, "20.10.24")
 

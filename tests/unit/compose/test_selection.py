@@ -41,7 +41,7 @@ def test_named_services_come_with_their_dependencies(
     assert sorted(found) == [f"s_{name}" for name in deployed.split()]
 
 
-def test_a_part_that_could_not_run_is_refused(tmp_path: Path) -> None:
+def test_a_selection_that_could_not_run_is_refused(tmp_path: Path) -> None:
     with pytest.raises(InvalidArgumentError, match=r"no such service: wbe.*tools, trace, web"):
         planned(tmp_path, None, "wbe", **SERVICES)
     with pytest.raises(PreconditionError, match="web needs app, which is not deployed"):
@@ -59,7 +59,7 @@ def test_a_service_needs_the_one_that_builds_its_image(tmp_path: Path) -> None:
         plan_data(project, loaded, swarm(), ["b"])
 
 
-def test_the_others_keep_their_services_networks_and_uploads(tmp_path: Path) -> None:
+def test_unselected_services_are_kept_with_their_networks_and_uploads(tmp_path: Path) -> None:
     (tmp_path / "b.conf").write_text("edited")
     plan = planned(tmp_path, None, "a", a="network_mode: none", b="volumes: ['./b.conf:/b:ro']")
     services = [{"ID": "b", "Spec": {"Name": "s_b", "Labels": {NAMESPACE_LABEL: "s"}}}]
@@ -69,7 +69,7 @@ def test_the_others_keep_their_services_networks_and_uploads(tmp_path: Path) -> 
     assert not list(plan.lines())
 
 
-def test_a_part_stays_with_the_data_and_the_node_of_the_whole(tmp_path: Path) -> None:
+def test_a_selection_keeps_the_data_and_the_node_of_the_whole_project(tmp_path: Path) -> None:
     pin = "deploy: {placement: {constraints: [node.hostname==n2]}}"
     services = {"a": f"volumes: [one:/d, two:/e], {pin}", "b": "volumes: ['one:/d:ro']"}
     first = planned(tmp_path, swarm("s_two@n2"), "b", **services)

@@ -46,7 +46,7 @@ def set_registry(shop: Shop, behaviour: str) -> None:
         machine.engine.pulling = behaviour
 
 
-def test_a_failure_takes_back_the_whole_deployment_but_no_first_one(shop: Shop) -> None:
+def test_a_failure_rolls_back_the_whole_deployment_unless_it_is_the_first(shop: Shop) -> None:
     for image in ("broken:1", "broken:2"):
         assert run(shop, web={"image": image, "restart": "no"}).code == 1
         assert shop.specs()["shop_web"].image.startswith(image)
@@ -56,7 +56,7 @@ def test_a_failure_takes_back_the_whole_deployment_but_no_first_one(shop: Shop) 
     assert list_tags(shop) == ["app:1"] * 2
 
 
-def test_the_leader_takes_back_a_detached_deployment(shop: Shop) -> None:
+def test_the_leader_rolls_back_a_detached_deployment(shop: Shop) -> None:
     deploy(shop, web={})
     assert "still watches" in deploy(shop, "up -d", web={"image": "app:2"}).out
     [task] = map(shop.view.task, list_running(shop))
@@ -86,7 +86,7 @@ def test_an_image_that_cannot_be_pulled_changes_no_service(shop: Shop) -> None:
     assert (shop.specs(), list_running(shop)) == before
 
 
-def test_the_old_image_never_returns_to_data_that_a_new_one_has_had(shop: Shop) -> None:
+def test_the_old_image_never_runs_on_data_that_a_new_one_has_used(shop: Shop) -> None:
     deploy(shop, db=DATA)
     began = shop.view.time
     for change in ({}, {"command": "again"}, {"image": "broken:3"}):
@@ -106,7 +106,7 @@ def test_the_old_image_never_returns_to_data_that_a_new_one_has_had(shop: Shop) 
     assert list_tags(shop) == ["app:3"]
 
 
-def test_the_others_are_taken_back_beside_a_service_that_may_have_migrated(shop: Shop) -> None:
+def test_other_services_roll_back_beside_one_that_may_have_migrated(shop: Shop) -> None:
     def make_services(text: str, web_image: str) -> dict[str, dict[str, Any]]:
         for name in ("db", "web"):
             (shop.folder / name).write_text(text)
@@ -146,7 +146,7 @@ def test_a_deployment_ends_only_when_surplus_containers_have_stopped(shop: Shop)
     assert [count_after(up), count_after("stack rollback shop")] == [6, 0]
 
 
-def test_the_same_image_or_a_reader_is_taken_back_in_spite_of_data(shop: Shop) -> None:
+def test_an_unchanged_image_or_a_reader_is_rolled_back_despite_its_data(shop: Shop) -> None:
     reader = {"volumes": ["data:/data:ro"]}
     deploy(shop, db=DATA, web=reader)
     before = shop.specs()
@@ -265,7 +265,7 @@ def test_a_published_image_can_stand_in_for_a_build(shop: Shop) -> None:
     assert "leave --no-build out" in run(shop, "up --no-build").err
 
 
-def test_an_update_that_never_gets_ready_is_taken_back_after_a_minute(shop: Shop) -> None:
+def test_an_update_that_never_gets_ready_is_rolled_back_after_a_minute(shop: Shop) -> None:
     probed = {"labels": {"swarmd.ready": "tcp://:8000"}}
     deploy(shop, web=probed)
     ran = run(shop, "up --timeout 80s", web={**probed, "image": "deaf:2"})

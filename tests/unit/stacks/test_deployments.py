@@ -107,9 +107,7 @@ def test_a_timeout_ends_the_wait_and_not_the_deployment(running: Shop) -> None:
 
 
 @pytest.mark.parametrize("flags", ["--atomic", "--atomic --timeout 40s"])
-def test_an_atomic_deployment_that_fails_takes_the_whole_stack_back(
-    running: Shop, flags: str
-) -> None:
+def test_a_failed_atomic_deployment_rolls_back_the_whole_stack(running: Shop, flags: str) -> None:
     before = running.state()
     migrate = "busybox" if "timeout" in flags else "broken:2"
     changed = stack("busybox:2", migrate, db={"image": "busybox:2"}, new={"networks": ["back"]})
@@ -151,7 +149,7 @@ def test_an_atomic_first_deployment_that_fails_leaves_nothing(shop: Shop) -> Non
     assert shop.state() == before
 
 
-def test_an_atomic_deployment_that_has_succeeded_is_never_taken_back(running: Shop) -> None:
+def test_a_successful_atomic_deployment_is_never_rolled_back(running: Shop) -> None:
     assert deploy(running, stack("busybox:2"), "--atomic").code == 0
     running.ok("service update -d --no-resolve-image --image broken shop_db")
     running.wait(15)
@@ -159,7 +157,7 @@ def test_an_atomic_deployment_that_has_succeeded_is_never_taken_back(running: Sh
     assert running.history("Outcome")[1] == "converged"
 
 
-def test_the_leader_takes_it_back_without_the_command_and_after_an_election(running: Shop) -> None:
+def test_the_leader_rolls_back_without_the_client_and_after_an_election(running: Shop) -> None:
     before = running.state()
     changed = stack("busybox:2", "broken:2", db={"image": "busybox:2"})
     running.ok(f"stack deploy --atomic --detach {running.write(changed)}")
@@ -168,7 +166,7 @@ def test_the_leader_takes_it_back_without_the_command_and_after_an_election(runn
     assert running.state() == before
 
 
-def test_a_command_that_is_killed_while_it_sends_leaves_no_half_of_a_release(
+def test_a_client_killed_while_sending_leaves_no_partial_release(
     running: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = running.state()
@@ -179,7 +177,7 @@ def test_a_command_that_is_killed_while_it_sends_leaves_no_half_of_a_release(
     assert running.history("Outcome")[1] == "failed: its client did not send all changes"
 
 
-def test_what_the_daemon_refuses_half_way_is_taken_back_too(running: Shop) -> None:
+def test_a_deployment_refused_half_way_is_rolled_back(running: Shop) -> None:
     running.rehearses = False
     before, port = running.state(), {"ports": ["80:80"]}
     assert deploy(running, stack(a=port, b=port), "--atomic").code == 1
@@ -194,7 +192,7 @@ def test_an_atomic_rollback_does_not_return_to_a_release_that_never_worked(runni
     assert images(running) == ["busybox:1"] * 3 + ["busybox:3"]
 
 
-def test_a_later_deployment_supersedes_an_atomic_one_and_inherits_its_way_back(
+def test_a_later_deployment_supersedes_an_atomic_one_and_inherits_its_rollback_target(
     running: Shop,
 ) -> None:
     before = running.state()
@@ -312,7 +310,7 @@ def test_a_users_rollback_that_opens_a_port_again_says_so(shop: Shop, command: s
     assert OPENED in ran.err + ran.out
 
 
-def test_what_a_task_says_reaches_the_terminal_as_text(
+def test_task_output_reaches_the_terminal_as_plain_text(
     running: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(monitor, "ending", lambda _: "failed (\x1b]0;x\x07\n::error::x)")

@@ -104,7 +104,7 @@ def test_volumes_share_a_node_and_the_project_stays_on_a_named_one(shop: Shop) -
     assert running(shop, "db")[0].id == db.id
 
 
-def test_what_cannot_work_is_refused_before_anything_changes(shop: Shop) -> None:
+def test_an_invalid_request_is_refused_before_anything_changes(shop: Shop) -> None:
     node = next(iter(shop.swarm.first.daemon.view().nodes()))
     for flags, web, words in (
         ("--scale web", {}, "write SERVICE=NUM"),

@@ -96,9 +96,7 @@ def test_a_deployment_does_not_wait_for_a_scheduled_job(cli: Cli, compose_file: 
     assert not cli.canned.queries("GET /tasks")
 
 
-def test_a_deployment_that_was_rolled_back_names_the_service_as_people_do(
-    cli: Cli, compose_file: str
-) -> None:
+def test_a_rolled_back_deployment_reports_the_service_by_name(cli: Cli, compose_file: str) -> None:
     deployable(cli)
     status = {"State": "rollback_completed", "Message": "rollback completed"}
     there = service("shop_web", replicas=1, UpdateStatus=status)
@@ -243,7 +241,7 @@ def test_variables_of_the_process_come_before_those_of_the_env_file(
     assert "hostname: 1-13\n" in cli("stack", "config", "-c", str(file)).out
 
 
-def test_a_broken_env_file_is_in_the_way_only_of_who_needs_it(cli: Cli, tmp_path: Path) -> None:
+def test_a_broken_env_file_fails_only_when_it_is_needed(cli: Cli, tmp_path: Path) -> None:
     (tmp_path / ".env").write_bytes("CITY=Zürich\n".encode("latin-1"))
     file = tmp_path / "compose.yml"
     file.write_text("services: {web: {image: busybox}}\n")
