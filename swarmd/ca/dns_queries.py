@@ -118,7 +118,7 @@ def _ask(addresses: Sequence[str], name: str, kind: str) -> dns.message.Message 
 
 
 def _read_values(response: dns.message.Message) -> list[str]:
-    """Of the name that was asked for, and not of a CNAME's target."""
+    """The values of the name that was asked for, without those of a CNAME's target."""
     question = response.question[0]
     found = response.get_rrset(response.answer, question.name, question.rdclass, question.rdtype)
     return [value.to_text() for value in found or ()]

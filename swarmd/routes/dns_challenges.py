@@ -8,6 +8,7 @@ Providers are called one at a time, because some rewrite the whole zone.
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -31,12 +32,23 @@ _USUAL_PROPAGATION, _MAX_PROPAGATION = 120 * SECOND, HOUR // 2
 _MIN_REMOVAL_PAUSE, _MAX_REMOVAL_PAUSE = 15 * SECOND, HOUR
 
 
-class _Removal(NamedTuple):
-    """The attempts to remove a record so far."""
+@dataclass
+class _Progress:
+    """What this leader has done with a record."""
 
+    #: the account of the last call, in case the settings drop it before the removal
     provider: DnsProvider | None
-    started_at: Timestamp
-    retry_at: Timestamp
+    #: None until the provider has confirmed the record, and again once its removal begins
+    added_at: Timestamp | None = None
+    removing_since: Timestamp | None = None
+    retry_at: Timestamp = 0
+
+
+class _Verdict(NamedTuple):
+    """What follows from an attempt to remove a record."""
+
+    may_forget: bool
+    problem: str = ""
 
 
 class NotReadyError(AcmeError):
@@ -53,10 +65,7 @@ class DnsChallenges:
         put: Callable[[Certificate, Certificate], Awaitable[None]],
     ) -> None:
         self._store, self._acme, self._put = store, acme, put
-        self._added_at: dict[TxtRecord, Timestamp] = {}
-        #: the account that has added each record, in case the settings drop it before the removal
-        self._added_by: dict[TxtRecord, DnsProvider] = {}
-        self._removals: dict[TxtRecord, _Removal] = {}
+        self._progress: dict[TxtRecord, _Progress] = {}
 
     async def prepare(self, record: Certificate, account: Account, settings: DnsSettings) -> None:
         """Return if the CA can verify the record's order now.  Raises NotReadyError, AcmeError."""
@@ -74,13 +83,13 @@ class DnsChallenges:
         txt = _txt(challenge)
         if (provider := settings.find_provider(txt.name)) is None:
             raise AcmeError(f"{txt.zone} has lost its provider during the order")
-        if txt not in self._added_at or self._added_by[txt] != provider:
-            self._removals.pop(txt, None)
-            self._added_by[txt] = provider
+        progress = self._progress.get(txt)
+        if progress is None or progress.added_at is None or progress.provider != provider:
+            progress = self._progress[txt] = _Progress(provider)
             await self._acme.dns.add(provider, txt)
-            self._added_at[txt] = self._store.now()
+            progress.added_at = self._store.now()
             raise NotReadyError("")
-        await self._check_servers(txt, settings)
+        await self._check_servers(txt, progress.added_at, settings)
 
     async def locate(self, host: str, settings: DnsSettings) -> tuple[str, str]:
         """(zone, name) of the TXT record that the CA will look for.  Raises NotReadyError."""
@@ -115,7 +124,9 @@ class DnsChallenges:
                 )
         raise AcmeError(f"the CNAME records of {first} form a loop or a long chain: shorten it")
 
-    async def _check_servers(self, txt: TxtRecord, settings: DnsSettings) -> None:
+    async def _check_servers(
+        self, txt: TxtRecord, added_at: Timestamp, settings: DnsSettings
+    ) -> None:
         try:
             servers = await self._acme.dns.poll(txt, settings.resolvers)
         except AcmeError as error:
@@ -127,7 +138,7 @@ class DnsChallenges:
                 f"the TXT record {txt.name} has not reached {', '.join(lagging)}: check the "
                 "zone's NS records, or set --acme-dns-resolver if the CA sees other servers"
             )
-        waited = self._store.now() - self._added_at[txt]
+        waited = self._store.now() - added_at
         if waited >= _MAX_PROPAGATION:
             raise AcmeError(problem)
         raise NotReadyError(problem if waited >= _USUAL_PROPAGATION else "")
@@ -143,30 +154,29 @@ class DnsChallenges:
 
     async def _remove(self, name: str, challenge: DnsChallenge, settings: DnsSettings) -> Timestamp:
         txt, now = _txt(challenge), self._store.now()
-        self._added_at.pop(txt, None)
-        provider = settings.find_provider(txt.name) or self._added_by.get(txt)
-        last = self._removals.get(txt, _Removal(provider, now, now))
-        if last.provider == provider and now < last.retry_at:
-            return last.retry_at
-        error, waited = await self._try_removal(txt, provider), now - last.started_at
-        # Lexicon also reports a success if it has not found the record.
-        is_served = await self._is_served(txt, settings)
-        # At the first failure, the record may still be on its way to the servers.
-        if (waited and is_served is False) or not (error or is_served):
+        progress = self._progress.setdefault(txt, _Progress(None))
+        provider = settings.find_provider(txt.name) or progress.provider
+        if provider == progress.provider and now < progress.retry_at:
+            return progress.retry_at
+        since = progress.removing_since or now
+        progress = self._progress[txt] = _Progress(provider, removing_since=since)
+        verdict = _judge_removal(
+            error=await self._try_removal(txt, provider),
+            is_served=await self._is_served(txt, settings),
+            has_domain=bool(settings.find_domain(txt.name)),
+            waited=now - since,
+        )
+        if verdict.problem:
+            details = {"record": txt.name, "value": txt.value, "reason": verdict.problem}
+            log.warning("could not remove a TXT record", extra=details)
+        if verdict.may_forget:
             await self._forget(name, txt)
             return now
-        if waited >= (_USUAL_PROPAGATION if error else _MAX_PROPAGATION):
-            problem = error or "its provider has reported the removal, but a server still has it"
-            details = {"record": txt.name, "value": txt.value, "reason": problem}
-            log.warning("could not remove a TXT record", extra=details)
-            if is_served is None and not settings.find_domain(txt.name):
-                # The zone may be gone, and then nothing would end the problem.
-                await self._forget(name, txt)
-                return now
-            await self._store_problem(name, challenge, problem)
-        retry_at = self._store.now() + min(max(waited, _MIN_REMOVAL_PAUSE), _MAX_REMOVAL_PAUSE)
-        self._removals[txt] = _Removal(provider, last.started_at, retry_at)
-        return retry_at
+        if verdict.problem:
+            await self._store_problem(name, challenge, verdict.problem)
+        pause = min(max(now - since, _MIN_REMOVAL_PAUSE), _MAX_REMOVAL_PAUSE)
+        progress.retry_at = self._store.now() + pause
+        return progress.retry_at
 
     async def _store_problem(self, name: str, challenge: DnsChallenge, problem: str) -> None:
         record, failing = records_of(self._store.view())[name], replace(challenge, problem=problem)
@@ -177,8 +187,7 @@ class DnsChallenges:
         record = records_of(self._store.view())[name]
         others = tuple(other for other in record.challenges if _txt(other) != txt)
         await self._put(record, replace(record, challenges=others))
-        self._removals.pop(txt, None)
-        self._added_by.pop(txt, None)
+        self._progress.pop(txt, None)
 
     async def _try_removal(self, txt: TxtRecord, provider: DnsProvider | None) -> str:
         """Why it has failed; empty if it has not."""
@@ -196,6 +205,23 @@ class DnsChallenges:
             poll = self._acme.dns.poll(txt, settings.resolvers)
             return any((await convert_bugs(poll, AcmeError, AcmeError)).values())
         return None
+
+
+def _judge_removal(
+    *, error: str, is_served: bool | None, has_domain: bool, waited: int
+) -> _Verdict:
+    """`waited` is the time since the first attempt.  `is_served` is None if no server answers."""
+    # A success alone proves nothing: lexicon also reports one if it has not found the record.
+    if not (error or is_served):
+        return _Verdict(may_forget=True)
+    # At the first failure, the record may still be on its way to the servers.
+    if waited and is_served is False:
+        return _Verdict(may_forget=True)
+    if waited < (_USUAL_PROPAGATION if error else _MAX_PROPAGATION):
+        return _Verdict(may_forget=False)
+    problem = error or "its provider has reported the removal, but a server still has it"
+    # The zone may be gone, and then nothing would end the problem.
+    return _Verdict(may_forget=is_served is None and not has_domain, problem=problem)
 
 
 def _txt(challenge: DnsChallenge) -> TxtRecord:
