@@ -6,6 +6,7 @@ a provider's own words, which may quote a URL with the password, or a token deri
 
 import argparse
 import contextlib
+import difflib
 import os
 import socket
 import ssl
@@ -19,6 +20,7 @@ import dns.tsig
 import dns.update
 import msgspec
 import requests
+from lexicon._private.discovery import find_providers
 from lexicon.client import Client
 from lexicon.config import ConfigResolver, DictConfigSource
 from lexicon.exceptions import AuthenticationError, ProviderNotAvailableError
@@ -61,14 +63,15 @@ def main() -> None:
 
 def _run(call: ProviderCall) -> None:
     provider, zone = call.provider, call.record.zone
+    if call.action == "find":
+        _check_installed(provider.name)
+        return
     config = ConfigResolver()  # type: ignore[no-untyped-call]
     try:
         client = Client(config.with_dict({"provider_name": provider.name, "domain": zone}))
     except ProviderNotAvailableError:
-        raise AcmeError(
-            f"this swarmd has no DNS provider {provider.name}: write the name that dns-lexicon "
-            "gives it, such as cloudflare, hetzner or ddns, or use a CNAME to a zone at another one"
-        ) from None
+        _check_installed(provider.name)  # it has the better message
+        raise
     parser = argparse.ArgumentParser()
     client.provider_class.configure_parser(parser)
     defaults = vars(parser.parse_args([]))
@@ -89,6 +92,27 @@ def _run(call: ProviderCall) -> None:
     except Exception as error:  # providers raise all kinds, also `Exception` itself
         reason = _explain(_find_cause(error), zone, ", ".join(names))
         raise AcmeError(f"the DNS provider {provider.name} {reason}") from None
+
+
+def _check_installed(name: str) -> None:
+    """Raises AcmeError."""
+    has_libraries = find_providers()
+    by_cname = (
+        "lead _acme-challenge by a CNAME record to a zone at another provider, and write "
+        "--acme-dns DOMAIN=cname --acme-dns ZONE=PROVIDER"
+    )
+    if name not in has_libraries:
+        remedy = f"write its name in dns-lexicon, such as cloudflare or ddns, or {by_cname}"
+        if similar := difflib.get_close_matches(name, has_libraries, n=1, cutoff=0.7):
+            remedy = f"did you mean {similar[0]}?"
+        raise AcmeError(f"this swarmd has no DNS provider {name}: {remedy}")
+    if not has_libraries[name]:
+        remedy = by_cname
+        if not getattr(sys, "frozen", False):
+            remedy = (
+                f"install dns-lexicon[{name}] into swarmd's Python on each manager, or {remedy}"
+            )
+        raise AcmeError(f"the DNS provider {name} needs a library that this swarmd lacks: {remedy}")
 
 
 def _read_options(

@@ -35,9 +35,9 @@ _ENVIRONMENT = {
 class ProviderCall(msgspec.Struct, frozen=True):
     """The input of `swarmd dns-provider`."""
 
-    action: Literal["login", "add", "remove"]
+    action: Literal["find", "login", "add", "remove"]
     provider: DnsProvider
-    #: a login uses only its zone
+    #: a login uses only its zone, and `find` none of it
     record: TxtRecord
 
 
@@ -55,6 +55,11 @@ class LexiconZones:
     async def poll(self, record: TxtRecord, resolvers: Sequence[str]) -> Mapping[str, bool]:
         """See `DnsZones`."""
         return await _query(lambda queries: queries.poll(record, resolvers))
+
+    async def check_installed(self, provider_name: str) -> None:
+        """See `DnsZones`."""
+        record = TxtRecord(zone="", name="", value="")
+        await _call_provider(ProviderCall("find", DnsProvider(provider_name, {}), record))
 
     async def check_login(self, provider: DnsProvider, zone: str) -> None:
         """See `DnsZones`."""

@@ -50,6 +50,10 @@ class DnsZones(Protocol):
         """For each server of the zone that answers, whether it has the record.  Never empty."""
         ...
 
+    async def check_installed(self, provider_name: str) -> None:
+        """Check that there is such a provider, with the libraries that it needs."""
+        ...
+
     async def check_login(self, provider: DnsProvider, zone: str) -> None:
         """Try the credentials, without changing the zone."""
         ...

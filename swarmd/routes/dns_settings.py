@@ -64,11 +64,16 @@ def read_dns_settings(view: View, crypto: Crypto, labels: Mapping[str, str]) -> 
     )
 
 
+def list_provider_names(domains: Mapping[str, str]) -> list[str]:
+    """The providers that a value of `ACME_DNS` names."""
+    return sorted(set(domains.values()) - {_CNAME_ONLY})
+
+
 def _read_accounts(
     view: View, crypto: Crypto, secret: str | None, domains: Mapping[str, str]
 ) -> dict[str, DnsProvider]:
     """By provider.  Each gets only its own variables."""
-    if not (names := sorted(set(domains.values()) - {_CNAME_ONLY})):
+    if not (names := list_provider_names(domains)):
         raise InvalidArgumentError(
             "no zone has a provider: add --acme-dns ZONE=PROVIDER for the zone of the CNAME's target"
         )

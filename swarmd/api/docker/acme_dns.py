@@ -13,7 +13,7 @@ from swarmd.model.settings import value
 from swarmd.ports import Crypto, Seconds
 from swarmd.ports.acme import AcmeError
 from swarmd.ports.dns_zones import DnsZones
-from swarmd.routes.dns_settings import DnsSettings, read_dns_settings
+from swarmd.routes.dns_settings import DnsSettings, list_provider_names, read_dns_settings
 from swarmd.routes.secrets import find_secret
 
 #: Less than the time of a request.
@@ -32,17 +32,19 @@ async def check_dns_settings(
     if not new.get(ACME_EMAIL):
         raise InvalidArgumentError("--acme-dns needs an account at the CA: add --acme-email")
     settings = read_dns_settings(call.view, crypto, new)
-    if settings.problem:
-        raise InvalidArgumentError(settings.problem)
-    secret = find_secret(call.view, "", value(new, ACME_DNS_SECRET))
+    secret = find_secret(call.view, "", value(new, ACME_DNS_SECRET) or "")
     if secret and (stack := secret.spec.labels.get(NAMESPACE_LABEL)):
         raise InvalidArgumentError(
             f"whoever deploys stack {stack} can read secret {secret.spec.name}: give "
             "--acme-dns-secret a secret of no stack, from `swarmd secret create`"
         )
+    zones = call.cluster.dns_zones
     try:
         async with asyncio.timeout(_TIMEOUT_S):
-            await _try_logins(call.cluster.dns_zones, settings, value(old, ACME_DNS) or ())
+            tried = await _try_logins(zones, settings, value(old, ACME_DNS) or ())
+            for name in list_provider_names(value(new, ACME_DNS)):
+                if name not in tried:
+                    await zones.check_installed(name)
     except AcmeError as error:
         raise InvalidArgumentError(str(error)) from error
     except TimeoutError:
@@ -50,12 +52,19 @@ async def check_dns_settings(
             f"the DNS providers did not answer within {_TIMEOUT_S:g} seconds: check that the "
             "managers can reach them, and try again"
         ) from None
+    if settings.problem:  # only now, because a mistyped provider also lacks credentials
+        raise InvalidArgumentError(settings.problem)
 
 
-async def _try_logins(zones: DnsZones, settings: DnsSettings, known: Collection[str]) -> None:
-    """Domains that are not `known` yet come first."""
+async def _try_logins(zones: DnsZones, settings: DnsSettings, known: Collection[str]) -> set[str]:
+    """Returns the providers that it has tried.  Domains that are not `known` yet come first."""
+    tried = set[str]()
+    if settings.problem:
+        return tried
     domains = sorted(settings.providers, key=lambda domain: domain in known)
     for domain in domains[:_MAX_TRIED_DOMAINS]:
         zone = await zones.find_zone(domain, settings.resolvers)
         if provider := settings.providers[domain]:
             await zones.check_login(provider, zone)
+            tried.add(provider.name)
+    return tried

@@ -16,6 +16,8 @@ class SimZones:
         self.records: dict[TxtRecord, Seconds] = {}
         self.names: dict[str, NameFacts] = {}
         self.propagation_s: Seconds = 3.0
+        #: the names of providers that are not installed
+        self.missing: set[str] = set()
         #: a fault: credentials that the providers refuse
         self.revoked: set[str] = set()
         #: faults: no server answers a poll; a removal succeeds without effect
@@ -44,6 +46,11 @@ class SimZones:
         if self.is_silent:
             raise AcmeError(f"no name server answers for {record.name}")
         return {"ns1": record in self.records, "ns2": record.value in self.resolve(record.name)}
+
+    async def check_installed(self, provider_name: str) -> None:
+        """As `DnsZones.check_installed`."""
+        if provider_name in self.missing:
+            raise AcmeError(f"this swarmd has no DNS provider {provider_name}")
 
     async def check_login(self, provider: DnsProvider, zone: str) -> None:
         """As `DnsZones.check_login`."""

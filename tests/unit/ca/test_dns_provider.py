@@ -78,7 +78,7 @@ async def test_no_error_quotes_the_provider(api, caplog, capfd, status, words):
 @pytest.mark.parametrize(
     ("name", "words"),
     [
-        ("powerdsn", "has no DNS provider powerdsn"),
+        ("powerdsn", "has no DNS provider powerdsn: did you mean powerdns"),
         ("powerdns", "only LEXICON_POWERDNS_AUTH_TOKEN"),
     ],
 )
@@ -87,6 +87,21 @@ async def test_an_unknown_provider_or_variable_is_refused_before_any_request(api
     with pytest.raises(AcmeError, match=words):
         await LexiconZones().check_login(provider, RECORD.zone)
     assert api.requests == []
+
+
+async def test_a_provider_is_found_without_credentials_or_a_request(api):
+    await LexiconZones().check_installed("powerdns")
+    with pytest.raises(AcmeError, match="write its name in dns-lexicon"):
+        await LexiconZones().check_installed("xyz")
+    assert api.requests == []
+
+
+@pytest.mark.parametrize("name", ["route53", "oci", "qcloud", "softlayer", "gransy", "localzone"])
+@pytest.mark.parametrize(("is_packaged", "remedy"), [(True, "lead .* CNAME"), (False, "install")])
+def test_a_provider_without_its_library_is_refused(monkeypatch, name, is_packaged, remedy):
+    monkeypatch.setattr(sys, "frozen", is_packaged, raising=False)
+    with pytest.raises(AcmeError, match=f"{name} needs a library that this swarmd lacks: {remedy}"):
+        dns_provider._run(dns_zones.ProviderCall("find", DnsProvider(name, {}), RECORD))
 
 
 async def test_a_call_that_hangs_is_ended(api, monkeypatch):

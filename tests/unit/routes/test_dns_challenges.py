@@ -181,6 +181,25 @@ def test_a_failed_removal_is_a_problem_until_it_is_mended(shop, ca, monkeypatch,
     assert "left over" not in shop("status").out
 
 
+@pytest.mark.parametrize(
+    ("error", "is_served", "has_domain", "waited_s", "verdict"),
+    [
+        ("", False, True, 0, (True, "")),
+        ("", None, True, 0, (True, "")),
+        ("", True, True, 120, (False, "")),
+        ("refused", False, True, 0, (False, "")),
+        ("refused", False, True, 15, (True, "")),
+        ("refused", True, False, 120, (False, "refused")),
+        ("refused", None, True, 120, (False, "refused")),
+        ("refused", None, False, 120, (True, "refused")),
+    ],
+)
+def test_when_a_record_may_be_forgotten(error, is_served, has_domain, waited_s, verdict):
+    assert verdict == dns_challenges._judge_removal(
+        error=error, is_served=is_served, has_domain=has_domain, waited=waited_s * SECOND
+    )
+
+
 def test_a_removal_counts_only_when_the_servers_have_lost_the_record(shop, ca, monkeypatch):
     monkeypatch.setattr(dns_challenges, "_MAX_PROPAGATION", 10 * SECOND)
     ca.dns.ignores_removals = True
@@ -221,6 +240,15 @@ def test_settings_that_cannot_work_are_refused(shop, ca):
     ca.dns.revoked.clear()
     shop.ok(BY_DNS)
     assert "is needed to order certificates" in shop("secret rm dns").err
+
+
+def test_a_missing_provider_is_refused_without_credentials_and_after_many_zones(shop, ca):
+    ca.dns.missing.add("other")
+    on = f"{ON} --acme-dns-secret dns --acme-dns"
+    assert "has no DNS provider other" in shop(f"{on} a.test=other").err
+    write_secret(shop, "update dns", "LEXICON_CLOUD_AUTH_TOKEN=a\nLEXICON_OTHER_AUTH_TOKEN=b")
+    zones = ",".join(f"{name}.test=cloud" for name in "abcd")
+    assert "has no DNS provider other" in shop(f"{on} {zones},e.test=other").err
 
 
 def test_secrets_that_would_pass_the_login_and_do_harm_are_refused(shop):
