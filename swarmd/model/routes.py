@@ -301,7 +301,8 @@ CANARY_VERDICT = _row(
 TRUSTED_PROXIES = _row(
     "trusted-proxies",
     _NETWORKS,
-    "Networks of the proxies whose X-Forwarded headers routes believe",
+    "Networks of the proxies whose X-Forwarded headers routes believe. A load balancer can check "
+    "each node at /.swarmd/health",
     of="swarm",
 )
 PROXY_PROTOCOL = _new_option(

@@ -1,6 +1,7 @@
 """Refuses a new floating address that could not work."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from ipaddress import ip_network
 
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import PreconditionError
@@ -8,6 +9,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.faults import MAX_DETAIL_CHARS
 from swarmd.model.features import FLOATING_LEVEL
 from swarmd.model.networking.floating import NO_CANDIDATE, plan_floating
+from swarmd.model.node import Node
 from swarmd.model.settings import FLOATING_ADDRESS
 from swarmd.peers import methods
 from swarmd.routes.samples import ProxyCalls
@@ -30,6 +32,7 @@ async def check_floating_address(
                 f"{plan.address} is the address of node {node.hostname}: choose a free address"
             )
     if not plan.candidates:
+        _check_host_address(plan.address, nodes.values())
         raise PreconditionError(f"no node can hold {plan.address}, because {NO_CANDIDATE}")
     if get_calls is None:
         return
@@ -38,3 +41,16 @@ async def check_floating_address(
         reason = refusals[0][1]
         names = ", ".join(name for name, text in refusals if text == reason)
         raise PreconditionError(f"on {names}, {one_line(reason[:MAX_DETAIL_CHARS])}")
+
+
+def _check_host_address(address: str, nodes: Iterable[Node]) -> None:
+    """Raise PreconditionError for the first or the last address of a node's network."""
+    subnets = {subnet for node in nodes if node.description for subnet in node.description.subnets}
+    for subnet in sorted(subnets):
+        network = ip_network(subnet, strict=False)
+        kinds = {str(network[0]): "network", str(network[-1]): "broadcast"}
+        if address in kinds and network.num_addresses > 2:
+            raise PreconditionError(
+                f"{address} is the {kinds[address]} address of {network}: choose a free one from "
+                f"{network[1]} to {network[-2]}"
+            )
