@@ -6,7 +6,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from functools import partial
 
-from swarmd.entrance.floating import FloatingLoop
+from swarmd.entrance.floating import CallNode, FloatingLoop
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.faults import Fault
 from swarmd.model.grants import find_floating_program
@@ -31,17 +31,25 @@ class Entrance:
     """One node's health path and floating address."""
 
     def __init__(
-        self, ports: Ports, proxy: ProxyLoop, node_id: NodeID, grants: Collection[str]
+        self,
+        ports: Ports,
+        proxy: ProxyLoop,
+        call_node: CallNode,
+        node_id: NodeID,
+        grants: Collection[str],
     ) -> None:
         self._ports, self._proxy = ports, proxy
+        program = find_floating_program(grants)
         self._floating = ports.vrrp and FloatingLoop(
-            ports.vrrp, ports.kernel, proxy, node_id, find_floating_program(grants)
+            ports.vrrp, ports.kernel, proxy, call_node, node_id=node_id, program=program
         )
-        #: for the managers' calls, by method
+        #: for other nodes' calls, by method
         self.handlers = {}
         if floating := self._floating:
             self.handlers[methods.CHECK_FLOATING] = floating.answer_check
+            self.handlers[methods.RELAY_FLOATING] = floating.answer_relay
             proxy.holds_address = lambda: floating.is_holder
+            proxy.may_hand_over = lambda: floating.may_hand_over
         #: the arguments of `start`, until the loop runs
         self._pending: tuple[asyncio.TaskGroup, Callable[[], bool]] | None = None
         self._is_drained = False

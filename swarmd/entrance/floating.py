@@ -5,19 +5,20 @@ The routers elect the holder without swarmd.  Until a leader has spoken, a node 
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from msgspec.structs import replace
 
 from swarmd.entrance.obstacles import check_start, check_unused, configure
-from swarmd.errors import PreconditionError, SwarmError
+from swarmd.errors import PreconditionError, ProgramError, SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.settled import Settled
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.ids import NodeID
 from swarmd.model.networking.floating import FloatingPlan
+from swarmd.peers import methods
 from swarmd.ports import Kernel, Link, Peer, Seconds
-from swarmd.ports.vrrp import ADVERT_INTERVAL_S, FITNESS_LIFETIME_S, Fitness, Vrrp, VrrpConfig
+from swarmd.ports.vrrp import FITNESS_LIFETIME_S, Fitness, Vrrp, VrrpConfig
 from swarmd.routes.loop import ProxyLoop
 from swarmd.wire.packed import pack, unpack
 
@@ -27,24 +28,38 @@ _CHECK_INTERVAL_S: Seconds = 1.0
 #: The holder repeats its program, because a second holder may have run its own meanwhile.
 _CLAIM_INTERVAL_S: Seconds = 60.0
 _RETRY_INTERVAL_S: Seconds = 5.0
-#: With the election after it, this stays below three seconds, when clients repeat their SYN.
-_FINISH_REQUESTS_S: Seconds = 1.4
+#: The steps of a hand-over.  Together they must take less than `RELAY_LIFETIME_S`.
+_CALL_TIMEOUT_S: Seconds = 3.0
+_ELECTION_TIMEOUT_S: Seconds = 4.0
+_FINISH_REQUESTS_S: Seconds = 8.0
+_POLL_INTERVAL_S: Seconds = 0.2
 _FORMER_PEER_S: Seconds = 2 * FITNESS_LIFETIME_S
+
+#: Calls a method of another node, without a payload.  Raises SwarmError or OSError.
+CallNode = Callable[[NodeID, str], Awaitable[object]]
 
 
 class FloatingLoop:
     """One node's part in the floating address.  `program` is the operator's; empty for none."""
 
     def __init__(
-        self, vrrp: Vrrp, kernel: Kernel, proxy: ProxyLoop, node_id: NodeID, program: str
+        self,
+        vrrp: Vrrp,
+        kernel: Kernel,
+        proxy: ProxyLoop,
+        call_node: CallNode,
+        *,
+        node_id: NodeID,
+        program: str,
     ) -> None:
         self._vrrp, self._kernel, self._proxy = vrrp, kernel, proxy
-        self._node_id, self._program = node_id, program
+        self._call_node, self._node_id, self._program = call_node, node_id, program
         self._bell, self._claim_bell, self._settled = Bell(), Bell(), Settled()
         self._plan: FloatingPlan | None = None
         self._knows_plan = False
         #: of the router, while this node is the holder
         self._held: VrrpConfig | None = None
+        #: it becomes `DRAINING` only when the hand-over has ended
         self._fitness: Fitness | None = None
         #: when each peer that the plan no longer has is dropped
         self._former_peers: dict[str, Seconds] = {}
@@ -59,6 +74,12 @@ class FloatingLoop:
     def is_holder(self) -> bool:
         """Whether the host had the address at the last check."""
         return self._held is not None
+
+    @property
+    def may_hand_over(self) -> bool:
+        """Whether a drain has yet to take full effect here."""
+        is_candidate = self._plan is not None and not self._router_problem
+        return is_candidate and self._fitness in (None, Fitness.READY)
 
     def follow(self, plan: FloatingPlan | None) -> None:
         """Take the leader's plan; None if this node is no candidate."""
@@ -91,6 +112,20 @@ class FloatingLoop:
         except (OSError, SwarmError) as error:
             return pack(str(error))
         return pack("")
+
+    async def answer_relay(self, peer: Peer | None, _payload: bytes) -> bytes:
+        """Prepare to take the address from the caller.  Raises SwarmError."""
+        source = self._plan.candidates.get(NodeID(peer.node_id)) if self._plan and peer else None
+        if source is None:
+            raise PreconditionError("only candidates hand the floating address to each other")
+        try:
+            config, links = await self._vrrp.read_config(), await self._kernel.list_links()
+            # A holder would give away its own connections.
+            if config and not _has_address(links, config):
+                await self._vrrp.relay_connections(config, source)
+        except OSError as error:
+            raise ProgramError(str(error)) from error
+        return b""
 
     async def run(self, is_removed: Callable[[], bool]) -> None:
         """Supervise the router until cancelled; it goes on afterwards."""
@@ -127,10 +162,15 @@ class FloatingLoop:
         if wanted != current:
             await self._vrrp.reload(wanted)
         self._set_held(wanted if _has_address(links, wanted) else None)
-        before, self._fitness = self._fitness, self._judge_fitness()
-        if (before, self._fitness) == (Fitness.READY, Fitness.DRAINING) and self._held:
-            await self._hand_over(self._held)
-        await self._vrrp.set_fitness(self._fitness)
+        await self._vrrp.end_retention(wanted)  # swarmd may have been killed in a hand-over
+        fitness = self._judge_fitness()
+        if fitness is Fitness.DRAINING and fitness != self._fitness and self._held and wanted.peers:
+            try:
+                await self._hand_over(wanted)
+            except OSError as error:  # the address must move all the same
+                log.warning("could not keep the open connections", extra={"reason": error})
+        self._fitness = fitness
+        await self._vrrp.set_fitness(fitness)
 
     async def _can_reload(self, current: VrrpConfig, wanted: VrrpConfig) -> bool:
         return wanted == replace(current, peers=wanted.peers) and await self._vrrp.is_running()
@@ -164,17 +204,42 @@ class FloatingLoop:
         return Fitness.READY if is_answering else None
 
     async def _hand_over(self, config: VrrpConfig) -> None:
-        """No connection survives the move.  So new ones wait for it, while the open ones end."""
-        if not config.peers:
-            return
-        async with self._vrrp.delay_connections(config.address):
-            self._proxy.close_kept_connections()
-            await asyncio.sleep(_FINISH_REQUESTS_S)
+        """Let a fitter node take the new connections, while the open ones end here."""
+        if self._plan and not config.is_routed:  # a relay needs a shared link
+            peers = (node_id for node_id in self._plan.candidates if node_id != self._node_id)
+            async with asyncio.TaskGroup() as group:
+                for node_id in peers:
+                    group.create_task(self._request_relay(node_id))
+        try:
+            await self._vrrp.retain_address(config)
             await self._vrrp.set_fitness(Fitness.DRAINING)
-            await asyncio.sleep(1.5 * ADVERT_INTERVAL_S)  # no peer takes over within two intervals
-            await self._vrrp.reset_connections(config.address)
-            await asyncio.sleep(3 * ADVERT_INTERVAL_S)
-        self._bell.ring()
+            if await self._wait_for_move(config, _ELECTION_TIMEOUT_S):
+                self._proxy.close_kept_connections()
+                has_returned = await self._wait_for_move(config, _FINISH_REQUESTS_S)
+                if not has_returned:
+                    await self._vrrp.reset_connections(config.address)
+        finally:
+            await self._vrrp.end_retention(config)
+
+    async def _request_relay(self, node_id: NodeID) -> None:
+        try:
+            async with asyncio.timeout(_CALL_TIMEOUT_S):
+                await self._call_node(node_id, methods.RELAY_FLOATING)
+        except (OSError, SwarmError) as error:
+            log.warning(
+                "open connections may break if this node takes the floating address",
+                extra={"node": node_id, "reason": str(error) or "it did not answer in time"},
+            )
+
+    async def _wait_for_move(self, config: VrrpConfig, timeout_s: Seconds) -> bool:
+        """Whether the address leaves this host, or comes to it, within that time."""
+        loop = asyncio.get_running_loop()
+        deadline, was_holder = loop.time() + timeout_s, self.is_holder
+        while self.is_holder == was_holder and loop.time() < deadline:
+            await asyncio.sleep(_POLL_INTERVAL_S)
+            links = await self._kernel.list_links()
+            self._set_held(config if _has_address(links, config) else None)
+        return self.is_holder != was_holder
 
     def _set_held(self, config: VrrpConfig | None) -> None:
         was_holder, self._held = self.is_holder, config

@@ -1,5 +1,6 @@
 """The Vrrp port of production: the distribution's keepalived, 2.2 or later.
 
-config   its configuration files (pure)
-process  starts it, and tells it how fit the node is
+config       its configuration files (pure)
+connections  keeps them alive while the address moves
+process      starts it, and tells it how fit the node is
 """

@@ -5,7 +5,7 @@ import contextlib
 import os
 import shutil
 import signal
-from collections.abc import AsyncIterator, Collection, Mapping
+from collections.abc import Collection, Mapping
 from functools import partial
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 
 from swarmd.errors import ProgramError
+from swarmd.keepalived import connections
 from swarmd.keepalived.config import CONFIG, FITNESS, RENEWED_AT, build_config, build_files
 from swarmd.linux import arp, programs
 from swarmd.linux.background import STOPS_LAST, apart
@@ -21,24 +22,14 @@ from swarmd.ports import Kernel, MemoryFile, Seconds
 from swarmd.ports.vrrp import Fitness, VrrpConfig
 
 _FOLDER, _SAVED_CONFIG = "keepalived", "config.json"
+#: It exists while the address is retained, so that the next swarmd can undo that.
+_SAVED_ARP = "arp.json"
 #: The parent starts the child again if that crashes.
 _PARENT_PID, _CHILD_PID = "parent.pid", "child.pid"
 _POLL_INTERVAL_S: Seconds = 0.05
 _START_TIMEOUT_S: Seconds = 10.0
 _STOP_TIMEOUT_S: Seconds = 3.0
 _PROGRAM_TIMEOUT_S: Seconds = 30.0
-
-_DELETE_TABLE = "add table ip swarmd_handover\ndelete table ip swarmd_handover\n"
-#: The element expires, in case swarmd ends meanwhile.
-_DELAY_TABLE = """\
-table ip swarmd_handover {{
-    set delayed {{ type ipv4_addr; flags timeout; elements = {{ {address} timeout 5s }}; }}
-    chain prerouting {{
-        type filter hook prerouting priority raw;
-        ip daddr @delayed tcp flags & (syn | ack) == syn drop
-    }}
-}}
-"""
 
 
 class Keepalived:
@@ -109,6 +100,8 @@ class Keepalived:
             for link in await self._kernel.list_links():
                 if link.name == config.interface and subnet in link.subnets:
                     await self._kernel.ip([f"address del {subnet} dev {link.name}"])
+            await self.end_retention(config)
+            await connections.stop_relay(self._kernel)
         await self._files.clear()
 
     async def _end_processes(self) -> None:
@@ -124,15 +117,22 @@ class Keepalived:
         """See `Vrrp`."""
         return await arp.probe(interface, addresses)
 
-    @contextlib.asynccontextmanager
-    async def delay_connections(self, address: str) -> AsyncIterator[None]:
+    async def relay_connections(self, config: VrrpConfig, old_holder: str) -> None:
         """See `Vrrp`."""
-        table = _DELAY_TABLE.format(address=IPv4Address(address))
-        await self._kernel.feed(_DELETE_TABLE + table, "nft", "-f", "-")
-        try:
-            yield
-        finally:
-            await self._kernel.feed(_DELETE_TABLE, "nft", "-f", "-")
+        await connections.start_relay(self._kernel, config, old_holder)
+
+    async def retain_address(self, config: VrrpConfig) -> None:
+        """See `Vrrp`."""
+        saved = await self._files.run(partial(self._save_arp_settings, config.interface))
+        await connections.retain(self._kernel, config, saved)
+
+    async def end_retention(self, config: VrrpConfig) -> None:
+        """See `Vrrp`."""
+        file = Path(self._folder, _SAVED_ARP)
+        if await self._files.run(file.exists):
+            saved = msgspec.json.decode(await self._files.run(file.read_bytes), type=dict[str, int])
+            await connections.release(self._kernel, config, saved)
+            await self._files.run(partial(file.unlink, missing_ok=True))
 
     async def reset_connections(self, address: str) -> None:
         """See `Vrrp`.  It has no effect in a kernel without `INET_DIAG_DESTROY`."""
@@ -184,6 +184,11 @@ class Keepalived:
         self._replace(RENEWED_AT, f"{_read_uptime_s()}\n")
         if fitness is not None:
             self._replace(FITNESS, f"{fitness}\n")
+
+    def _save_arp_settings(self, interface: str) -> dict[str, int]:
+        settings = connections.read_arp_settings(interface)
+        self._replace(_SAVED_ARP, msgspec.json.encode(settings).decode())
+        return settings
 
     def _replace(self, name: str, text: str) -> None:
         draft = Path(self._folder, f".{name}")

@@ -102,7 +102,9 @@ class Node:
         self._liveness = Liveness(self._on_liveness, self._answers)
         self._relocations = Relocations(lambda: self.identity.managers, self.peers, self._learn)
         self.planes = self._new_planes()
-        self.entrance = Entrance(ports, self.planes.proxy, identity.node_id, settings.facts.grants)
+        self.entrance = Entrance(
+            ports, self.planes.proxy, self._call_node, identity.node_id, settings.facts.grants
+        )
         self.sampler = Sampler(ports, *self.planes.counters, lambda: self.agent.oom_kills.totals)
         self.collector = Collector(own, self.peers, self.sampler)
         self.volumes = VolumeReports(ports.engine, own, self.peers, ports.volume_files)
@@ -410,6 +412,11 @@ class Node:
         host = node.addresses[0]
         address = join_address(host, node.port) if node.port else self._door_of(host, None)
         return next((m.address for m in self.identity.managers if m.node_id == node.id), address)
+
+    async def _call_node(self, node_id: NodeID, method: str) -> None:
+        if (node := self.planes.node(node_id)) is None:
+            raise ConnectionError("its address is not known yet")
+        await self.peers.call(self._address_of(node), method, b"", timeout_s=None)
 
     async def _answers(self, node_id: NodeID) -> bool:
         node = self.planes.node(node_id)

@@ -54,6 +54,8 @@ SAMPLES = "node.proxy_samples"
 TRAFFIC = "node.proxy_traffic"
 FAILED_REQUESTS = "node.failed_requests"
 CHECK_FLOATING = "node.check_floating"
+#: The caller is about to give up the floating address, and wants its open connections relayed.
+RELAY_FLOATING = "node.relay_floating"
 WITHDRAWN = "node.withdrawn"
 OPEN_REQUESTS = "node.open_requests"
 EXAMINE = "node.examine"
@@ -132,6 +134,7 @@ RULES: Mapping[str, Access] = {
     TRAFFIC: Access.MANAGERS,
     FAILED_REQUESTS: Access.MANAGERS,
     CHECK_FLOATING: Access.MANAGERS,
+    RELAY_FLOATING: Access.NODES,
     WITHDRAWN: Access.NODES,
     OPEN_REQUESTS: Access.NODES,
     EXAMINE: Access.MANAGERS,

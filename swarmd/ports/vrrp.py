@@ -1,7 +1,6 @@
 """A node's VRRP router: a process of its own, which elects the holder of the floating address."""
 
 from collections.abc import Collection, Mapping
-from contextlib import AbstractAsyncContextManager
 from enum import IntEnum
 from typing import Protocol
 
@@ -11,6 +10,8 @@ import msgspec
 ADVERT_INTERVAL_S = 0.4
 #: A fitness that is not renewed for this long counts as `FAILING`, and the router takes over no more.
 FITNESS_LIFETIME_S = 30
+#: A relay ends by itself after this time, which is longer than any hand-over.
+RELAY_LIFETIME_S = 20
 
 
 class Fitness(IntEnum):
@@ -72,8 +73,16 @@ class Vrrp(Protocol):
         """For each address, the MAC addresses that answer ARP for it."""
         ...
 
-    def delay_connections(self, address: str) -> AbstractAsyncContextManager[None]:
-        """Ignore new TCP connections meanwhile, for a few seconds at most.  Clients try again."""
+    async def relay_connections(self, config: VrrpConfig, old_holder: str) -> None:
+        """If the address comes here, pass the TCP connections that began elsewhere to that peer."""
+        ...
+
+    async def retain_address(self, config: VrrpConfig) -> None:
+        """Go on answering the packets that arrive for the address, also after it has moved."""
+        ...
+
+    async def end_retention(self, config: VrrpConfig) -> None:
+        """Undo `retain_address`, if this swarmd or an earlier one has called it."""
         ...
 
     async def reset_connections(self, address: str) -> None:

@@ -64,8 +64,9 @@ class ProxyLoop:
         #: whether `run` and `poll` have had work; most swarms have no route
         self.is_needed = False
         self.is_draining = False
-        #: whether the node has the floating address, for `report`
+        #: the node's part in the floating address, for `report`
         self.holds_address: Callable[[], bool] = lambda: False
+        self.may_hand_over: Callable[[], bool] = lambda: False
         #: a round has found out whether a proxy runs
         self._has_looked = False
         self._wants_restart = False
@@ -231,6 +232,7 @@ class ProxyLoop:
             refusals=self._refusals(),
             counts=counts,
             holds_address=self.holds_address(),
+            may_hand_over=self.may_hand_over(),
         )
 
     async def _read_counts(self) -> dict[str, tuple[int, int]]:

@@ -34,6 +34,8 @@ class ProxyReport(msgspec.Struct, frozen=True, kw_only=True):
     counts: Mapping[str, tuple[int, int]] = {}
     #: the node has the floating address
     holds_address: bool = False
+    #: it is a candidate for that address, and has not finished giving way to the others
+    may_hand_over: bool = False
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):

@@ -76,7 +76,7 @@ IO = {
     "ingress": "loop",
     "ingress.ipv6_relay": "connections main",
     "ingress.virtual_ips": "loop",
-    "keepalived": "process",
+    "keepalived": "connections process",
     "kept_logs": "gather keeper lines search",
     "lib": "bell tasks",
     "linux": (

@@ -9,6 +9,7 @@ from swarmd.dispatcher.session_facts import floating_plan
 from swarmd.errors import NotFoundError
 from swarmd.model.ids import NodeID
 from swarmd.model.networking.floating import FloatingPlan
+from swarmd.model.node import Availability
 from swarmd.model.routes import host_matches
 from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.failures import DEFAULT_TAIL, MAX_TAIL, gather_failures
@@ -88,8 +89,12 @@ def _describe_floating(
     view: View, plan: FloatingPlan, reports: Mapping[NodeID, ProxyReport]
 ) -> dict[str, object]:
     holders = (node_id for node_id, report in reports.items() if report.holds_address)
+    pending = (view.nodes()[node_id] for node_id, report in reports.items() if report.may_hand_over)
     return {
         "Address": plan.address,
         "Holders": sorted(view.nodes()[node_id].hostname for node_id in holders),
         "Candidates": sorted(view.nodes()[node_id].hostname for node_id in plan.candidates),
+        "Leaving": sorted(
+            node.hostname for node in pending if node.spec.availability is Availability.DRAIN
+        ),
     }

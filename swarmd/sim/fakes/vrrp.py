@@ -1,8 +1,7 @@
 """The Vrrp port of a simulated host, and the election among the routers."""
 
 import asyncio
-import contextlib
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from msgspec.structs import replace
 
@@ -23,6 +22,9 @@ class Router:
         self.is_running = False
         self.fitness, self.renewed_at = Fitness.FAILING, 0.0
         self.missed_adverts = 0
+        #: the peer to which it was last told to relay connections
+        self.relays_to = ""
+        self.is_retaining = False
         #: faults: it is not installed; a firewall drops its adverts; the operator's program fails
         self.is_missing = self.is_blocked = self.program_fails = False
 
@@ -42,7 +44,7 @@ class Router:
     def end(self) -> None:
         """The process exits, and its files go."""
         self.set_holder(is_holder=False)
-        self.config, self.is_running = None, False
+        self.config, self.is_running, self.is_retaining = None, False, False
 
 
 class Segment:
@@ -152,13 +154,23 @@ class SimVrrp:
                 owners += [(own, name) for own in router.host.kernel.links["eth0"].addresses]
         return {address: {mac for own, mac in owners if own == address} for address in addresses}
 
-    @contextlib.asynccontextmanager
-    async def delay_connections(self, _address: str) -> AsyncIterator[None]:
-        """See `Vrrp`.  Simulated clients have no connections."""
-        yield
+    async def relay_connections(self, _config: VrrpConfig, old_holder: str) -> None:
+        """See `Vrrp`."""
+        if self._is_alive():
+            self._router.relays_to = old_holder
+
+    async def retain_address(self, _config: VrrpConfig) -> None:
+        """See `Vrrp`."""
+        if self._is_alive():
+            self._router.is_retaining = True
+
+    async def end_retention(self, _config: VrrpConfig) -> None:
+        """See `Vrrp`."""
+        if self._is_alive():
+            self._router.is_retaining = False
 
     async def reset_connections(self, _address: str) -> None:
-        """Likewise."""
+        """See `Vrrp`.  Simulated clients have no connections."""
 
     async def run_program(self, path: str, _address: str) -> None:
         """See `Vrrp`."""

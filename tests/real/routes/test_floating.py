@@ -8,7 +8,6 @@ import json
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -20,6 +19,7 @@ from tests.real.swarm import DockerError
 pytestmark = pytest.mark.real
 
 BLOCK_VRRP = "nft 'table ip wall { chain input { type filter hook input priority 0; ip protocol 112 drop; }; }'"
+FOLDER = "/run/swarmd-*-vrrp/keepalived"
 
 
 class Site:
@@ -48,12 +48,22 @@ class Site:
             f"{url} gives {status}", lambda: self.client.ask(url, node=node)[0] == status
         )
 
+    def read(self, node, name):
+        return self.shell(node, f"cat {FOLDER}/{name} 2>/dev/null; true").strip()
+
     def await_ready(self, *nodes):
-        script = "cat /run/swarmd-*-vrrp/keepalived/fitness 2>/dev/null; true"
         self.swarm.eventually(
-            "the routers are ready", lambda: all(self.shell(n, script) == "2\n" for n in nodes)
+            "the routers are ready", lambda: all(self.read(n, "fitness") == "2" for n in nodes)
         )
-        time.sleep(2)  # an election
+        self.await_election(nodes[0])
+
+    def await_election(self, node):
+        self.shell(node, f"{sys.executable} -S {Path(__file__).with_name('vrrp_adverts.py')}")
+
+    def read_retention(self, node):
+        """What a hand-over changes on the host."""
+        settings = "cat /proc/sys/net/ipv4/conf/eth0/arp_*"
+        return self.shell(node, f"ip route show table local dev lo; {settings}")
 
     def update_node(self, node, flag):
         self.swarm.docker(1, "node", "update", flag, self.swarm.host(node))
@@ -69,7 +79,6 @@ class Site:
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as clients:
             assert clients.stdout.readline() == b"asking\n"
             yield seen
-            time.sleep(1)
             seen |= json.loads(clients.communicate(timeout=60)[0])
         print(seen)  # noqa: T201 - for -rP
 
@@ -114,7 +123,9 @@ def test_other_peers_and_restarts_of_swarmd_and_the_engine_move_nothing(site):
         swarm.start(holder)
         swarm.lab.stop_engine(swarm.host(holder))
         swarm.lab.start_engine(swarm.host(holder))
-        time.sleep(3)
+        renewed_at = site.read(holder, "renewed-at")
+        swarm.eventually("swarmd is back", lambda: site.read(holder, "renewed-at") != renewed_at)
+        site.await_ready(holder)
     assert (site.list_holders(), seen["lost"]) == ([holder], [])
 
 
@@ -122,14 +133,32 @@ def test_no_request_fails_when_the_holder_is_drained(site):
     with site.asking() as seen:
         for _ in range(2):
             old = site.await_holder()
-            site.update_node(old, "--availability=drain")
+            (new,), before = {2, 3} - {old}, site.read_retention(old)
+            swarmd(site.swarm, "node", "drain", site.swarm.host(old))
+            assert (site.list_holders(), site.read_retention(old)) == ([new], before)
             site.await_health(old, 503)
-            new = site.await_holder(unless=old)
             site.update_node(old, "--availability=active")
             site.await_health(old, 200)
             site.await_ready(old)
             assert site.list_holders() == [new]
     assert seen["lost"] == []
+
+
+def test_a_swarmd_that_is_killed_in_a_hand_over_attracts_no_client_and_cleans_up(site):
+    swarm, old = site.swarm, site.await_holder()
+    before = site.read_retention(old)
+    site.update_node(old, "--availability=drain")
+    swarm.eventually("the hand-over begins", lambda: site.read(old, "fitness") == "1")
+    swarm.daemons[old].end(signal.SIGKILL)
+    site.await_holder(unless=old)
+    assert site.address in site.read_retention(old)
+    probe = f"print(len(asyncio.run(probe('eth0', ['{site.address}']))['{site.address}']))"
+    code = f"import asyncio; from swarmd.linux.arp import probe; {probe}"
+    assert site.shell(OUTSIDE, f'{sys.executable} -c "{code}"') == "1\n"
+    site.update_node(old, "--availability=active")
+    swarm.start(old)
+    site.await_ready(old)
+    assert site.read_retention(old) == before
 
 
 def test_no_request_fails_when_the_holder_reboots(site):
@@ -152,27 +181,27 @@ def test_it_leaves_a_node_whose_proxy_hangs_and_the_node_recovers(site):
     site.await_ready(old)
 
 
-def test_a_killed_keepalived_is_replaced_and_one_holder_remains(site):
-    old, script = site.await_holder(), "cat /run/swarmd-*-vrrp/keepalived/*.pid 2>/dev/null; true"
-    killed = set(site.shell(old, script).split())
+def test_a_killed_keepalived_is_replaced_and_its_peer_keeps_the_address(site):
+    """The peer takes over while swarmd probes the address and the new router listens."""
+    old = site.await_holder()
+    killed = set(site.read(old, "*.pid").split())
     site.shell(old, f"kill -KILL {' '.join(killed)}")
     site.swarm.eventually(
-        "it runs again", lambda: len(set(site.shell(old, script).split()) - killed) == 2
+        "it runs again", lambda: len(set(site.read(old, "*.pid").split()) - killed) == 2
     )
     site.await_ready(old)
-    site.await_holder()  # either may win the election
+    assert set(site.list_holders()) == {2, 3} - {old}
 
 
 def test_it_leaves_a_node_whose_swarmd_stays_away(site):
     old = site.await_holder()
     site.swarm.daemons[old].end(signal.SIGKILL)
-    site.shell(
-        old, "cd /run/swarmd-*-vrrp/keepalived; echo $(($(cat renewed-at) - 30)) >renewed-at"
-    )
+    site.shell(old, rf'cd {FOLDER}; echo "echo \$3 >$PWD/state" >>notify.sh')
+    site.shell(old, f"cd {FOLDER}; echo $(($(cat renewed-at) - 30)) >renewed-at")
     new = site.await_holder(unless=old)
-    time.sleep(5)  # two runs of keepalived's scripts
+    site.swarm.eventually("its router stays out", lambda: site.read(old, "state") == "FAULT")
     site.shell(old, BLOCK_VRRP)  # as if its peers had dropped it
-    time.sleep(3)
+    site.await_election(new)
     holders = site.list_holders()
     site.shell(old, "nft delete table ip wall")
     site.swarm.start(old)

@@ -46,6 +46,10 @@ TABLES = {
         ("service create --name job --mode replicated-job script", "/create", "job complete"),
         ("service run job", "/run", "job complete"),
     ],
+    "floating address": [
+        ("swarm update --floating-address 10.77.0.200", "", ""),
+        ("node drain h5", "/update", "is drained"),
+    ],
     "rotation": [("swarm ca --rotate", "/update", "CA certificates: 5/5 nodes")],
     "stacks": [
         (STACK, "/report", "is deployed"),

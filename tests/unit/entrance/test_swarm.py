@@ -3,6 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
+from swarmd.errors import PreconditionError
+from swarmd.haproxy import health
+from swarmd.peers import methods
+from swarmd.ports import Peer
+from swarmd.sim.fakes.vrrp import SimVrrp
 from tests.unit.routes.test_swarm import create, do, proxies
 from tests.unit.stacks.simulated import simulated
 
@@ -45,6 +50,42 @@ def test_a_drained_node_fails_its_health_check_and_holds_the_address_only_as_the
     assert f"{ADDRESS} is held by {drained[0].name} (candidates: h1, h2, h3)" in shop.ok("route ls")
 
 
+def test_node_drain_returns_after_the_hand_over_and_warns_on_the_last_node(shop, world):
+    do(shop, f"{SET} {ADDRESS}", wait_s=20)
+    routers = world.segment.routers
+    for is_last in (False, False, True):
+        old = routers[holder(world).name]
+        ran = shop(f"node drain {old.host.name}")
+        assert (ran.code, old.is_holder, old.is_retaining) == (0, is_last, False)
+        assert ("keeps the floating address" in ran.err) == is_last
+        assert is_last or routers[holder(world).name].relays_to == old.config.source
+
+
+@pytest.mark.parametrize("step", ["relay_connections", "retain_address"])
+def test_it_moves_even_if_the_connections_cannot_be_kept(shop, world, monkeypatch, caplog, step):
+    async def fail(*_):
+        raise OSError("not supported")
+
+    monkeypatch.setattr(SimVrrp, step, fail)
+    do(shop, f"{SET} {ADDRESS}", wait_s=20)
+    old = holder(world)
+    do(shop, f"node update --availability drain {old.name}")
+    assert (holder(world) is old, "open connections" in caplog.text) == (False, True)
+
+
+def test_only_a_candidate_gets_a_relay_and_never_from_a_holder(shop, world):
+    def ask(machine, node_id):
+        answer = machine.daemon.node.entrance.handlers[methods.RELAY_FLOATING]
+        world.loop.run_until_complete(answer(Peer(node_id=node_id), b""))
+
+    do(shop, f"{SET} {ADDRESS}", wait_s=20)
+    other = next(machine for machine in world.machines if machine is not holder(world))
+    ask(holder(world), other.node_id)
+    with pytest.raises(PreconditionError, match="only candidates"):
+        ask(other, "removed")
+    assert {router.relays_to for router in world.segment.routers.values()} == {""}
+
+
 @pytest.mark.parametrize("has_balancer", [False, True])
 def test_vacating_waits_for_the_clients_to_leave_and_ends_by_itself(shop, world, has_balancer):
     do(shop, f"{SET} {ADDRESS}")
@@ -52,7 +93,7 @@ def test_vacating_waits_for_the_clients_to_leave_and_ends_by_itself(shop, world,
     old.host.proxy.has_health_checks = has_balancer
     world.loop.run_until_complete(old.daemon.vacate(is_engine_only=False))
     assert (holder(world) is old, old.host.proxy.is_draining) == (False, True)
-    assert (world.loop.now - began > 10) == has_balancer
+    assert (world.loop.now - began > 11) == has_balancer
     shop.wait(60)
     assert (holder(world) is old, old.host.proxy.is_draining) == (False, False)
 
@@ -112,7 +153,8 @@ def test_an_address_that_cannot_work_is_refused(shop, world):
     for address, words in {
         "10.77.0.1": "on h1, h2, 10.77.0.1 is in use by the machine with the MAC address 02:",
         "10.77.0.12": "is the address of node h2",
-        "10.77.0.255": "in the network of no node",
+        "10.77.0.255": "broadcast address of 10.77.0.0/24: choose a free one from 10.77.0.1 to",
+        "10.77.0.0": "is the network address of 10.77.0.0/24",
         "192.0.2.10": "in the network of no node",
         ADDRESS: "on h3, keepalived is not installed: install the package keepalived",
         **dict.fromkeys((f"{ADDRESS}/24", "fd00::1", "127.0.0.2", "a}"), "write one IPv4 address"),
@@ -120,6 +162,10 @@ def test_an_address_that_cannot_work_is_refused(shop, world):
         ran = shop(f"{SET} {address}")
         assert (bool(ran.code), words in ran.err) == (True, True), ran
     assert "swarmd.floating-address" not in shop.view.cluster.spec.labels
+
+
+def test_the_help_names_the_health_path(shop):
+    assert health.PATH in shop.ok("swarm update --help")
 
 
 def test_status_names_two_holders_a_stranger_and_no_holder(shop, world):

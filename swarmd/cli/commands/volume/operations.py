@@ -27,6 +27,7 @@ AT_HELP = 'The last backup up to this time ("yesterday", "6h", "2026-12-24 18:00
 _DRY_RUN = switch("--dry-run", text="Show what would happen, without doing it")
 #: The longest wait for a slot to run again.
 _START_S = 300.0
+_HAND_OVER_TIMEOUT_S = 60.0
 
 
 def _queuing(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -246,10 +247,12 @@ def _concerns(operation: Json, reference: str) -> bool:
 def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) -> None:
     """Move all tasks off a node, and give it no new ones.
 
-    With --move-data, the node is drained only after all its slots have moved.
+    With --move-data, the node is drained only after all its slots have moved.  If it holds the floating
+    address, the command waits until it has handed that over.
     """
     client = session.client
-    node_id = client.get(path("nodes", args[0]))["ID"]
+    found = client.get(path("nodes", args[0]))
+    node_id = found["ID"]
     for warning in client.get("/swarmd/whatif", {"drain": node_id}).get("Warnings") or ():
         click.echo(one_line(f"WARNING: {warning}"), err=True)
     while slots := [
@@ -272,7 +275,35 @@ def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) 
                 client, node_id, lambda node: node["Spec"] | {"Availability": "drain"}
             )
         )
+        _wait_for_hand_over(client, found.get("Description", {}).get("Hostname", ""))
     click.echo(f"Node {args[0]} {'would be' if dry_run else 'is'} drained.")
+
+
+def _wait_for_hand_over(client: Client, name: str) -> None:
+    """Wait until the floating address and its connections have left a drained node, if they can."""
+    # No service has this name, so the nodes are asked only if there is a floating address.
+    no_routes = {"service": "-"}
+    advice = (
+        "The node gets no tasks, but may still hold the floating address: see `swarmd route ls`"
+    )
+    for floating in poll(
+        lambda: client.get("/swarmd/routes", no_routes).get("Floating", {}),
+        interval_s=1.0,
+        timeout_s=_HAND_OVER_TIMEOUT_S,
+        advice=advice,
+    ):
+        if name not in floating.get("Leaving", ()):
+            break
+    else:
+        raise PreconditionError(
+            f"the hand-over took over {_HAND_OVER_TIMEOUT_S:g} seconds. {advice}"
+        )
+    if name in floating.get("Holders", ()):
+        warning = (
+            f"WARNING: {name} keeps the floating address, because no other node has taken it: "
+            "see `swarmd node ls` and `swarmd status` before you stop its host"
+        )
+        click.echo(one_line(warning), err=True)
 
 
 def _plan_moves(client: Client, slots: Sequence[str]) -> list[Json]:

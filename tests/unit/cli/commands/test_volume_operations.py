@@ -24,6 +24,7 @@ NODE = {
     "GET /nodes/host1": {"ID": "n1"},
     "GET /nodes/n1": {"ID": "n1", "Version": {"Index": 7}, "Spec": {"Availability": "active"}},
     "POST /nodes/n1/update": {},
+    "GET /swarmd/routes": {},
     "GET /swarmd/whatif": {"Warnings": ["cache would move without its data in /c."]},
     "GET /swarmd/volumes": {"Volumes": []},
     "GET /tasks": [{"ID": "t", "Slot": 1, "Status": {"State": "running"}}],
@@ -41,6 +42,18 @@ def test_a_node_is_drained_after_its_slots_have_moved(cli: Cli) -> None:
     assert (ran.code, ran.err) == (0, "WARNING: cache would move without its data in /c.\n")
     assert "db.1 is on host2 now.\n" in ran.out
     assert cli.canned.bodies("POST /nodes/n1/update") == [{"Availability": "drain"}]
+
+
+def test_a_drain_fails_if_the_hand_over_does_not_end(cli: Cli, monkeypatch) -> None:
+    monkeypatch.setattr("swarmd.cli.commands.volume.operations._HAND_OVER_TIMEOUT_S", 0)
+    floating = {
+        "GET /nodes/host1": {"ID": "n1", "Description": {"Hostname": "host1"}},
+        "GET /swarmd/routes": {"Floating": {"Leaving": ["host1"]}},
+    }
+    cli.answers({**NODE, **floating, LIST: [listing()]})
+    ran = cli("node", "drain", "host1")
+    assert (ran.code, ran.out) == (1, "")
+    assert "may still hold the floating address" in ran.err
 
 
 def test_a_failed_move_drains_nothing(cli: Cli) -> None:

@@ -1,0 +1,90 @@
+"""Keeps TCP connections alive while keepalived moves their address.
+
+The old holder retains the address as a local route, which it hides from ARP.  The new holder relays
+to it the packets of each connection whose SYN it has not seen.  Answers go straight to the client.
+"""
+
+from collections.abc import Mapping
+from ipaddress import IPv4Address
+from pathlib import Path
+
+from swarmd.ports import Kernel
+from swarmd.ports.vrrp import RELAY_LIFETIME_S, VrrpConfig
+
+_DELETE_TABLE = "add table ip swarmd_handover\ndelete table ip swarmd_handover\n"
+#: Conntrack cannot replace `own`: it may remember an earlier connection with the same ports.
+#: A SYN that does not fit into that set ends the relay, which would break its connection.
+_RELAY_TABLE = """\
+table ip swarmd_handover {{
+    set moving {{
+        type ipv4_addr; flags dynamic, timeout; elements = {{ {address} timeout {lifetime_s}s }};
+    }}
+    set own {{
+        type ipv4_addr . inet_service . inet_service
+        flags dynamic, timeout; timeout {lifetime_s}s; size 1000000;
+    }}
+    chain relay {{
+        tcp flags & syn == syn add @own {{ ip saddr . tcp sport . tcp dport }} accept
+        tcp flags & syn == syn delete @moving {{ ip daddr }} accept
+        ip saddr . tcp sport . tcp dport != @own dup to {old_holder} device "{interface}" drop
+    }}
+    chain prerouting {{
+        type filter hook prerouting priority raw;
+        ip daddr @moving iifname "{interface}" fib daddr type local jump relay
+    }}
+}}
+"""
+#: The metric keeps it apart from the route that comes and goes with the address.
+_ROUTE = "local {}/32 dev lo table local metric 112"
+#: For each setting: the values with which ARP would reveal a local route, and the one to use instead.
+_ARP_SETTINGS = {"arp_ignore": ((0,), 3), "arp_announce": ((0, 1), 2)}
+
+
+async def start_relay(kernel: Kernel, config: VrrpConfig, old_holder: str) -> None:
+    """As `Vrrp.relay_connections`."""
+    table = _RELAY_TABLE.format(
+        address=IPv4Address(config.address),
+        old_holder=IPv4Address(old_holder),
+        interface=config.interface,
+        lifetime_s=RELAY_LIFETIME_S,
+    )
+    await kernel.feed(_DELETE_TABLE + table, "nft", "-f", "-")
+
+
+async def stop_relay(kernel: Kernel) -> None:
+    """Delete the relay's table, if there is one."""
+    await kernel.feed(_DELETE_TABLE, "nft", "-f", "-")
+
+
+def read_arp_settings(interface: str) -> dict[str, int]:
+    """The present values of the settings that `retain` must change.  Blocks."""
+
+    def read(scope: str, name: str) -> int:
+        return int(Path("/proc/sys", _locate_setting(scope, name)).read_bytes())
+
+    return {
+        name: read(interface, name)
+        for name, (revealing, _) in _ARP_SETTINGS.items()
+        if max(read("all", name), read(interface, name)) in revealing
+    }
+
+
+async def retain(kernel: Kernel, config: VrrpConfig, saved: Mapping[str, int]) -> None:
+    """As `Vrrp.retain_address`.  `saved` is from `read_arp_settings`."""
+    await stop_relay(kernel)  # two relays would pass packets back and forth
+    for name in saved:
+        _, value = _ARP_SETTINGS[name]
+        await kernel.sysctl(_locate_setting(config.interface, name), str(value))
+    await kernel.ip([f"route replace {_ROUTE.format(config.address)}"])
+
+
+async def release(kernel: Kernel, config: VrrpConfig, saved: Mapping[str, int]) -> None:
+    """Undo `retain`, however far that has come."""
+    route = _ROUTE.format(config.address)
+    await kernel.ip([f"route replace {route}", f"route del {route}"])
+    for name, value in saved.items():
+        await kernel.sysctl(_locate_setting(config.interface, name), str(value))
+
+
+def _locate_setting(scope: str, name: str) -> str:
+    return f"net/ipv4/conf/{scope}/{name}"
