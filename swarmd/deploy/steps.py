@@ -23,6 +23,7 @@ from swarmd.deploy.revision import has_progress
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.routes import ROUTE
 
 #: A request has at most 16 MiB, and the writes add their headers to the specs.
 _MAX_DRY_RUN_BYTES = 12 << 20
@@ -287,7 +288,10 @@ class _Deployer:
                 "TaskTemplate": {**template, "ForceUpdate": template["ForceUpdate"] + 1},
             }
         target = path("services", operation.id, "update")
-        return Write("POST", target, {"version": str(operation.version)}, headers, spec), warning
+        query = {"version": str(operation.version)}
+        if any(label == ROUTE or label.startswith("traefik.") for label in spec["Labels"]):
+            query["keepGuards"] = "1"
+        return Write("POST", target, query, headers, spec), warning
 
     def _was_rebuilt(self, service_id: str, spec: Json) -> bool:
         """Whether an image that no registry knows has been built again on this node.

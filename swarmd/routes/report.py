@@ -14,6 +14,7 @@ from swarmd.peers.fan_out import for_ready_nodes
 from swarmd.peers.identity import Identity
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Crypto, Seconds, Timestamp
+from swarmd.ports.proxy import ProxyRoute
 from swarmd.routes.certificates import find_issued, problem_of, records_of, wish_of
 from swarmd.routes.table import Entry, Routes, all_routes, proxy_nodes
 from swarmd.store.view import View
@@ -56,6 +57,8 @@ class Row(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     problem: str
     #: the host to which it redirects
     redirect_to: str = ""
+    #: of "allow-list", "rate", "password" and "forward-auth", or only "closed"
+    guards: tuple[str, ...] = ()
 
 
 async def collect(
@@ -161,4 +164,15 @@ def row(
         errors=sum(errors for _, errors in counts),
         problem=problem,
         redirect_to=route.redirect_to,
+        guards=_list_guards(route),
     )
+
+
+def _list_guards(route: ProxyRoute) -> tuple[str, ...]:
+    guards = {
+        "allow-list": route.allowed,
+        "rate": route.rate,
+        "password": route.users,
+        "forward-auth": route.forward_auth,
+    }
+    return ("closed",) if route.is_closed else tuple(filter(guards.get, guards))

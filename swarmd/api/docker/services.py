@@ -18,6 +18,7 @@ from swarmd.api.writes import payload_refs as decide_payload_refs
 from swarmd.api.writes import service as decide_service
 from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.quota import with_default_limits
+from swarmd.api.writes.route_guards import check_guards_are_kept
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.published import find_route_blockers, list_route_ports
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
@@ -27,9 +28,9 @@ from swarmd.lib.memo import Memo
 from swarmd.model.autoscale import policy_of, scaled
 from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
-from swarmd.model.networking.port_addresses import opened
 from swarmd.model.node import PoolState
-from swarmd.model.routes import ROUTE
+from swarmd.model.route_guards import describe_openings
+from swarmd.model.routes import ROUTE, with_traefik
 from swarmd.model.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import BACKUP, autoscaled_hint
@@ -267,13 +268,16 @@ async def update(call: Call) -> Response:
         else [*pitfalls(spec), *_ignored_replicas(view, service, spec)]
     )
     before = previous(view, service) if service and is_rollback else None
-    if service:
-        warnings += opened(view.spec(service), before.spec if before else spec)
-        warnings += _describe_copies(view, stored, before.spec if before else spec)
-        warnings += lock_out_warnings(view, view.spec(service), before.spec if before else spec)
-        warnings += _sockets(call, stored, before.spec if before else spec)
-        warnings += _describe_forward_auth(call, before.spec if before else spec)
-        warnings += _list_limitations(view, stored, before.spec if before else spec)
+    if stored:
+        new = before.spec if before else with_traefik(spec, view.cluster)
+        if request.flag("keepGuards"):
+            check_guards_are_kept(view, stored, new)
+        warnings += describe_openings(stored, new)
+        warnings += _describe_copies(view, stored, new)
+        warnings += lock_out_warnings(view, stored, new)
+        warnings += _sockets(call, stored, new)
+        warnings += _describe_forward_auth(call, new)
+        warnings += _list_limitations(view, stored, new)
     reference = request.params["id"]
     decide = (
         decide_service.roll_back(reference, version)
@@ -304,7 +308,7 @@ async def roll_back(call: Call) -> Response:
     version = read_object_version(call.request, "service")
     service = find_service(call.view, call.request.params["id"])
     good = last_good(call.view, service)
-    warnings = opened(call.view.spec(service), good.spec) if good else []
+    warnings = describe_openings(call.view.spec(service), good.spec) if good else []
     await call.write(decide_service.return_to_last_good(service.id, version))
     return respond.json({"Warnings": warnings or None})
 

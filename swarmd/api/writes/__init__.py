@@ -9,6 +9,7 @@ subnet_checks               checks the subnets of a new network
 quota                       sets a stack's quota, and holds writes to it
 steering                    pauses, resumes, promotes and aborts an update
 route_options               refuses options of routes that lack another, or that a node is too old for
+route_guards                refuses what would leave a route open by mistake
 traefik                     updates services when the swarm begins or ceases to read Traefik's labels
 rollback                    returns a whole stack to one of its revisions
 verdict                     promotes or aborts a canary by its figures; fails an update by its answers

@@ -22,8 +22,8 @@ from swarmd.model.autoscale import policy_of
 from swarmd.model.features import CANARY_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
-from swarmd.model.networking.port_addresses import opened
 from swarmd.model.payload import Payload, PayloadReference, payload_references, with_ids
+from swarmd.model.route_guards import describe_openings
 from swarmd.model.routes import with_traefik
 from swarmd.model.sameness import is_same_work
 from swarmd.model.schedule import is_scheduled
@@ -255,7 +255,9 @@ class RollbackDecision:
         if now is None or now.image != spec.image:
             self.images.append(spec.image)
         if now is not None:
-            self.warnings += [f"service {one.name}: {text}" for text in opened(now, spec)]
+            self.warnings += [
+                f"service {one.name}: {text}" for text in describe_openings(now, spec)
+            ]
             self.warnings += describe_lost_protection(now, spec)
         if _that_worked(self._view, one) is not one:
             self.warnings.append(f"service {one.name} never worked in this revision")

@@ -14,6 +14,7 @@ from swarmd.api.cluster import Decide
 from swarmd.api.proxy.network_views import SERVICE_NETWORKS
 from swarmd.api.writes.levels import check_level, check_nodes, check_port_addresses
 from swarmd.api.writes.payload_refs import check_there
+from swarmd.api.writes.route_guards import check_guards_take_effect
 from swarmd.api.writes.route_options import check_route_options
 from swarmd.dispatcher.control.jobs import first_run, updated_job
 from swarmd.dispatcher.control.logins import login_for, registry_for, with_other_logins
@@ -94,6 +95,7 @@ def create(request_id: RequestID, spec: ServiceSpec, registry_auth: str) -> Deci
         _check_label_levels(view, spec)
         named = msgspec.structs.replace(spec, name=spec.name or _free_name(view, request_id))
         resolved = _resolved(view, named)
+        check_guards_take_effect(None, resolved)
         identity = service_id(request_id)
         _check_ports(view, identity, (), resolved)
         chosen = choose(view, resolved, None, 0, now)
@@ -140,6 +142,7 @@ def update(
         _check_ports(view, service.id, (*service.ports, *old.ports), resolved)
         if problem := describe_blocked_route(old, resolved):
             raise InvalidArgumentError(problem)
+        check_guards_take_effect(old, resolved)
         check_failover_removal(old.labels, spec.labels)
         _check_label_levels(view, spec)
         if (

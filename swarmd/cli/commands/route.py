@@ -11,7 +11,7 @@ from swarmd.cli.format.tables import Json, table
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 
-_HEADER = ("ROUTE", "TARGET", "READY", "CERTIFICATE", "EXPIRES", "REQUESTS", "ERRORS")
+_HEADER = ("ROUTE", "TARGET", "READY", "CERTIFICATE", "EXPIRES", "REQUESTS", "ERRORS", "GUARDS")
 _LOGS_HEADER = ("TIME", "NODE", "STATUS", "TASK", "ENDED BY", "REQUEST")
 
 
@@ -34,6 +34,7 @@ def ls(session: Session, _args: list[str], /, **flags: bool) -> None:
             one["ExpiresAt"][:10] or "-",
             str(one["Requests"]),
             str(one["Errors"]),
+            ",".join(one.get("Guards", ["unknown"])) or "none",
         )
         for one in found["Routes"]
     ]

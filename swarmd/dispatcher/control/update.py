@@ -53,8 +53,8 @@ from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.lib.golang import duration_text
 from swarmd.model.features import GOOD_VERSIONS_LEVEL, IMAGES_LEVEL
 from swarmd.model.ids import NO_NODE, TaskID
-from swarmd.model.networking.port_addresses import opened
 from swarmd.model.reason import Cause, Reason
+from swarmd.model.route_guards import describe_openings
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.service import (
     UPDATE_IN_PROGRESS,
@@ -299,8 +299,8 @@ class _Update:
                 message = f"update rolled back {why}"
                 reverted = rolled_back(view, service, target, now, message=message, is_manual=False)
                 assert reverted.update_status is not None, "only a job has none"
-                if failure and (reopened := opened(view.spec(service), target.spec)):
-                    cause = f"{failure.cause} (after the rollback, {reopened[0]})"
+                if failure and (reopened := describe_openings(view.spec(service), target.spec)):
+                    cause = f"{failure.cause} (after the rollback, {'; '.join(reopened)})"
                     failure = msgspec.structs.replace(failure, cause=cause)
                 with_failure = msgspec.structs.replace(reverted.update_status, failure=failure)
                 reverted = msgspec.structs.replace(reverted, update_status=with_failure)

@@ -130,7 +130,7 @@ def test_a_post_that_its_task_drops_runs_once_and_counts_as_one_error(
 
     def count_errors() -> int:
         (row,) = (line for line in swarmd(swarm, "route", "ls").splitlines() if "pay:8000" in line)
-        return int(row.split()[-1])
+        return int(row.split()[-2])
 
     sent, errors_before = [], count_errors()
     for version in ("--http2", "--http1.1"):
@@ -164,7 +164,7 @@ def test_a_task_that_drops_requests_is_ejected_and_a_wrong_port_is_named(client:
         rf"{swarm.host(2)} .* odd\.\d +task: closed without an answer +GET /{bad}$", last
     )
     (row,) = (line for line in swarmd(swarm, "route", "ls").splitlines() if "odd:8000" in line)
-    assert int(row.split()[-1]) >= 5
+    assert int(row.split()[-2]) >= 5
     swarm.eventually(
         "the port is named",
         lambda: is_listed("nothing listens on port 81", "https://deaf.test/[1-2]"),

@@ -1,0 +1,97 @@
+"""The labels that keep strangers from a service's routes, and the slips by which one gets lost."""
+
+import difflib
+import re
+from collections.abc import Iterator, Mapping
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.model import routes
+from swarmd.model.networking.port_addresses import opened
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.traefik.middlewares import rules_of
+from swarmd.model.traefik.routers import listed, traefik_labels
+
+_GUARDS = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH)
+#: What other proxies call them.
+_SYNONYMS = {
+    "route-basic-auth": routes.AUTH,
+    "route-allowlist": routes.ALLOW,
+    "route-whitelist": routes.ALLOW,
+}
+_LABELS_BY_NAME = {label.partition(".")[2]: label for label in routes.SETTINGS} | _SYNONYMS
+_MIN_SIMILARITY = 0.75
+_PREFIXED = re.compile(r"(?:io\.)?([a-z]{4,8})[._-](.{1,40})")
+_MIDDLEWARES = re.compile(r"traefik\.http\.routers\.([^.]+)\.middlewares")
+
+
+def describe_ineffective_guards(spec: ServiceSpec) -> Iterator[str]:
+    """A sentence for each label that is meant as a guard, but misspelt or on the container."""
+    if not routes.routes_of(spec):
+        return
+    for label, value in spec.labels.items():
+        if value and (guard := _guess_guard(label)) and not spec.labels.get(guard):
+            yield f"the label {label} is unknown: write {guard}, or remove it"
+    container = spec.task_template.container_spec
+    labels = container.labels if container else {}
+    misplaced = {label: _guess_guard(label) for label in labels if labels[label]}
+    misplaced |= {label: label for label in _list_guards(labels, spec)}
+    for label, guard in misplaced.items():
+        if guard and not spec.labels.get(guard):
+            yield (
+                f"the label {label} has no effect on a container: "
+                f"set {guard} under deploy.labels, or with --label"
+            )
+
+
+def list_lost_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
+    """The labels that guard the routes of `old`, but no longer those of `new`."""
+    if not (routes.routes_of(old) and routes.routes_of(new)):
+        return []
+    kept = {label.lower() for label in _list_guards(new.labels, new)}
+    return [
+        label
+        for label in _list_guards(old.labels, old)
+        if label.lower() not in kept and (label in _GUARDS or _names_middlewares(label, new))
+    ]
+
+
+def describe_openings(old: ServiceSpec, new: ServiceSpec) -> list[str]:
+    """Warnings about the routes and ports that an update or a rollback opens to more clients."""
+    lost = list_lost_guards(old, new)
+    return [
+        *(f"the routes of {new.name} are no longer guarded by {label}" for label in lost),
+        *opened(old, new),
+    ]
+
+
+def _guess_guard(label: str) -> str:
+    """The guard that the label is, or resembles more than any other option; empty if none."""
+    match = _PREFIXED.fullmatch(label.lower())
+    if not (match and difflib.get_close_matches(match[1], ["swarmd"], 1, _MIN_SIMILARITY)):
+        return ""
+    name = re.sub("[._]", "-", match[2])
+    close = difflib.get_close_matches(name, _LABELS_BY_NAME, 1, _MIN_SIMILARITY)
+    meant = _LABELS_BY_NAME.get(close[0] if close else f"route-{name}", "")
+    return meant if meant in _GUARDS else ""
+
+
+def _list_guards(labels: Mapping[str, str], spec: ServiceSpec) -> Iterator[str]:
+    """Those of the labels that would guard a route of the service."""
+    yield from filter(labels.get, _GUARDS)
+    for label, value in labels.items():
+        if _names_middlewares(label, spec) and _may_guard(value, spec):
+            yield label
+
+
+def _names_middlewares(label: str, spec: ServiceSpec) -> bool:
+    match = _MIDDLEWARES.fullmatch(label.lower())
+    routers = traefik_labels(spec).routers if spec.reads_traefik else ()
+    return match is not None and any(router.name == match[1] for router in routers)
+
+
+def _may_guard(middlewares: str, spec: ServiceSpec) -> bool:
+    try:
+        rules = rules_of(listed(middlewares), traefik_labels(spec).middlewares)
+    except InvalidArgumentError:  # another service may define them
+        return True
+    return bool(rules.users or rules.allowed or rules.forward_auth)

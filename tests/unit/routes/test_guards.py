@@ -1,0 +1,122 @@
+"""A route loses its guard only on purpose, and a guard that cannot work is reported."""
+
+import re
+
+import pytest
+
+from swarmd.model import container_options, settings
+from swarmd.model.route_guards import describe_ineffective_guards
+from swarmd.model.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
+from swarmd.model.spec import ServiceMode, ServiceSpec, TaskSpec
+from tests.unit.routes.test_swarm import create, do, routes
+from tests.unit.routes.test_traefik import labels as traefik_labels
+from tests.unit.stacks.simulated import simulated
+
+OPEN = {ROUTE: "a.test:80"}
+GUARDS = {ALLOW: "192.0.2.7", AUTH: "users", FORWARD_AUTH: "auth:9091/verify"}
+
+
+@pytest.fixture
+def shop(tmp_path):
+    with simulated(1, tmp_path) as made:
+        yield made
+
+
+def find_slips(labels: dict[str, str]) -> str:
+    template = TaskSpec(force_update=0)
+    spec = ServiceSpec(name="a", labels=labels, task_template=template, mode=ServiceMode())
+    return " ".join(describe_ineffective_guards(spec))
+
+
+def write(shop, labels: dict[str, str], /, **keys) -> str:
+    auth = {"deploy": {"labels": {ROUTE: "sso.test:9091"}}}
+    return shop.write({"admin": {"deploy": {"labels": labels}, **keys}, "auth": auth})
+
+
+def up(shop, labels: dict[str, str], /, **keys):
+    write(shop, labels, **keys)
+    return shop(f"up -d --pull never -p shop -f {shop.folder}/shop.yml")
+
+
+@pytest.mark.parametrize(
+    ("label", "meant"),
+    [
+        ("swarmd.route-foward-auth", FORWARD_AUTH),
+        ("swarmd.route.forwardAuth", FORWARD_AUTH),
+        ("swarmd.forward-auth", FORWARD_AUTH),
+        ("swarm.route-auth", AUTH),
+        ("swarmd.route_basicauth", AUTH),
+        ("swarmd.auth", AUTH),
+        ("swarmd-route-alow", ALLOW),
+        ("swarmd.route-whitelist", ALLOW),
+    ],
+)
+def test_a_misspelt_guard_counts_only_if_it_leaves_a_route_open(label: str, meant: str):
+    assert f"write {meant}," in find_slips(OPEN | {label: "x"})
+    assert find_slips({label: "x"}) == find_slips(OPEN | {label: "x", meant: "x"}) == ""
+
+
+def test_no_other_label_is_taken_for_a_guard():
+    others = ("swarmd.route-timout", "swarmd.author", "team.route-auth", "swarmpit.auth")
+    labels = (*settings.SETTINGS, *container_options.PARSERS, *others)
+    assert [label for label in labels if find_slips({label: "x"} | OPEN)] == []
+
+
+@pytest.mark.slow
+def test_up_refuses_a_misspelt_or_misplaced_guard_before_any_change(shop):
+    for _ in ("a new stack", "a deployed one"):
+        before = shop.state()
+        for label, value in GUARDS.items():
+            for result in (
+                up(shop, OPEN | {label[:-1]: value}),
+                up(shop, OPEN, labels={label: value}),
+            ):
+                assert (result.code, "would lack a guard" in result.err) == (1, True), result
+        assert shop.state() == before
+        assert up(shop, OPEN | GUARDS).code == 0
+
+
+@pytest.mark.slow
+def test_files_do_not_remove_a_guard_that_was_set_by_hand(shop):
+    assert up(shop, OPEN).code == 0
+    for label, value in GUARDS.items():
+        do(shop, f"service update -d --label-add {label}={value} shop_admin")
+        before, files = shop.state(), write(shop, OPEN, networks=["new"])
+        results = [shop(f"stack {verb} {files}") for verb in ("plan", "deploy -d")]
+        for result in (*results, up(shop, OPEN, networks=["new"])):
+            assert (result.code, f'`{label}: "{value}"`' in result.err) == (1, True), result
+        assert shop.state() == before
+        removal = shop(re.search("run `swarmd (.*)`", result.err)[1])
+        assert f"no longer guarded by {label}" in removal.err
+        assert up(shop, OPEN).code == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("later_deployments", [0, 3])
+def test_files_remove_their_own_guard_with_a_warning(shop, monkeypatch, later_deployments: int):
+    monkeypatch.setattr("swarmd.stacks.recording.KEPT", 2)
+    guarded = {"deploy": {"labels": OPEN | {ALLOW: "192.0.2.7"}}}
+    for number in range(later_deployments + 1):
+        shop.deploy({"admin": guarded, "other": {"image": f"busybox:{number}"}})
+    assert "allow-list" in shop.ok("route ls")
+    result = up(shop, OPEN)
+    assert (result.code, f"no longer guarded by {ALLOW}" in result.err) == (0, True), result
+    assert "allow-list" not in shop.ok("route ls")
+
+
+@pytest.mark.slow
+def test_a_rollback_says_that_it_removes_a_guard(shop):
+    do(shop, create("web", "--route a.test:80"), "service update -d --route-allow 192.0.2.7 web")
+    assert f"no longer guarded by {ALLOW}" in shop("service rollback -d web").err
+
+
+@pytest.mark.slow
+def test_a_middleware_of_traefik_is_a_guard_too(shop):
+    do(shop, "swarm update --traefik-labels")
+    labels = traefik_labels("m.ipAllowList.sourceRange=192.0.2.7")
+    label = "traefik.http.routers.r.middlewares"
+    assert "no effect on a container" in up(shop, labels, labels={label: "m"}).err
+    assert up(shop, labels).code == 0
+    do(shop, f"service update -d --label-add {label}=m shop_admin")
+    assert "would lose a guard" in up(shop, labels).err
+    assert routes(shop)["a.test"].allowed
