@@ -11,6 +11,7 @@ from swarmd.compose.translation import Translation
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.container_options import IPC_OF, NETWORK_OF, PID_OF, VOLUMES_FROM
 from swarmd.model.dependencies import Condition
+from swarmd.model.routes import FORWARD_AUTH
 from swarmd.model.settings import DEPENDS_ON, ONE_SHOT
 
 Services = Mapping[str, Translation]
@@ -63,10 +64,27 @@ def network_owner(one: Translation, services: Services) -> Translation:
 
 
 def in_start_order(services: Mapping[str, model.Service]) -> list[str]:
-    """The names, each after those that it waits for, otherwise sorted.  Raises CycleError."""
-    sorter = graphlib.TopologicalSorter(
-        {name: services.keys() & awaited(one) for name, one in services.items()}
-    )
+    """The names, each after those that it waits for, otherwise sorted.  Raises CycleError.
+
+    An auth service comes before the services that it guards, unless that makes a cycle.
+    """
+    needs = {name: services.keys() & awaited(service) for name, service in services.items()}
+    with_auth = {
+        name: needs[name] | (services.keys() & {_find_auth_service(service)} - {name})
+        for name, service in services.items()
+    }
+    try:
+        return _sort(with_auth)
+    except graphlib.CycleError:
+        return _sort(needs)
+
+
+def _find_auth_service(service: model.Service) -> str:
+    return service.get("deploy", {}).get("labels", {}).get(FORWARD_AUTH, "").partition(":")[0]
+
+
+def _sort(needs: Mapping[str, set[str]]) -> list[str]:
+    sorter = graphlib.TopologicalSorter(needs)
     sorter.prepare()
     order: list[str] = []
     while ready := sorter.get_ready():

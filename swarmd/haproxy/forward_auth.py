@@ -112,7 +112,8 @@ end
 
 core.register_action("forward_auth", {"http-req"}, function(txn, backend, host, path, copied)
     local status, headers, page = ask(build_question(txn, backend, host, path))
-    if not status or status >= 500 then
+    -- 404 and 405 say that the question's path is wrong, and nothing about the client.
+    if not status or status >= 500 or status == 404 or status == 405 then
         return act.CONTINUE
     elseif status < 300 then
         for name in pairs(to_set(copied)) do

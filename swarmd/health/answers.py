@@ -58,7 +58,10 @@ _CAUSES = {
     ),
     Ending.UNREACHABLE: "connections to port {port} of {tasks} time out: run `swarmd doctor`",
     Ending.NO_TASK: "{service} has no ready task",
-    Ending.NO_AUTH: "the auth service of {service} fails or does not answer: look at its tasks",
+    Ending.NO_AUTH: (
+        "the auth service of {service} fails, is silent, or answers 404 or 405: look at its tasks, "
+        "and check the path of the forward auth"
+    ),
     Ending.PROXY_ERROR: "the proxy itself answers {status}: run `swarmd doctor`",
 }
 

@@ -63,7 +63,7 @@ class Ending(StrEnum):
     REFUSED = "refused"
     UNREACHABLE = "unreachable"
     NO_TASK = "no-task"
-    #: the service of the route's forward auth gave no answer, or one from 500 on
+    #: the service of the route's forward auth gave no answer, 404, 405, or one from 500 on
     NO_AUTH = "no-auth"
     #: the proxy lacked a resource
     PROXY_ERROR = "proxy-error"

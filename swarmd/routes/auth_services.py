@@ -1,9 +1,11 @@
 """Finds the route through which the proxy reaches the service that a forward auth names."""
 
+import re
 from collections.abc import Mapping, Sequence
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model import routes, settings
+from swarmd.model.autoscale import policy_of
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec
@@ -12,15 +14,20 @@ from swarmd.store.view import View
 
 
 def find_auth_route(
-    view: View, stack: str, auth: ForwardAuth, served: Mapping[str, Sequence[ProxyRoute]]
+    view: View, guarded: Service, auth: ForwardAuth, served: Mapping[str, Sequence[ProxyRoute]]
 ) -> RouteKey:
-    """For a route of `stack`.  `served` is by service id.  Raises InvalidArgumentError."""
-    service = _find_service(view, stack, auth.service)
+    """For a route of `guarded`.  `served` is by service id.  Raises InvalidArgumentError."""
+    service = _find_service(view, view.spec(guarded).labels.get(NAMESPACE_LABEL, ""), auth.service)
+    _check_port(view.spec(service), auth.port)
+    if _is_off(view, service) and not _is_off(view, guarded):
+        raise InvalidArgumentError(_describe_off(view, service))
     for route in served.get(service.id, ()):
         is_usable = not (route.is_closed or route.is_preview or route.redirect_to)
         if is_usable and route.port == auth.port:
             return route.key
-    raise InvalidArgumentError(_describe_missing_route(service, auth.port))
+    raise InvalidArgumentError(
+        f"the route of its auth service {service.name} is closed or not served: mend that first"
+    )
 
 
 def describe_auth_problem(view: View, spec: ServiceSpec) -> str:
@@ -29,17 +36,48 @@ def describe_auth_problem(view: View, spec: ServiceSpec) -> str:
         return ""
     try:
         service = _find_service(view, spec.labels.get(NAMESPACE_LABEL, ""), address.service)
+        _check_port(spec if service.name == spec.name else view.spec(service), address.port)
     except InvalidArgumentError as error:
         return str(error)
-    has_route = any(route.port == address.port for route in routes.routes_of(view.spec(service)))
-    return "" if has_route else _describe_missing_route(service, address.port)
+    return ""
 
 
-def _describe_missing_route(service: Service, port: int) -> str:
-    return (
-        f"its auth service {service.name} has no open route to port {port}, so the proxy "
-        f"cannot reach it: give it that of its login page, or else the labels "
-        f"{routes.ROUTE}=auth.internal:{port} and {routes.ALLOW}=127.0.0.1"
+def _is_off(view: View, service: Service) -> bool:
+    """Whether it is meant to have no task, and no request would start one."""
+    policy = policy_of(view.spec(service))
+    is_at_zero = view.scaled_spec(service).slots == 0
+    return service.is_stopped or (is_at_zero and not (policy and policy.wakes))
+
+
+def _describe_off(view: View, service: Service) -> str:
+    if service.is_stopped:
+        return f"its auth service {service.name} is stopped: start it"
+    command = f"scale {service.name}=1"
+    if policy_of(view.spec(service)):
+        command = f"update --min 1 {service.name}"
+    return f"its auth service {service.name} has 0 replicas: run `swarmd service {command}`"
+
+
+def _check_port(spec: ServiceSpec, port: int) -> None:
+    """Only a route brings tasks into the proxy's network, and opens their port there."""
+    ports = {route.port for route in routes.routes_of(spec)}
+    if port in ports:
+        return
+    # No CA is asked for this domain. A host belongs to one stack, so it has the service's name.
+    host = f"{re.sub('[^a-z0-9]+', '.', spec.name.lower())}.localhost"
+    if ports:
+        # An allow-list would also lock its login page.
+        remedy = f"name its port {min(ports)} instead, or add a route to those that it has"
+    elif NAMESPACE_LABEL in spec.labels:
+        labels = f"`{routes.ROUTE}: {host}:{port}` and `{routes.ALLOW}: 127.0.0.1`"
+        remedy = f"add {labels} to the deploy.labels of {spec.name}"
+    else:
+        flags = f"--route {host}:{port} --route-allow 127.0.0.1"
+        remedy = f"run `swarmd service update {flags} {spec.name}`"
+    note = "" if ports else ". That replaces its tasks, and admits no client from outside"
+    raise InvalidArgumentError(
+        f"its auth service {spec.name} has no open route to port {port}, so the proxy "
+        f"cannot reach it: {remedy}{note}"
     )
 
 

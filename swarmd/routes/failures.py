@@ -31,7 +31,7 @@ _ENDINGS = {
     Ending.TIMED_OUT: ("proxy", "no answer in time"),
     Ending.UNREACHABLE: ("proxy", "no connection to port {port} in time"),
     Ending.NO_TASK: ("proxy", "no task to send it to"),
-    Ending.NO_AUTH: ("proxy", "the auth service failed"),
+    Ending.NO_AUTH: ("proxy", "the auth service failed, or lacks the path"),
     Ending.PROXY_ERROR: ("proxy", "internal error"),
     Ending.CANCELLED: ("client", "left before the answer"),
 }

@@ -17,7 +17,7 @@ from swarmd.lib.sites import wildcard_for
 from swarmd.model import routes, settings
 from swarmd.model.autoscale import policy_of
 from swarmd.model.features import ROUTE_OPTIONS_LEVEL, ROUTES_LEVEL
-from swarmd.model.ids import NodeID
+from swarmd.model.ids import NodeID, ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.networking.floating import select_proxies
 from swarmd.model.route_options import COMPRESSED_TYPES, IDENTITY_HEADERS, MAX_HEADERS
@@ -159,8 +159,9 @@ def _link_auth_services(view: View, entries: Sequence[Entry]) -> list[Entry]:
     def link(entry: Entry) -> Entry:
         if not (entry.is_served and (auth := entry.route.forward_auth)):
             return entry
+        guarded = view.services()[ServiceID(entry.route.service_id)]
         try:
-            key = find_auth_route(view, entry.stack, auth, served)
+            key = find_auth_route(view, guarded, auth, served)
         except InvalidArgumentError as error:
             return _close(entry, str(error))
         return replace(entry, route=replace(entry.route, forward_auth=replace(auth, route=key)))

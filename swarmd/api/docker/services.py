@@ -118,8 +118,7 @@ def _sockets(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]
 
 def _describe_forward_auth(call: Call, spec: ServiceSpec) -> Iterator[str]:
     if problem := describe_auth_problem(call.view, spec):
-        later = ". Ignore this if the same deployment brings that" if call.author.deployment else ""
-        yield f"{spec.name} has closed routes while {problem}{later}"
+        yield f"{spec.name} has closed routes while {problem}"
 
 
 def _list_limitations(view: View, old: ServiceSpec | None, new: ServiceSpec) -> Iterator[str]:

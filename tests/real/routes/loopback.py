@@ -114,6 +114,7 @@ _ANSWERS = {
     "page": _build_answer(200, body=PAGE),
     "download": _build_answer(200, body=PAGE * 10_000),
     "error": _build_answer(500, body=b"sorry"),
+    "not-found": _build_answer(404),
     "no-content": b"HTTP/1.1 204 No Content\r\n\r\n",
     "chunks": _CHUNKED % (200, b"text/plain") + _CHUNKS,
     "events": _CHUNKED % (200, b"text/event-stream") + _CHUNKS,

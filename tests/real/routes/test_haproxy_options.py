@@ -18,7 +18,7 @@ from swarmd.haproxy.process import HAProxy, _Generation
 from swarmd.haproxy.slots import counts_in
 from swarmd.model.route_options import COMPRESSED_TYPES
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute, ProxyTable, RateLimit, Serving, Target
-from swarmd.ports.traffic import Ending
+from swarmd.ports.traffic import Ending, Traffic
 from tests.real.routes import loopback
 from tests.real.routes.loopback import (
     AUTH_PORT,
@@ -73,6 +73,13 @@ def send_raw(data: bytes, source: str = "127.0.0.1") -> socket.socket:
 
 def attach(folder) -> _Generation:
     return _Generation(str(folder), Serving("", ()))
+
+
+def read_traffic(folder) -> Traffic:
+    loopback.wait_for_no_streams(folder)
+    reader = attach(folder).traffic
+    reader.is_adopted = False
+    return asyncio.run(reader.read())[config.backend_name(WEB)]
 
 
 def list_failures(folder) -> list[Ending]:
@@ -206,6 +213,14 @@ def test_a_replaced_program_is_noticed(tmp_path, monkeypatch):
             (tmp_path / "new").replace(tmp_path / "haproxy")
             identities += [asyncio.run(haproxy.identify_program()) for _ in range(2)]
     assert identities[0] == identities[1] != identities[2] == identities[3]
+
+
+def test_a_wrong_auth_path_counts_as_the_routes_error(serve):
+    with serve(GUARDED, SSO) as folder:
+        curl("/[1-3]", "-HVerdict: not-found")
+        traffic = read_traffic(folder)
+    assert (traffic.total.requests, traffic.total.errors) == (3, 3)
+    assert {request.ending for request in traffic.log} == {Ending.NO_AUTH}
 
 
 def test_a_route_is_closed_while_its_auth_service_does_not_answer(serve, received):

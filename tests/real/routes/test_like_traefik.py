@@ -35,7 +35,7 @@ MIDDLEWARES = {
     "rate": {"rateLimit.average": "1", "rateLimit.period": "1h", "rateLimit.burst": "3"},
     "auth": {
         "forwardAuth.address": f"http://localhost:{AUTH_PORT}/verify?rd=https://sso.test/%23",
-        "forwardAuth.authResponseHeaders": "Remote-User,Remote-Groups",
+        "forwardAuth.authResponseHeaders": "Remote-User,Remote-Groups,Authorization",
     },
     "headers": {
         "headers.stsSeconds": "600",
@@ -104,6 +104,8 @@ CASES = {
     "nothing listens": ("/deaf",),
     "over the rate": ("/rate?[1-5]",),
     "auth of POST": ("/auth/a?b", "-HVerdict: ann", "-HCookie: a=1", "-dx"),
+    "wrong auth path": ("/auth", "-HVerdict: not-found"),
+    "auth without a named header": ("/auth", "-HVerdict: ann", "-HAuthorization: own"),
     "refused POST": ("/auth", "-HVerdict: login", "-dx"),
     "forged identity": ("/auth", "-HVerdict: ann", "-HRemote-User: x", "-HRemote-Groups: x"),
     **{f"auth: {name}": ("/auth", f"-HVerdict: {name}") for name in VERDICTS},
@@ -130,6 +132,7 @@ DIFFERENCES = {
     "the auth service fails": {
         f"auth: {name}": {"status": 503} for name in ("error", "garbage", "half-head")
     },
+    "it answers 404 or 405": {"wrong auth path": {"status": 503}},
     "its refusal has over 24 KiB": {
         "auth: long-refusal": {
             "body": b"The auth service has refused the request, and its page is too long to show.\n"

@@ -120,3 +120,34 @@ def test_a_middleware_of_traefik_is_a_guard_too(shop):
     do(shop, f"service update -d --label-add {label}=m shop_admin")
     assert "would lose a guard" in up(shop, labels).err
     assert routes(shop)["a.test"].allowed
+
+
+@pytest.mark.slow
+def test_status_names_an_auth_service_that_is_off_or_missing_without_any_request(shop):
+    result = up(shop, OPEN | {FORWARD_AUTH: GUARDS[FORWARD_AUTH]})
+    assert (result.code, "auth service" in result.err) == (0, False), result
+    shop.wait(20)
+    project = f"-p shop -f {shop.folder}/shop.yml"
+    for line, said in (
+        ("service scale -d shop_auth=0", "0 replicas: run `swarmd service scale shop_auth=1`"),
+        ("service scale shop_auth=1", ""),
+        (f"stop {project} auth", "shop_auth is stopped"),
+        (f"stop {project}", ""),
+        (f"start {project}", ""),
+        ("service rm shop_auth", "auth does not exist"),
+    ):
+        do(shop, line, wait_s=15)
+        status = shop("status")
+        assert (status.code, said in status.out) == (int(bool(said)), True), (line, status)
+
+
+@pytest.mark.slow
+def test_the_advice_for_an_auth_service_without_a_route_opens_the_guarded_one(shop):
+    acme = "swarm update --acme-email ops@example.com --acme-directory https://ca.test/directory"
+    do(shop, acme, create("My_auth", ""), create("admin", "--route a.test:80"))
+    update = "service update -d --route-rate 20/s --route-forward-auth My_auth:{}/verify admin"
+    do(shop, re.search("run `swarmd (.*)`", shop(update.format(9091)).err)[1], wait_s=30)
+    assert not routes(shop)["a.test"].is_closed
+    assert "my.auth.localhost" in routes(shop)
+    assert not [key for key, record in shop.view.certificates().items() if "auth" in record.host]
+    assert "name its port 9091 instead" in shop(update.format(9092)).err
