@@ -142,7 +142,7 @@ def _sanitize_description(
         tunnel_key=_sanitize_tunnel_key(view, node, description.tunnel_key, host),
         tunnel_port=description.tunnel_port if description.tunnel_port in _PORTS else 0,
         port=description.port if description.port in _PORTS else 0,
-        other_addresses=tuple(filter(None, (_normalize(ipaddress.IPv4Address, a) for a in others))),
+        other_addresses=tuple(filter(None, (_normalize(ipaddress.ip_address, a) for a in others))),
         homes=forgotten_changes(view, node, description.homes),
     )
 

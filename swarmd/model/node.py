@@ -121,7 +121,7 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     port: int = 0
     #: the values of its daemon's `--allow`; see `grants`
     grants: tuple[str, ...] = ()
-    #: the host's IPv4 addresses but the advertised one: of a second card, or floating ones
+    #: the host's addresses but the advertised one: of a second card, or floating ones
     other_addresses: tuple[str, ...] = ()
     #: only shown, so no level gates it; empty = the node, or a manager that stored it, is older
     swarmd_version: str = ""

@@ -41,13 +41,13 @@ def host_subnets(host: Host) -> tuple[str, ...]:
 
 
 def host_addresses(host: Host) -> tuple[str, ...]:
-    """The IPv4 addresses from which the host may connect to another one.
+    """The addresses from which the host may connect to another one, those of IPv4 first.
 
     Those of containers' bridges are left out: they are masqueraded, and come and go with each project.
     """
     links = (link for link in host.links if not CONTAINER_BRIDGE.fullmatch(link.name))
     found = {ipaddress.ip_interface(subnet).ip for link in links for subnet in link.subnets}
-    shown = (a for a in found if a.version == 4 and not (a.is_loopback or a.is_link_local))
+    shown = (address for address in found if not (address.is_loopback or address.is_link_local))
     return tuple(map(str, sorted(shown, key=int)[:MOST_OTHER_ADDRESSES]))
 
 

@@ -2,7 +2,7 @@
 
 A task reaches its own node from a network of containers, and other nodes with its node's address.
 So a trusted network counts without those.  To trust a proxy there, the operator names exactly its
-address, or exactly its network of containers.
+address, or exactly its network of containers.  A node's address then counts only on that node.
 """
 
 from collections.abc import Iterable, Iterator
@@ -29,12 +29,14 @@ def find_trusted(
     }
     for node in plane.nodes:
         shared.update((node.data_path, *node.addresses, *node.other_addresses))
+    local = set[str]()
     for link in links:
+        local.update(link.addresses)
         if CONTAINER_BRIDGE.fullmatch(link.name):
             containers.update(link.subnets)
         elif link.name != "lo":
             shared.update(link.addresses)
-    return _subtract_all(named, frozenset(shared), frozenset(containers))
+    return _subtract_all(named, frozenset(shared), frozenset(containers), frozenset(local))
 
 
 def has_new_sources(old: DataPlane, new: DataPlane) -> bool:
@@ -47,14 +49,19 @@ def has_new_sources(old: DataPlane, new: DataPlane) -> bool:
 
 @lru_cache(maxsize=1)
 def _subtract_all(
-    named: tuple[str, ...], shared: frozenset[str], containers: frozenset[str]
+    named: tuple[str, ...],
+    shared: frozenset[str],
+    containers: frozenset[str],
+    local: frozenset[str],
 ) -> tuple[str, ...]:
     """The tasks of any stack send from `shared`.  Cached, because a node asks each second."""
     shared_holes, container_holes = set(_parse_networks(shared)), set(_parse_networks(containers))
+    local_addresses = set(_parse_networks(local))
     trusted: list[_Network] = []
     for network in map(ip_network, named):
-        holes = shared_holes if network in container_holes else shared_holes | container_holes
-        trusted += [network] if network.num_addresses == 1 else _subtract(network, holes)
+        is_exact = network.num_addresses == 1 or network in container_holes
+        holes = shared_holes if is_exact else shared_holes | container_holes
+        trusted += [network] if network in local_addresses else _subtract(network, holes)
     return tuple(map(str, trusted))
 
 

@@ -166,10 +166,12 @@ def test_a_nodes_version_is_stored_as_one_short_line() -> None:
 def test_only_valid_other_addresses_reach_the_nodes() -> None:
     """They stand in the rules of every node."""
     cluster = Cluster(nodes=2)
-    told = NodeDescription(other_addresses=("203.0.113.5", "1.2.3.4 } drop", "::1", "10.0.0.0/8"))
+    told = NodeDescription(
+        other_addresses=("203.0.113.5", "1.2.3.4 } drop", "fd::1", "fd::2%a", "10.0.0.0/8")
+    )
     cluster.commit(*described(cluster.tables, N1, told))
     nodes = plane_of(cluster, NodeID("n2")).nodes
-    assert [node.other_addresses for node in nodes] == [("203.0.113.5",), ()]
+    assert [node.other_addresses for node in nodes] == [("203.0.113.5", "fd::1"), ()]
 
 
 def test_a_hostname_is_limited_to_one_line_of_bounded_length() -> None:

@@ -51,7 +51,7 @@ def test_a_hosts_addresses_are_those_that_other_hosts_may_see() -> None:
     ]
     floating = Link(name="lo", subnets=("203.0.113.5/32",))
     found = host_addresses(Host(links=(*LINKS, *engine, floating)))
-    assert found == ("172.18.0.1", "192.0.2.7", "192.0.2.9", "203.0.113.5")
+    assert found == ("172.18.0.1", "192.0.2.7", "192.0.2.9", "203.0.113.5", "2001:db8::7")
 
 
 def test_what_lies_within_a_larger_route_is_told_as_well() -> None:

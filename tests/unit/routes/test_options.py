@@ -36,7 +36,7 @@ def contains(networks: tuple[str, ...], address: str) -> bool:
 
 
 def test_a_trusted_network_counts_without_nodes_and_containers():
-    node = PlaneNode(id="n", data_path="10.1.0.2", other_addresses=("10.1.0.4", "nonsense"))
+    node = PlaneNode(id="n", data_path="10.1.0.2", other_addresses=("10.1.0.4", "fd02::1", "?"))
     overlay = PlaneNetwork(
         id="o", name="o", vni=1, subnets=("10.0.0.0/16", "fd00::/64"), endpoints=()
     )
@@ -49,7 +49,10 @@ def test_a_trusted_network_counts_without_nodes_and_containers():
     outside = ["10.1.0.0", "10.1.0.3", "10.1.0.5", "10.255.255.255", "fd01::1"]
     inside = ["10.0.0.0", "10.0.255.255", "10.1.0.2", "10.1.0.4", "10.1.0.6", "10.2.3.4", "fd00::1"]
     assert [address for address in outside + inside if contains(trusted, address)] == outside
-    assert find_trusted(("10.0.1.0/24", "10.1.0.2/32"), plane, links) == ("10.1.0.2/32",)
+    assert not contains(trusted, "fd02::1")
+    assert find_trusted(("10.0.1.0/24", "10.1.0.2/32", "fd02::1/128"), plane, links) == ()
+    single = ("10.1.0.6/32", "10.2.3.4/32", "10.1.0.3/32")
+    assert find_trusted(single, plane, links) == single
     exact = ("10.0.0.0/16", "10.2.0.0/16")
     assert find_trusted(exact, plane, links) == exact
     with_ingress = replace(plane, networks=(replace(overlay, is_ingress=True),))
@@ -212,3 +215,16 @@ def test_no_proxy_trusts_a_node_or_a_task_of_a_new_network(shop: Shop):
         assert not [address for address in addresses if contains(proxy.trusted, address)]
         assert (contains(proxy.trusted, "203.0.113.1"), proxy.starts) == (True, 1)
         assert (proxy.table.expects_proxy_protocol, proxy.table.max_header_bytes) == (True, 65536)
+
+
+@pytest.mark.slow
+def test_trust_in_everybody_or_in_a_node_gets_a_warning(shop: Shop):
+    address = next(iter(shop.view.nodes().values())).status.addr
+    for networks, said in (
+        ("0.0.0.0/0", "can forge"),
+        ("203.0.113.1,::/0", "can forge"),
+        (address, "only that node trusts it"),
+        ("10.0.0.0/8,fc00::/7,104.16.0.0/13", ""),
+    ):
+        result = shop(f"swarm update --trusted-proxies {networks}")
+        assert (result.code, said in result.err, bool(result.err)) == (0, True, bool(said))

@@ -1,6 +1,7 @@
 """`swarmd swarm`: make a swarm, join one, leave it, change its settings."""
 
 from collections.abc import Sequence
+from ipaddress import ip_network
 from typing import Any
 
 import click
@@ -16,11 +17,13 @@ from swarmd.defaults import API_PROBLEM, LISTEN_ADDRESS
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import DNS_CHALLENGE_LEVEL
-from swarmd.model.routes import ACME_DNS
+from swarmd.model.routes import ACME_DNS, TRUSTED_PROXIES, networks
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
 
 #: A manager looks at the API's settings once a second.
 _BINDING_S = 1.3
+#: That of fc00::/7.  No balancer or CDN has a wider network.
+_WIDEST_PRIVATE_PREFIX = 7
 _REACH_ADVICE = (
     "Give the address of a manager that is up, and allow this host to reach it on 2377/tcp, "
     "7946/udp and 4789/udp."
@@ -90,6 +93,7 @@ def init(session: Session, args: list[str], /, **flags: Any) -> None:
     except ApiError as error:
         raise _with_advice(error) from error
     click.echo(f"Swarm initialized: current node ({node_id}) is now a manager.\n")
+    _warn_of_trust(session.client, flags["trusted_proxies"])
     address = show_join_command(session.client, str(node_id), ("worker",))
     if address.startswith(("127.", "[::1]")):
         # Unlike leaving, this keeps the state, which a recovered swarm has.
@@ -213,6 +217,7 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
         client.post("/swarmd/backups/repository", repository)
     client.post("/swarm/update", spec, {"version": str(swarm["Version"]["Index"])})
     click.echo("Swarm updated.")
+    _warn_of_trust(client, flags["trusted_proxies"])
     if flags["api_listen"] and not client.host.startswith("https://"):
         pause(_BINDING_S)
         for warning in client.get("/info").get("Warnings") or ():
@@ -221,6 +226,26 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
     was_locking = (swarm["Spec"].get("EncryptionConfig") or {}).get("AutoLockManagers")
     if flags["autolock"] and not was_locking:
         show_unlock_key(client)
+
+
+def _warn_of_trust(client: Client, values: Sequence[str]) -> None:
+    """Say which entries of `--trusted-proxies` do more, or less, than they seem to."""
+    if not any(values):
+        return
+    nodes = {node["Status"].get("Addr") for node in client.list("/nodes")}
+    for network in map(ip_network, networks(TRUSTED_PROXIES, ",".join(values))):
+        if network.prefixlen < _WIDEST_PRIVATE_PREFIX:
+            click.echo(
+                f"WARNING: any client in {network} can forge its address, and so pass "
+                "--route-allow and --route-rate: name only the networks of your proxies",
+                err=True,
+            )
+        elif network.num_addresses == 1 and str(network[0]) in nodes:
+            click.echo(
+                f"WARNING: {network[0]} is a node's address, from which its tasks reach the other "
+                "nodes. So only that node trusts it: let your proxy connect to its own node",
+                err=True,
+            )
 
 
 def _with_advice(error: ApiError) -> SwarmError:
