@@ -4,7 +4,8 @@
 
 One host runs two tasks that answer at once, and three proxies before them: swarmd's, an HAProxy that
 is configured by hand, and Traefik (`tools/get-traefik .traefik`).  `wrk` takes turns between them,
-with 32 kept connections.  Ratios are the medians of the rounds' ratios of swarmd's rate to the other's.
+with 32 kept connections, for GET and for POST.  Ratios are the medians of the rounds' ratios of
+swarmd's rate to the other's.
 
 The rules that run a POST only once are measured in HAProxy's CPU time: swarmd's configuration with
 them, without them, and with a second hop in their place.
@@ -20,6 +21,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
+from itertools import product
 from pathlib import Path
 from statistics import median
 
@@ -47,6 +49,7 @@ TRAEFIK = Path(__file__).parents[1] / ".traefik/bin/traefik"
 #: Of HTTP and HTTPS.
 PORTS = {"swarmd": (80, 443), "by hand": (81, 444), "Traefik": (82, 445)}
 ROUTES_PER_SERVICE = 10
+_METHODS = ("GET", "POST")
 #: On a busy machine, a short run may end before the first answer.  It is repeated for this long.
 _LONG_RUN_S = 10
 
@@ -164,18 +167,26 @@ def run_wrk(lab: Lab, url: str, seconds: int, *options: str) -> str:
     return said
 
 
-def rate(lab: Lab, url: str, seconds: int) -> float:
+def rate(lab: Lab, url: str, seconds: int, *options: str) -> float:
     """Requests per second."""
-    return float(re.findall(r"Requests/sec:\s*([\d.]+)", run_wrk(lab, url, seconds))[0])
+    return float(re.findall(r"Requests/sec:\s*([\d.]+)", run_wrk(lab, url, seconds, *options))[0])
 
 
-def compare(lab: Lab, seconds: int, rounds: int) -> None:
+def _write_script(folder: Path, method: str) -> Path:
+    """It makes `wrk` send small requests of this method."""
+    script, body = folder / f"{method}.lua", '"order"' if method == "POST" else "nil"
+    script.write_text(f'wrk.method, wrk.body = "{method}", {body}')
+    return script
+
+
+def compare(lab: Lab, folder: Path, seconds: int, rounds: int) -> None:
     """Print the rates."""
     lab.run(HOST, ["sh", "-c", f"echo 127.0.0.1 {SITE} >>/etc/hosts"])  # for wrk's SNI
-    for at, scheme in enumerate(("http", "https")):
+    for method, (at, scheme) in product(_METHODS, enumerate(("http", "https"))):
+        script = str(_write_script(folder, method))
         urls = [f"{scheme}://{SITE}:{ports[at]}/" for ports in PORTS.values()]
-        runs = [rate(lab, url, seconds) for url in urls * rounds]
-        print(f"{scheme}: {median(runs[::3]):.0f} requests a second")
+        runs = [rate(lab, url, seconds, "-s", script) for url in urls * rounds]
+        print(f"{method} by {scheme}: {median(runs[::3]):.0f} requests a second")
         for other, name in list(enumerate(PORTS))[1:]:
             print(f"  against {name}: {median_ratio(runs[::3], runs[other::3])}", flush=True)
 
@@ -191,7 +202,11 @@ def run_variant(
     files = config.files(table, servers, [port], str(folder), has_ipv6=False, lua=lua)
     text = files[config.CONFIG]
     if variant == "unlogged":
-        for rule in (*request_log.FRONTEND_RULES, *request_log.BACKEND_RULES):
+        for rule in (
+            *request_log.FRONTEND_RULES,
+            *request_log.BACKEND_RULES,
+            *request_log.UPLOAD_RULES,
+        ):
             text = text.replace(f"    {rule}\n", "")
         text = text.replace("unless { status -m", "if { var(txn.began) -m found } !{ status -m")
     if variant == "hop":
@@ -228,12 +243,12 @@ def compare_post_rules(
     lab: Lab, folder: Path, tasks: Sequence[str], seconds: int, rounds: int
 ) -> None:
     """Print what it costs to run a POST only once."""
-    ports, script = {"neither": 83, "rules": 84, "hop": 85}, folder / "request.lua"
+    ports = {"neither": 83, "rules": 84, "hop": 85}
     with contextlib.ExitStack() as stack:
         for variant, port in ports.items():
             stack.enter_context(run_variant(lab, folder / variant, tasks, variant, port))
-        for method, body in (("GET", "nil"), ("POST", '"order"')):
-            script.write_text(f'wrk.method, wrk.body = "{method}", {body}')
+        for method in _METHODS:
+            script = _write_script(folder, method)
             runs = [
                 measure_cpu_us(lab, port, script, seconds) for port in [*ports.values()] * rounds
             ]
@@ -286,7 +301,7 @@ def main() -> None:
         until(lambda: len({answer(lab, SITE) for _ in range(4)} - {""}) == 2)
         tasks = re.findall(r"'Addresses': \['([\d.]+)/", str(api.rows("/tasks")))
         with other_proxies(lab, Path(folder), tasks):
-            compare(lab, options.seconds, options.rounds)
+            compare(lab, Path(folder), options.seconds, options.rounds)
         compare_post_rules(lab, Path(folder), tasks, options.seconds, options.rounds)
         for service in range(options.services):
             api.ask("POST", "/services/create", sleeper(f"idle{service}", 0))

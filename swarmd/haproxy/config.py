@@ -112,14 +112,13 @@ _FINDING = """\
 unless {{ var(txn.site) -m found }}
     # An application could read another host in "a.test, b.test" or "a.test:1@b.test".
     http-request deny deny_status 400 if {{ var(txn.site) -m found }} \
-!{{ req.fhdr(host) -m reg '^[A-Za-z0-9_-][A-Za-z0-9_.-]*(:[0-9]*)?$' }}
+!{{ req.fhdr(host,1) -m reg '^[A-Za-z0-9_-][A-Za-z0-9_.-]*(:[0-9]*)?$' }}
     # After this upgrade, the client's requests would pass unseen.
     http-request del-header Upgrade if {{ req.fhdr(upgrade) -m sub -i h2 }}
     # Applications decode a path, so /%61dmin and //admin must meet the rules of /admin.
-    acl is_odd path -m sub % //
-    http-request set-var(txn.path) path unless is_odd
+    http-request set-var(txn.path) path unless {{ path -m sub % // }}
     http-request set-var(txn.path) path,url_dec,regsub(/+,/,g),regsub([?],_,g) \
-if is_odd !{{ path -m sub %00 }}
+if !{{ var(txn.path) -m found }} !{{ path -m sub %00 }}
     http-request deny deny_status 400 if !{{ var(txn.path) -m found }} || \
 {{ var(txn.path) -m sub /. '\\' }} {{ var(txn.path) -m reg {dots} }}
     http-request set-var(txn.route) var(txn.site),concat(,txn.path,/?),{route}
@@ -326,14 +325,16 @@ def _backend(name: str, route: ProxyRoute, tasks: Tasks, folder: str, lua: Lua) 
         yield from _indented(_build_response_rules(route))
     else:
         has_filters = name.endswith(unanswered.UNSAFE_SUFFIX)
+        has_only_safe = lua is Lua.FILTERS and not has_filters
         yield f"    timeout server {route.timeout_s}s"
         yield from _indented(_rules(route, folder, lua, has_filters=has_filters))
         yield from _indented(_build_response_rules(route))
         if has_filters:
             yield from _indented(unanswered.build_filter_rules(route))
         elif lua is not Lua.NONE:
-            yield from _indented(unanswered.build_rules(route))
+            yield from _indented(unanswered.build_rules(route, has_only_safe=has_only_safe))
         yield from _indented(request_log.BACKEND_RULES)
+        yield from _indented(() if has_only_safe else request_log.UPLOAD_RULES)
         yield from _indented(request_log.H2C_RULES if route.is_h2c or route.is_tls else ())
         yield from _indented(shares.rules(route, name, folder))
         yield from _indented(_servers(route, tasks))

@@ -57,16 +57,18 @@ FRONTEND_RULES = (
 #: They follow the rules that answer, so a request that gets here is meant for a task.
 BACKEND_RULES = (
     "http-request set-log-level err",
-    # A client that expects "100 Continue" may be waiting for the task.
-    (
-        "http-request set-var(txn.length) req.hdr_val(content-length) "
-        f"unless {IS_SAFE} || {{ req.hdr(expect) -m found }}"
-    ),
     "http-response set-var(txn.rate) be_sess_rate",
     "http-response set-log-level silent if { status lt 500 }",
     (
         "http-response set-log-level info "
         f"if {{ rand,mod(txn.rate) lt {_SAMPLES_PER_SECOND} }} {{ status lt 500 }}"
+    ),
+)
+#: A client that expects "100 Continue" may be waiting for the task.
+UPLOAD_RULES = (
+    (
+        "http-request set-var(txn.length) req.hdr_val(content-length) "
+        f"unless {IS_SAFE} || {{ req.hdr(expect) -m found }}"
     ),
 )
 H2C_RULES = (

@@ -106,18 +106,19 @@ def build_filter_rules(route: ProxyRoute) -> Iterator[str]:
         yield from build_rules(route)
 
 
-def build_rules(route: ProxyRoute) -> Iterator[str]:
+def build_rules(route: ProxyRoute, *, has_only_safe: bool = False) -> Iterator[str]:
     """They answer the requests that have `txn.began`, and only log those that a client may repeat.
 
     During a canary `shares` sets it for safe requests too, so the verdict sees each failure.
     """
-    is_watched = "{ var(txn.began) -m found }"
-    yield f"http-request set-var(txn.began) date(0,ms) unless {IS_SAFE}"
-    # The task's "100 Continue" would pass for its answer, so the proxy sends that itself.
-    yield (
-        f"http-request wait-for-body time {max(60, route.timeout_s)}s at-least 1 "
-        f"if {is_watched} !{{ http_first_req }} {{ req.hdr(expect) -m found }}"
-    )
+    if not has_only_safe or kind_of(route) is not Kind.PLAIN:
+        is_watched = "{ var(txn.began) -m found }"
+        yield f"http-request set-var(txn.began) date(0,ms) unless {IS_SAFE}"
+        # The task's "100 Continue" would pass for its answer, so the proxy sends that itself.
+        yield (
+            f"http-request wait-for-body time {max(60, route.timeout_s)}s at-least 1 "
+            f"if {is_watched} !{{ http_first_req }} {{ req.hdr(expect) -m found }}"
+        )
     yield "tcp-response inspect-delay 24d"  # the longest possible; `timeout server` ends the wait
     timeout_ms = route.timeout_s * 1000 - _CLOCK_MARGIN_MS
     action = f"lua.answer_failure {timeout_ms}"

@@ -131,9 +131,9 @@ def test_status_names_an_auth_service_that_is_off_or_missing_without_any_request
     for line, said in (
         ("service scale -d shop_auth=0", "0 replicas: run `swarmd service scale shop_auth=1`"),
         ("service scale shop_auth=1", ""),
-        (f"stop {project} auth", "shop_auth is stopped"),
-        (f"stop {project}", ""),
-        (f"start {project}", ""),
+        (f"{project} stop auth", "shop_auth is stopped"),
+        (f"{project} stop", ""),
+        (f"{project} start", ""),
         ("service rm shop_auth", "auth does not exist"),
     ):
         do(shop, line, wait_s=15)
