@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
-from swarmd.model.networking.devices import BRIDGE_PREFIX
+from swarmd.model.networking.devices import BRIDGE_PREFIX, TUNNEL
 from swarmd.model.node import MOST_OTHER_ADDRESSES
 from swarmd.overlay.subnet_conflicts import link_networks
 from swarmd.ports import Link, Route
@@ -44,8 +44,13 @@ def host_addresses(host: Host) -> tuple[str, ...]:
     """The addresses from which the host may connect to another one, those of IPv4 first.
 
     Those of containers' bridges are left out: they are masqueraded, and come and go with each project.
+    So is the tunnel's, which carries only overlays.
     """
-    links = (link for link in host.links if not CONTAINER_BRIDGE.fullmatch(link.name))
+    links = (
+        link
+        for link in host.links
+        if not (CONTAINER_BRIDGE.fullmatch(link.name) or link.name == TUNNEL)
+    )
     found = {ipaddress.ip_interface(subnet).ip for link in links for subnet in link.subnets}
     shown = (address for address in found if not (address.is_loopback or address.is_link_local))
     return tuple(map(str, sorted(shown, key=int)[:MOST_OTHER_ADDRESSES]))
