@@ -12,6 +12,7 @@ health   the health path for load balancers (pure)
 slots    which of its server slots leads to which task (pure)
 request_log  its log of failed requests and of a sample of the others (pure)
 traffic  reads that log and its counters
+rates    hands the clients' rates to a new process
 streams  which tasks have open requests
 program  finds it, and reads its errors
 process  starts it, and talks to it

@@ -24,7 +24,7 @@ from swarmd.haproxy import (
 from swarmd.haproxy.build import Lua, describe_unsupported
 from swarmd.haproxy.shares import Kind
 from swarmd.lib.sites import BEGINS, path_key, stem
-from swarmd.model.route_options import MAX_ADDED_HEADER_BYTES
+from swarmd.model.route_options import MAX_ADDED_HEADER_BYTES, Headers
 from swarmd.ports.acme import CHALLENGE_PATH
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, RouteKey, Servers, Target, Tasks
 
@@ -321,7 +321,8 @@ def _backend(name: str, route: ProxyRoute, tasks: Tasks, folder: str, lua: Lua) 
         yield from _indented(request_log.BACKEND_RULES)
     elif route.redirect_to:
         scheme = "https" if route.redirects else "%[var(txn.scheme)]"
-        yield f"    http-request redirect location {scheme}://{route.redirect_to}%[pathq] code 308"
+        code = 307 if route.is_redirect_temporary else 308
+        yield f"    http-request redirect location {scheme}://{route.redirect_to}%[pathq] code {code}"
         yield from _indented(_build_response_rules(route))
     else:
         has_filters = name.endswith(unanswered.UNSAFE_SUFFIX)
@@ -377,6 +378,7 @@ def _rules(route: ProxyRoute, folder: str, lua: Lua, *, has_filters: bool) -> It
     if route.identity_headers is not None:
         yield from forward_auth.build_identity_rules(route.identity_headers)
     if auth := route.forward_auth:
+        yield from _build_header_rules(auth.request_headers)
         yield from forward_auth.build_rules(auth, name_backend(auth.route))
     if route.max_body_bytes:
         yield from limits.build_body_rules(route, has_filters=has_filters)
@@ -385,6 +387,13 @@ def _rules(route: ProxyRoute, folder: str, lua: Lua, *, has_filters: bool) -> It
         if route.path.endswith(BEGINS):  # `/api../x` has become `/../x`
             yield f"http-request deny deny_status 400 if {{ path,url_dec -m reg {_DOTS} }}"
         yield f"http-request add-header X-Forwarded-Prefix {prefix}"
+    yield from _build_header_rules(route.request_headers)
+
+
+def _build_header_rules(headers: Headers) -> Iterator[str]:
+    for name, value in headers:
+        action = f"set-header {name} {_quote(value)}" if value else f"del-header {name}"
+        yield f"http-request {action}"
 
 
 def _slots(route: ProxyRoute, tasks: Tasks) -> dict[str, tuple[str, int] | None]:

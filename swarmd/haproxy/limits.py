@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterable, Iterator
 
+from swarmd.haproxy.request_log import build_sample_rules
 from swarmd.ports.proxy import ProxyRoute, RateLimit
 
 #: A short time-out is meant for the task, and not for a client with a bad connection.
@@ -11,6 +12,8 @@ TIMEOUTS_MAP = "timeouts.map"
 _TICKS_PER_REQUEST, _TICK_MASK = 16, (1 << 32) - 1
 #: Each thread has its own reading of the clock.
 _CLOCK_SKEW_US = 10_000_000
+#: A request may seem this much earlier than it was sent, so every burst covers that time.
+_JITTER_US = 100_000
 
 #: It reads a variable of `unanswered.build_filter_rules`.
 FILTER_LUA = """\
@@ -45,10 +48,14 @@ core.register_filter("body_limit", BodyLimit, function(class) return class end)
 """
 
 
+def list_rate_tables(routes: Iterable[ProxyRoute]) -> dict[str, RateLimit]:
+    """By the name of each table."""
+    return {_name_table(route, route.rate): route.rate for route in routes if route.rate}
+
+
 def build_sections(routes: Iterable[ProxyRoute]) -> Iterator[str]:
     """A table of clients for each rate limit.  A full one forgets its oldest clients."""
-    rates = {_name_table(route, route.rate): route.rate for route in routes if route.rate}
-    for name, rate in rates.items():
+    for name, rate in list_rate_tables(routes).items():
         refill_s = rate.burst * rate.interval_us // 10**6 + 1
         yield f"backend {name}"
         yield f"    stick-table type ipv6 size 100k expire {refill_s}s store gpt0"
@@ -59,7 +66,8 @@ def build_rate_rules(route: ProxyRoute, rate: RateLimit) -> Iterator[str]:
 
     HAProxy's own rates have no burst, and admit only half of "one a second".
     """
-    capacity = rate.burst * _TICKS_PER_REQUEST
+    jitter = (_JITTER_US - 1) * _TICKS_PER_REQUEST // rate.interval_us
+    capacity = max(rate.burst * _TICKS_PER_REQUEST, _TICKS_PER_REQUEST + jitter)
     max_debt = capacity + _CLOCK_SKEW_US * _TICKS_PER_REQUEST // rate.interval_us + 1
     now = f"date(0,us),mul({_TICKS_PER_REQUEST}),div({rate.interval_us})"
     yield f"http-request track-sc2 var(txn.client),ipmask(32,64) table {_name_table(route, rate)}"
@@ -68,10 +76,11 @@ def build_rate_rules(route: ProxyRoute, rate: RateLimit) -> Iterator[str]:
     # A new client has no time, and one in the past has wrapped around.
     is_full = f"{{ sc2_get_gpt0 eq 0 }} || {{ var(txn.debt) -m int gt {max_debt} }}"
     yield f"http-request set-var(txn.debt) int(0) if {is_full}"
+    yield f"acl is_over_rate var(txn.debt) -m int gt {capacity - _TICKS_PER_REQUEST}"
+    yield from build_sample_rules("is_over_rate")
     yield (
         r'http-request return status 429 content-type text/plain string "429 Too Many Requests\n" '
-        f"hdr Retry-After {-(-rate.interval_us // 10**6)} "
-        f"if {{ var(txn.debt) -m int gt {capacity - _TICKS_PER_REQUEST} }}"
+        f"hdr Retry-After {-(-rate.interval_us // 10**6)} if is_over_rate"
     )
     full_at = f"var(txn.now),add(txn.debt),add({_TICKS_PER_REQUEST}),and({_TICK_MASK})"
     yield f"http-request sc-set-gpt0(2) {full_at}"

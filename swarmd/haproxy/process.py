@@ -17,7 +17,7 @@ from pathlib import Path
 import msgspec
 
 from swarmd.errors import ProgramError
-from swarmd.haproxy import config, health, streams
+from swarmd.haproxy import config, health, rates, streams
 from swarmd.haproxy.build import WARNINGS, Lua, describe_unsupported, parse_build
 from swarmd.haproxy.clients import TRUSTED_FILE
 from swarmd.haproxy.program import find_program, parse_alert
@@ -302,6 +302,8 @@ class HAProxy:
         new.is_starting, new.traffic.is_adopted = True, False
         try:
             await self._launch(name, argv)
+            if last:
+                await rates.copy_rates(table.routes, last.ask, new.ask)
         finally:
             new.is_starting = False
         await self.set_servers(self._servers)

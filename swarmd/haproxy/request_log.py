@@ -2,7 +2,7 @@
 
 One ring has the failures, so that good answers do not push them out.  The other also has a sample of
 the answers, because a line for each would slow a busy route.  All routes share them, so a request
-that a rule of the proxy answers is in neither.
+that a rule of the proxy answers is in neither, apart from a sample of those over a rate limit.
 
 HAProxy neither logs nor counts a request that a task drops on a kept connection.  So Lua writes a
 *note* of each request without an answer.  If HAProxy's own line follows, the two are merged.
@@ -117,6 +117,15 @@ _EARLY_ENDINGS = {
 }
 
 
+def build_sample_rules(condition: str) -> tuple[str, ...]:
+    """They log a sample of the requests that the next rule answers."""
+    is_sampled = f"{{ rand,mod(txn.rate) lt {_SAMPLES_PER_SECOND} }}"
+    return (
+        f"http-request set-var(txn.rate) be_sess_rate if {condition}",
+        f"http-request set-log-level info if {condition} {is_sampled}",
+    )
+
+
 class Ring:
     """Follows one ring, which HAProxy only shows whole."""
 
@@ -189,9 +198,10 @@ def _find_ending(match: re.Match[str]) -> Ending | None:
         return Ending.CANCELLED
     if status == HTTPStatus.SERVICE_UNAVAILABLE and not _has_task(match):
         return Ending.NO_AUTH if state == "PR" else Ending.NO_TASK
-    if state == "PH" and not is_error:  # the request's body was invalid
-        return None
-    if state in _EARLY_ENDINGS and status >= HTTPStatus.OK and not is_error:  # an early answer
+    if status == HTTPStatus.TOO_MANY_REQUESTS and not _has_task(match):
+        return Ending.RATE_LIMITED
+    is_early_answer = state in _EARLY_ENDINGS and status >= HTTPStatus.OK
+    if not is_error and (is_early_answer or state == "PH"):  # PH: the request's body was invalid
         return None
     return ending or (Ending.PROXY_ERROR if is_error else None)
 

@@ -18,6 +18,7 @@ _CONNECT_FAILURES = ("econ", "wretr", "wredis")
 _ABORTS = ("srv_abrt", "cli_abrt", "eresp", "dresp")
 _COLUMNS = ("stot", "scur", "req_tot", "hrsp_1xx", *FINAL_ANSWERS, *_CONNECT_FAILURES, *_ABORTS)
 _UNANSWERED = (Ending.DROPPED, Ending.TIMED_OUT, Ending.INVALID)
+_SAMPLED = (Ending.TRUNCATED, Ending.RATE_LIMITED)
 #: Commands in one line, which must fit into HAProxy's buffer.
 _BATCH_SIZE = 50
 
@@ -81,7 +82,7 @@ class TrafficReader:
         logs = defaultdict[str, list[LoggedRequest]](list)
         for ring, text in ((self._failures, failures), (self._samples, samples)):
             for name, request in parse_lines(ring.find_new_lines(text)):
-                is_sample = request.ending is Ending.TRUNCATED or not request.has_failed
+                is_sample = request.ending in _SAMPLED or not request.has_failed
                 if is_sample != (ring is self._samples):  # the failures are in both
                     continue
                 if request.ending is Ending.CANCELLED:

@@ -85,7 +85,7 @@ def parse_headers(label: str, text: str) -> Headers:
 
 
 def check_headers(label: str, pairs: Iterable[tuple[str, str]]) -> Headers:
-    """The headers that a route sets in its answers."""
+    """The headers that a route sets in its answers, or in its requests."""
     headers = tuple((_parse_header_name(label, name), value) for name, value in pairs)
     size = sum(len(name) + len(value) for name, value in headers)
     if len(headers) > MAX_HEADERS or size > MAX_ADDED_HEADER_BYTES:

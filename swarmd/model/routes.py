@@ -18,7 +18,14 @@ from swarmd.lib.memo import Memo
 from swarmd.lib.sites import is_host, is_path
 from swarmd.model import route_options
 from swarmd.model.features import CANARY_LEVEL, ROUTE_OPTIONS_LEVEL, ROUTES_LEVEL
-from swarmd.model.setting_types import DURATION, YES_NO, Setting, ValueType, one_of
+from swarmd.model.setting_types import (
+    DURATION,
+    YES_NO,
+    YES_NO_OR_BOOLEAN,
+    Setting,
+    ValueType,
+    one_of,
+)
 from swarmd.model.traefik.routers import leading_routers, traefik_labels
 
 if TYPE_CHECKING:
@@ -215,7 +222,7 @@ ROUTE = _row(
     'Send requests for HOST[/PATH] to a port of the tasks ("shop.example.com/api:8000")',
     level=ROUTES_LEVEL,
 )
-STRIP_PATH = _row("route-strip-path", YES_NO, "Remove the route's path from requests")
+STRIP_PATH = _row("route-strip-path", YES_NO_OR_BOOLEAN, "Remove the route's path from requests")
 HTTP = _row(
     "route-http",
     one_of("redirect", "serve"),
@@ -248,7 +255,7 @@ RESPONSE_HEADER = _new_option(
     ValueType(route_options.parse_headers, "list", "\n"),
     'Set a header in all answers ("X-Frame-Options: DENY"), or remove it ("Server:")',
 )
-COMPRESS = _new_option("route-compress", YES_NO, "Compress answers of text with gzip")
+COMPRESS = _new_option("route-compress", YES_NO_OR_BOOLEAN, "Compress answers of text with gzip")
 BALANCE = _new_option(
     "route-balance",
     one_of("round-robin", "least-connections"),

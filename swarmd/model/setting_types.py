@@ -210,6 +210,13 @@ _YES_OR_NO = one_of("yes", "no")
 YES_NO = ValueType(
     lambda label, text: _YES_OR_NO.parse(label, text) == "yes", "switch", pattern=_YES_OR_NO.pattern
 )
+_BOOLEANS = {"true": "yes", "false": "no"}
+#: Only for a label whose text no reader compares with "yes".
+YES_NO_OR_BOOLEAN = ValueType(
+    lambda label, text: YES_NO.parse(label, _BOOLEANS.get(text.lower(), text)),
+    "switch",
+    pattern="yes|no|true|false",
+)
 #: In nanoseconds.
 DURATION = ValueType(_duration, pattern=DURATION_PATTERN)
 #: (number, whether it is a percentage)

@@ -55,6 +55,8 @@ class ForwardAuth(msgspec.Struct, frozen=True):
     headers: tuple[str, ...] = ()
     #: the key of that service's route with `is_auth_server`
     route: tuple[str, str] = ("", "")
+    #: as in `ProxyRoute`, but set before the question
+    request_headers: tuple[tuple[str, str], ...] = ()
 
     @property
     def host(self) -> str:
@@ -97,8 +99,10 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_tls: bool = False
     #: a host that all requests are redirected to
     redirect_to: str = ""
+    is_redirect_temporary: bool = False
     #: (name in lower case, value); an empty value removes the header
     response_headers: tuple[tuple[str, str], ...] = ()
+    request_headers: tuple[tuple[str, str], ...] = ()
     compressed_types: tuple[str, ...] = ()
     uses_least_connections: bool = False
     rate: RateLimit | None = None
@@ -116,7 +120,7 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def needs_new_proxy(self) -> bool:
         """Whether a node of 0.3, which ignores unknown fields, would serve it wrongly."""
-        guards = self.forward_auth or self.rate or self.response_headers
+        guards = self.forward_auth or self.rate or self.response_headers or self.request_headers
         return bool(guards or self.is_tls or self.redirect_to) and not self.is_closed
 
     def find_targets(self, versions: Mapping[str, int]) -> Targets:

@@ -65,6 +65,8 @@ class Ending(StrEnum):
     NO_TASK = "no-task"
     #: the service of the route's forward auth gave no answer, 404, 405, or one from 500 on
     NO_AUTH = "no-auth"
+    #: the client was over the route's rate, which is no error of the route
+    RATE_LIMITED = "rate-limited"
     #: the proxy lacked a resource
     PROXY_ERROR = "proxy-error"
     #: the client left before the answer, or stalled its upload

@@ -32,6 +32,7 @@ _ENDINGS = {
     Ending.UNREACHABLE: ("proxy", "no connection to port {port} in time"),
     Ending.NO_TASK: ("proxy", "no task to send it to"),
     Ending.NO_AUTH: ("proxy", "the auth service failed, or lacks the path"),
+    Ending.RATE_LIMITED: ("proxy", "over the rate limit"),
     Ending.PROXY_ERROR: ("proxy", "internal error"),
     Ending.CANCELLED: ("client", "left before the answer"),
 }

@@ -24,6 +24,8 @@ from swarmd.wire.packed import pack, unpack
 
 #: That a node keeps of one route, and of all.  A route is sure of an equal share.
 MAX_FAILURES_PER_ROUTE, _MAX_FAILURES = 200, 10_000
+#: Of a route's failures, so that a client over its rate does not push out the others.
+_MAX_RATE_LIMITED = 10
 #: Without a word from the leader for this long, ejected tasks get requests again.
 _EJECTION_LEASE_S: Seconds = 30.0
 
@@ -138,9 +140,12 @@ class TrafficMeter:
         for request in [request for request in log if request.has_failed][-MAX_FAILURES_PER_ROUTE:]:
             anonymous = msgspec.structs.replace(request, client="")
             failure = FailedRequest(key[0], self._task_ids.get(request.address, ""), anonymous)
-            self._failures.setdefault(key, deque(maxlen=MAX_FAILURES_PER_ROUTE)).append(
-                _Record(failure, now, self._read_at)
-            )
+            records = self._failures.setdefault(key, deque(maxlen=MAX_FAILURES_PER_ROUTE))
+            if request.ending is Ending.RATE_LIMITED:
+                alike = [old for old in records if old.failure.request.ending is request.ending]
+                if len(alike) >= _MAX_RATE_LIMITED:
+                    records.remove(alike[0])
+            records.append(_Record(failure, now, self._read_at))
 
     def _prune(self, keys: Collection[RouteKey]) -> None:
         service_ids = {service_id for service_id, _ in keys}
@@ -159,7 +164,7 @@ def summarize(traffic: Traffic, task_ids: Mapping[str, str]) -> Summary:
         if task_id := task_ids.get(address):
             summary.tasks[task_id] = tally
     for request in traffic.log:
-        if request.ending is Ending.CANCELLED:
+        if request.ending in (Ending.CANCELLED, Ending.RATE_LIMITED):
             continue
         if request.has_failed:
             cause = Cause(request.ending, request.status, request.port)

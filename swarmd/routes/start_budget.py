@@ -19,7 +19,7 @@ _SLOW_PASSWORDS_US = 10_000_000
 _HOST_US, _ROUTE_US, _SLOT_US = 3500, 400, 100
 #: Each slot that speaks TLS has a context of its own.
 _TLS_FACTOR = 9
-_GUARD_US, _RESPONSE_HEADER_US, _IDENTITY_CHAR_US = 300, 5, 2
+_GUARD_US, _HEADER_US, _IDENTITY_CHAR_US = 300, 5, 2
 
 
 def find_excess(
@@ -52,11 +52,12 @@ def describe_slow_passwords(routes: Sequence[ProxyRoute]) -> list[str]:
 
 
 def _estimate_route_us(route: ProxyRoute) -> int:
+    auth_headers = route.forward_auth.request_headers if route.forward_auth else ()
     has_tls = route.is_tls or any(target.is_tls for _, target in route.other_targets)
     return (
         (_ROUTE_US + _SLOT_US * route.canary_room) * (_TLS_FACTOR if has_tls else 1)
         + _GUARD_US * (bool(route.rate) + (route.identity_headers is not None))
-        + _RESPONSE_HEADER_US * len(route.response_headers)
+        + _HEADER_US * len((*route.response_headers, *route.request_headers, *auth_headers))
         + _IDENTITY_CHAR_US * sum(map(len, route.identity_headers or ()))
     )
 

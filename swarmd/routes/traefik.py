@@ -18,6 +18,9 @@ from swarmd.model.traefik.routers import Router, leading_routers, traefik_labels
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute, RateLimit
 from swarmd.routes.secrets import users_in
 
+#: Stands for the hosts of a rule that names none.
+_ANY_HOST = "any.invalid"
+
 
 class Shadow(NamedTuple):
     """Requests that Traefik may give to a router, although another route has a longer path."""
@@ -77,10 +80,38 @@ def translated(
 
 
 def _only_redirects(router: Router, defined: Defined) -> bool:
+    if router.is_secure:
+        return False
+    hosts = [target.host or _ANY_HOST for target in router.targets] or [_ANY_HOST]
     try:
-        return not router.is_secure and rules_of(router.middlewares, defined).redirects
+        rules = rules_of(router.middlewares, defined)
+        return all(_redirects_to_https(rules, host) for host in hosts)
     except InvalidArgumentError:
         return False
+
+
+def _redirects_to_https(rules: Rules, host: str) -> bool:
+    """Whether plain HTTP leads to HTTPS on the same host."""
+    redirect = rules.find_redirect("http", host)
+    return rules.redirects or bool(redirect and redirect.follow("http", host) == ("https", host))
+
+
+def _build_redirect(bare: ProxyRoute, router: Router, rules: Rules) -> ProxyRoute | None:
+    """The route, if it only leads to another host.  Raises InvalidArgumentError."""
+    for scheme in ("https",) if router.is_secure else ("https", "http"):
+        redirect = rules.find_redirect(scheme, bare.host)
+        if redirect and (host := redirect.follow(scheme, bare.host)[1]) != bare.host:
+            return ProxyRoute(
+                service_id=bare.service_id,
+                host=bare.host,
+                path=bare.path,
+                port=bare.port,
+                redirects=bare.redirects,
+                redirect_to=host,
+                is_redirect_temporary=not redirect.is_permanent,
+                response_headers=bare.response_headers or rules.response_headers,
+            )
+    return None
 
 
 def _serves_http(
@@ -94,10 +125,13 @@ def _serves_http(
     for router in (one for one in routers if one.is_plain):
         try:
             plain = _route(replace(bare, port=router.port), router, defined, labels)
+            rules = rules_of(router.middlewares, defined)
+            redirect = rules.find_redirect("http", bare.host)
         except InvalidArgumentError:
             return False
         plain = replace(plain, compressed_types=route.compressed_types)  # that guards nothing
-        return plain == route and not rules_of(router.middlewares, defined).redirects
+        is_upgraded = redirect and redirect.follow("http", bare.host)[0] == "https"
+        return plain == route and not (rules.redirects or is_upgraded)
     return False
 
 
@@ -108,13 +142,16 @@ def _route(
     vague = (one.problem for one in router.targets if one[:2] == (bare.host, bare.path))
     if problem := next(filter(None, vague), router.problem):
         raise InvalidArgumentError(problem)
-    if _only_redirects(router, defined):
-        raise InvalidArgumentError("it redirects to HTTPS, which has no such router: give it tls")
     rules = rules_of(router.middlewares, defined)
+    if not router.is_secure and _redirects_to_https(rules, bare.host):
+        raise InvalidArgumentError("it redirects to HTTPS, which has no such router: give it tls")
+    if redirect := _build_redirect(bare, router, rules):
+        return redirect
     protocol = router.choose_protocol(labels.get(routes.PROTOCOL, ""))
-    auth = (
-        ForwardAuth(*rules.forward_auth[0], rules.forward_auth[1]) if rules.forward_auth else None
-    )
+    auth = bare.forward_auth
+    if rules.forward_auth:
+        auth = auth or ForwardAuth(*rules.forward_auth[0], rules.forward_auth[1])
+        auth = replace(auth, request_headers=rules.auth_request_headers)
     return replace(
         bare,
         strips_path=bare.strips_path or rules.strips(bare.path),
@@ -130,7 +167,8 @@ def _route(
             bare if labels.get(routes.BALANCE) else router
         ).uses_least_connections,
         rate=bare.rate or (RateLimit(*rules.rate) if rules.rate else None),
-        forward_auth=bare.forward_auth or auth,
+        forward_auth=auth,
+        request_headers=rules.request_headers,
     )
 
 

@@ -58,6 +58,7 @@ def logs(session: Session, args: list[str], /, *, tail: int, **flags: bool) -> N
 
     These are the requests with a status of 500 and above, or without a whole answer.  Query strings
     and the clients' addresses are not kept.  A request that hangs is listed only when it has ended.
+    A sample of the requests over a rate limit is listed too.
     """
     # People paste a URL, or a route with its path and port.
     host = re.split("[/:]", re.sub("^https?://", "", args[0].lower()))[0].rstrip(".") or args[0]

@@ -3,4 +3,5 @@
 rules        the hosts and paths that a router's rule names
 routers      a service's routers, with their ports
 middlewares  what a router's middlewares ask for
+redirects    where a `redirectregex` leads
 """

@@ -9,6 +9,7 @@ from swarmd.lib.golang import nanoseconds
 from swarmd.lib.sites import covers, stem
 from swarmd.model import route_options
 from swarmd.model.route_options import COMPRESSED_TYPES, AuthAddress, Headers
+from swarmd.model.traefik.redirects import Redirect, read_redirect
 from swarmd.model.traefik.routers import Section, is_true, listed, local_name, unknown_label
 
 _T = TypeVar("_T")
@@ -26,15 +27,15 @@ _HEADER_OPTIONS = {
     "referrerpolicy": ("referrer-policy", ""),
     "permissionspolicy": ("permissions-policy", ""),
 }
-_CUSTOM_HEADER = "headers.customresponseheaders."
 #: As in `routers`.
 _KNOWN = re.compile(
     r"redirectscheme\.(scheme=https|permanent=.*|port=443)|basicauth\.(users|realm)=.*"
     r"|stripprefix\.(prefixes=.*|forceslash=.*)|ip(allow|white)list\.sourcerange=.*"
     r"|buffering\.(maxrequestbodybytes=[0-9]{1,18}|mem\w+=.*|retryexpression=.*)"
-    rf"|headers\.({'|'.join(_HEADER_OPTIONS)}|customresponseheaders\.[^=]+)=.*"
+    rf"|headers\.({'|'.join(_HEADER_OPTIONS)}|custom(request|response)headers\.[^=]+)=.*"
     r"|headers\.(stsseconds=[0-9]{1,18}|(stsincludesubdomains|stspreload|forcestsheader)=\w*)"
     r"|forwardauth\.(address|authresponseheaders|trustforwardheader|maxresponsebodysize)=.*"
+    r"|redirectregex\.(regex|replacement|permanent)=.*"
     r"|ratelimit\.((average|burst)=[0-9]{1,18}|period=.*)"
     r"|chain\.middlewares=.*|(compress|retry)(\.\w+)?=.*",
     re.DOTALL,
@@ -60,6 +61,15 @@ class Rules(NamedTuple):
     rate: tuple[int, int] | None = None
     #: with the headers that the task gets
     forward_auth: tuple[AuthAddress, tuple[str, ...]] | None = None
+    #: those that are set after the forward auth, if there is one, and those before it
+    request_headers: Headers = ()
+    auth_request_headers: Headers = ()
+    regex_redirects: tuple[Redirect, ...] = ()
+
+    def find_redirect(self, scheme: str, host: str) -> Redirect | None:
+        """The first that leads elsewhere.  Raises InvalidArgumentError."""
+        origin = scheme, host
+        return next((rule for rule in self.regex_redirects if rule.follow(*origin) != origin), None)
 
     def strips(self, path: str) -> bool:
         """Whether the route with this path loses it.  Raises InvalidArgumentError."""
@@ -105,6 +115,9 @@ def rules_of(names: Sequence[str], defined: Defined) -> Rules:
             rules = rules._replace(forward_auth=auth)
         if int(options.get("ratelimit.average", 0)):
             rules = rules._replace(rate=_only(rules.rate, _read_rate(options), "ratelimit"))
+        if "redirectregex" in kinds:
+            rules = rules._replace(regex_redirects=(read_redirect(options), *rules.regex_redirects))
+        rules = _add_request_headers(rules, options)
         # An answer passes the middlewares from the last to the first, as this loop does.
         headers = dict((*rules.response_headers, *_read_headers(options)))
         rules = rules._replace(
@@ -114,10 +127,23 @@ def rules_of(names: Sequence[str], defined: Defined) -> Rules:
     return rules
 
 
+def _add_request_headers(rules: Rules, options: Mapping[str, str]) -> Rules:
+    """`rules` are those of the later middlewares, whose headers win."""
+    later = rules.auth_request_headers if rules.forward_auth else rules.request_headers
+    pairs = _read_custom_headers(options, "request") | dict(later)
+    headers = route_options.check_headers("headers", pairs.items())
+    if rules.forward_auth:
+        return rules._replace(auth_request_headers=headers)
+    return rules._replace(request_headers=headers)
+
+
+def _read_custom_headers(options: Mapping[str, str], message: str) -> dict[str, str]:
+    prefix = f"headers.custom{message}headers."
+    return {key.removeprefix(prefix): options[key] for key in options if key.startswith(prefix)}
+
+
 def _read_headers(options: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    for key, value in options.items():
-        if key.startswith(_CUSTOM_HEADER):
-            yield key.removeprefix(_CUSTOM_HEADER), value
+    yield from _read_custom_headers(options, "response").items()
     for key, (name, fixed_value) in _HEADER_OPTIONS.items():
         value = options.get(f"headers.{key}", "")
         if is_true(value) if fixed_value else value:

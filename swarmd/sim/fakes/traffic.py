@@ -19,7 +19,7 @@ class TrafficLog:
     def record(self, key: RouteKey, request: LoggedRequest, *, is_retried: bool = False) -> None:
         """Count `request.weight` requests.  A cancelled one stands for one that is never answered."""
         count = request.weight
-        ended = count * (request.ending is not Ending.CANCELLED)
+        ended = count * (request.ending not in (Ending.CANCELLED, Ending.RATE_LIMITED))
         tally = Tally(
             started=count * bool(request.address),
             requests=ended,

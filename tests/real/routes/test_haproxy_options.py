@@ -139,6 +139,20 @@ def test_only_a_trusted_proxy_may_name_its_client_by_the_proxy_protocol(serve, r
         assert (curl("/").status, curl("/", "--interface", BALANCER).status) == (200, 0)
 
 
+def test_a_request_has_one_host_for_the_proxy_and_the_task(serve, received):
+    """Some rules read the first header, and some the last."""
+    headers = b"\x82\x86\x84\x0f\x17\x06a.test\x0f\x17\x06b.test"
+    preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
+    request = preface + bytes((0, 0, len(headers), 1, 5, 0, 0, 0, 1)) + headers
+    with serve(WEB, replace(WEB, host="b.test", port=AUTH_PORT)):
+        with send_raw(b"GET / HTTP/1.1\r\nHost: a.test\r\nHost: b.test\r\n\r\n") as connection:
+            assert connection.recv(12) == b"HTTP/1.1 400"
+        with send_raw(request) as connection, connection.makefile("rb") as frames:
+            while (head := frames.read(9))[3] != 1:
+                frames.read(int.from_bytes(head[:3], "big"))
+    assert [(request.port, request.headers["host"]) for request in received] == [(PORT, "a.test")]
+
+
 def test_a_client_without_a_server_name_learns_no_host(serve):
     default = loopback.issue("default.invalid")
     with serve(WEB, default_certificate=default):
@@ -269,6 +283,32 @@ def test_each_client_has_one_bucket_for_all_routes_of_a_service(serve):
             answers = curl("/", *first), curl("/b", "-dx", *second), curl("/", *third)
             assert [answer.status for answer in answers] == [200, 200, 429]
             assert answers[2].headers["retry-after"] == "3600"
+
+
+def test_a_burst_covers_a_tenth_of_a_second(serve):
+    with serve(replace(WEB, rate=RateLimit(10_000, 1))):
+        assert curl("/[1-5]", "-Z").body == b"ok" * 5
+
+
+def test_a_request_over_the_rate_is_logged_and_is_no_error(serve):
+    with serve(replace(WEB, rate=RateLimit(3600 * 10**6, 1))) as folder:
+        curl("/[1-3]")
+        traffic = read_traffic(folder)
+    failures = [(request.ending, request.path) for request in traffic.log if request.has_failed]
+    assert failures == [(Ending.RATE_LIMITED, "/2"), (Ending.RATE_LIMITED, "/3")]
+    assert traffic.total.errors == 0
+
+
+def test_a_rate_outlasts_a_new_process(proxy, monkeypatch):  # noqa: F811
+    monkeypatch.setattr("swarmd.haproxy.rates._TIMEOUT_S", 60)
+    table = ProxyTable(routes=(replace(WEB, rate=RateLimit(3600 * 10**6, 2)),))
+
+    async def story():
+        for digest, status in (("1", 200), ("2", 200), ("3", 429)):
+            await proxy.start(table, Serving(digest, (80,)), SERVERS)
+            assert curl("http://a.test/").status == status
+
+    asyncio.run(story())
 
 
 def test_a_client_that_asks_too_often_still_gets_its_rate(serve, received):

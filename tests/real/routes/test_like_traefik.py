@@ -28,6 +28,15 @@ BALANCER, CDN, BODY_LIMIT = "127.0.0.2", "198.51.100.1", 100_000
 #: Each guards the path of its name.
 MIDDLEWARES = {
     "secure": {"redirectScheme.scheme": "https", "redirectScheme.permanent": "true"},
+    "www": {
+        "redirectRegex.regex": r"^https?://(?:www\.)?(.+)",
+        "redirectRegex.replacement": "https://www.${1}",
+    },
+    "upgrade": {
+        "redirectRegex.regex": "^http://(.*)",
+        "redirectRegex.replacement": "https://$1",
+        "redirectRegex.permanent": "true",
+    },
     "strip": {"stripPrefix.prefixes": "/strip"},
     "small": {"buffering.maxRequestBodyBytes": str(BODY_LIMIT)},
     "near": {"ipAllowList.sourceRange": "192.0.2.7"},
@@ -46,6 +55,9 @@ MIDDLEWARES = {
         "headers.browserXssFilter": "true",
         "headers.referrerPolicy": "same-origin",
         "headers.contentSecurityPolicy": "default-src 'self'; img-src *",
+        "headers.customRequestHeaders.X-Forwarded-Proto": "https",
+        "headers.customRequestHeaders.Accept": "",
+        "headers.customRequestHeaders.X-Text": "%[src] '$HOME' # a",
         "headers.customResponseHeaders.Server": "",
         "headers.customResponseHeaders.X-Text": r"""100% %[src] "$HOME" \x41 \' # if { a }""",
     },
@@ -86,6 +98,10 @@ CASES = {
     "not allowed": ("/near", "-HX-Forwarded-For: 192.0.2.7"),
     "redirect of POST": ("http://a.test/secure?a=%20", "-HHost: a.test:80", "-dx"),
     "redirect of GET": ("http://a.test/secure",),
+    "GET to www": ("/www/a?b=%20",),
+    "plain POST to www": ("http://a.test/www", "-dx"),
+    "regex to HTTPS": ("http://a.test/upgrade?a", "-dx"),
+    "regex that does not match": ("/upgrade",),
     "stripped path": ("/strip/a?b",),
     "empty POST": ("/small", "-XPOST"),
     "body at the limit": ("/small", "--data-binary", "@-", BODY_LIMIT),
@@ -122,7 +138,7 @@ DIFFERENCES = {
         "balancer": {"task x-forwarded-host": "a.test", "task x-forwarded-port": "80"}
     },
     "`Upgrade: h2c`": {"upgrade to h2c": {"task upgrade": None}},
-    "the redirect to HTTPS": {"redirect of GET": {"status": 308}},
+    "redirects": {"redirect of GET": {"status": 308}, "GET to www": {"status": 307}},
     "headers over the limit": {"task: huge-cookies": {"status": 502}},
     "compression": {"gzip of events": {"client content-encoding": None, "client vary": None}},
     "no task takes the connection": {"nothing listens": {"status": 503}},

@@ -237,3 +237,15 @@ def test_a_wrong_clock_pushes_no_request_out_of_route_logs(shop: Shop):
         for tail in (1, 2):
             rows = json.loads(shop.ok(f"route logs --json -n {tail} shop.test"))["Requests"]
             assert [row["Path"] for row in rows] == [f"/{n}" for n in range(number + 1)][-tail:]
+
+
+def test_a_client_over_its_rate_is_logged_but_hides_no_failure_and_is_no_problem(shop: Shop):
+    proxy = proxies(shop)[0]
+    proxy.request("shop.test", lambda _: 500)
+    refusal = LoggedRequest(ending=Ending.RATE_LIMITED, status=429, host="shop.test")
+    for _ in range(MAX_FAILURES_PER_ROUTE):
+        proxy.traffic.record(proxy.table.routes[0].key, refusal)
+        shop.wait(0.15)
+    logs = shop.ok("route logs shop.test")
+    assert (logs.count("over the rate limit"), logs.count(" 500 ")) == (10, 1)
+    assert shop("status").code == 0

@@ -10,6 +10,7 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.errors import PreconditionError
 from swarmd.haproxy.build import Lua, describe_unsupported
 from swarmd.model.networking.dataplane import DataPlane, PlaneNetwork, PlaneNode
+from swarmd.model.routes import COMPRESS, STRIP_PATH, option
 from swarmd.ports.kernel import Link
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute, ProxyTable, RateLimit
 from swarmd.routes.feed import Published
@@ -65,6 +66,7 @@ def test_a_trusted_network_counts_without_nodes_and_containers():
         {"forward_auth": AUTH},
         {"rate": RateLimit(1, 1)},
         {"response_headers": (("a", "b"),)},
+        {"request_headers": (("a", "b"),)},
         {"is_tls": True},
         {"redirect_to": "b.test"},
     ],
@@ -75,6 +77,12 @@ def test_a_node_that_would_ignore_an_option_gets_the_route_closed(fields: dict):
     sent = published.close_for_old_nodes()
     assert [route.is_closed for route in sent.table.routes] == [False, True, True]
     assert sent.reopen() == published
+
+
+@pytest.mark.parametrize("label", [COMPRESS, STRIP_PATH])
+def test_a_switch_of_a_route_may_be_true_or_false(label: str):
+    values = [option({label: text}, label) for text in ("yes", "true", "True", "no", "false")]
+    assert values == [True, True, True, False, False]
 
 
 def test_a_build_without_lua_refuses_only_the_routes_that_need_it():

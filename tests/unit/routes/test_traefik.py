@@ -85,6 +85,11 @@ PLAIN = (f"p.rule={HOST}", "p.entryPoints=web")
 USES, ANN = "r.middlewares=m@swarm", {"users": (tuple(USER.split(":")),)}
 
 
+def regex(pattern: str, replacement: str) -> tuple[str, ...]:
+    options = (f"regex={pattern}", f"replacement={replacement}", "permanent=true")
+    return USES, *(f"m.redirectRegex.{option}" for option in options)
+
+
 @pytest.mark.parametrize(
     ("lines", "fields"),
     [
@@ -124,6 +129,21 @@ USES, ANN = "r.middlewares=m@swarm", {"users": (tuple(USER.split(":")),)}
             ("s.server.scheme=https", "s.strategy=p2c"),
             {"is_tls": True, "uses_least_connections": True},
         ),
+        (regex(r"^https?://www\.(.+)", "https://${1}"), {}),
+        (regex(r"^https?://(www\.)?a\.test/(.*)", "https://b.test/$2"), {"redirect_to": "b.test"}),
+        (regex("^(https?)://([^/]+)(.*)$", "$1://www.$2$3"), {"redirect_to": "www.a.test"}),
+        (
+            (
+                "r.middlewares=m,n,o",
+                "m.headers.customRequestHeaders.A=1",
+                "http.middlewares.n.forwardAuth.address=http://sso",
+                "http.middlewares.o.headers.customRequestHeaders.B=",
+            ),
+            {
+                "forward_auth": ForwardAuth("sso", 80, "/", request_headers=(("a", "1"),)),
+                "request_headers": (("b", ""),),
+            },
+        ),
         (("m.forwardauth.address=unused",), {}),
         (("s.server.scheme=h2c", "s.sticky.cookie.name=Id"), {"is_h2c": True, "cookie": "Id"}),
         (("s.sticky.cookie=false",), {}),
@@ -149,7 +169,13 @@ def test_only_a_whole_path_is_stripped():
         ((USES, "m.forwardauth.address=hidden"), "must name a service"),
         ((USES, "m.forwardauth.authresponseheadersregex=hidden"), "not supported"),
         ((USES, "m.headers.customresponseheaders.a=hidden\n b"), "printable ASCII"),
-        ((USES, "m.headers.customrequestheaders.a=hidden"), "not supported"),
+        ((USES, "m.headers.customrequestheaders.host=hidden"), "only the proxy"),
+        (regex("^https://(a+)+hidden", "https://b.test"), "only the host"),
+        (regex("^https://a.test/hidden(.*)", "https://b.test/$1"), "only the host"),
+        (regex("^https://a.test/(.*)", "https://a.test/hidden/$1"), "only the host"),
+        (regex("^https://a.test/(.*)", "https://hidden\n b/$1"), "only the host"),
+        (regex("^https://(.*)", "http://$1"), "only the host"),
+        (("r.tls=false", *regex("^http://(.*)", "https://$1")), "give it tls"),
         ((USES, "m.ratelimit.average=1", "m.ratelimit.period=hidden"), "is no time"),
         ((USES, "m.ipallowlist.sourcerange="), "1 to 100"),
         ((USES, "m.ipallowlist.ipstrategy.depth=2"), "not supported"),

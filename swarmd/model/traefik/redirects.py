@@ -1,0 +1,59 @@
+"""The usual forms of `redirectregex`, which change only the scheme or the host of a URL.
+
+They are evaluated here, once for each host.  No user's expression reaches the proxy.
+"""
+
+import re
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.sites import is_host
+from swarmd.model.traefik.routers import is_true
+
+#: These mean the same in Go and in Python, name no path, and cannot take long to match.
+_USUAL_REGEX = re.compile(
+    r"\^?(http(s\??)?|\(https\?\)):(\\?/){2}(\((\?:)?www\\?\.\)\??)?"
+    r"([a-z0-9-]|\\?\.){0,253}(\(\[\^/\][*+]\))?(\\?/\??)?(\(/?\.[*+]\)\$?)?"
+)
+_GROUP = re.compile(r"\$(?:\{([0-9])\}|([0-9])\b)")
+_SAMPLE_PATHS = ("/", "/path/?query")
+_MAX_REPLACEMENT_CHARS = 300
+_UNUSUAL = (
+    "its redirectregex may change only the host, or http to https: write it as "
+    r"^https?://www\.(.+) and https://${1}, or let the application redirect"
+)
+
+
+class Redirect(NamedTuple):
+    """One middleware."""
+
+    regex: str
+    replacement: str
+    is_permanent: bool
+
+    def follow(self, scheme: str, host: str) -> tuple[str, str]:
+        """The scheme and the host to which these lead.  Raises InvalidArgumentError."""
+        origin = f"{scheme}://{host}"
+        urls = [re.sub(self.regex, self._expand, origin + path) for path in _SAMPLE_PATHS]
+        target = urls[0].removesuffix("/")
+        new_scheme, _, new_host = target.partition("://")
+        keeps_path = urls == [target + path for path in _SAMPLE_PATHS]
+        is_valid = new_scheme in (scheme, "https") and is_host(new_host) and "*" not in new_host
+        if not (keeps_path and is_valid):
+            raise InvalidArgumentError(_UNUSUAL)
+        return new_scheme, new_host
+
+    def _expand(self, match: re.Match[str]) -> str:
+        groups = dict(enumerate((match[0], *match.groups(""))))
+        return _GROUP.sub(lambda name: groups.get(int(name[1] or name[2]), ""), self.replacement)
+
+
+def read_redirect(options: Mapping[str, str]) -> Redirect:
+    """Raises InvalidArgumentError."""
+    regex, replacement, permanent = (
+        options.get(f"redirectregex.{key}", "") for key in ("regex", "replacement", "permanent")
+    )
+    if not _USUAL_REGEX.fullmatch(regex) or len(replacement) > _MAX_REPLACEMENT_CHARS:
+        raise InvalidArgumentError(_UNUSUAL)
+    return Redirect(regex, replacement, is_true(permanent))
