@@ -68,7 +68,7 @@ IO = {
     "engine": "calls content log_settings registries",
     "entrance": "draining floating",
     "gossip": "loop",
-    "haproxy": "watchdog process",
+    "haproxy": "watchdog process rates",
     "health": "survey",
     "health.doctor": "checks collect echo limits log_files",
     "health.notify": "loop sender sending",
