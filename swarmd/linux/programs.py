@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import ctypes
 import math
 import os
 import re
@@ -26,6 +27,9 @@ _INTERRUPT_S = 5.0
 _POLL_S, _LOOK_S = 0.01, 0.5
 _KEPT_LINES, _LINE_CHARS = 20, 500
 _READ_BYTES = 1 << 16
+#: A Python that was built for an old C library, as conda's is, has no `os.memfd_create`.
+_LIBC = ctypes.CDLL(None, use_errno=True)
+_MFD_CLOEXEC = 1
 #: Of swarmd's own variables, those that a program gets.
 _PASSED = re.compile(r"PATH|TMPDIR|SSL_CERT_(FILE|DIR)|(HTTPS?|NO)_PROXY|PYTHONPATH", re.IGNORECASE)
 
@@ -58,7 +62,10 @@ def find(name: str) -> str:
 @contextlib.contextmanager
 def in_memory(data: bytes) -> Iterator[IO[bytes]]:
     """A file with this content that no disk holds."""
-    with os.fdopen(os.memfd_create("swarmd"), "w+b") as file:
+    descriptor = _LIBC.memfd_create(b"swarmd", _MFD_CLOEXEC)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    with os.fdopen(descriptor, "w+b") as file:
         file.write(data)
         file.seek(0)
         yield file

@@ -5,22 +5,18 @@ again), names checked by node and cluster id instead of host name.  `ssl` loads 
 only; they go through a memory file, so that no key reaches a disk.
 """
 
-import ctypes
 import functools
-import os
 import ssl
 from collections.abc import Mapping
 from itertools import chain
 
+from swarmd.linux.programs import in_memory
 from swarmd.ports import SINCE, Credentials, Peer, Timestamp
 
 _ROLES = {"swarm-manager": "manager", "swarm-worker": "worker"}
 _SECOND = 1_000_000_000
 #: X509_V_FLAG_NO_CHECK_TIME of OpenSSL, for which `ssl` has no name.
 _NO_CHECK_TIME = ssl.VerifyFlags(0x200000)
-#: A Python that was built for an old C library, as conda's is, has no `os.memfd_create`.
-_LIBC = ctypes.CDLL(None, use_errno=True)
-_MFD_CLOEXEC = 1
 
 
 # A certificate is renewed rarely, and an agent storm must not parse the same key 10,000 times.
@@ -129,11 +125,5 @@ def _furnish(context: ssl.SSLContext, credentials: Credentials) -> None:
 
 
 def _load(context: ssl.SSLContext, chain: str) -> None:
-    descriptor = _LIBC.memfd_create(b"credentials", _MFD_CLOEXEC)
-    if descriptor < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    try:
-        os.write(descriptor, chain.encode())
-        context.load_cert_chain(f"/proc/self/fd/{descriptor}")
-    finally:
-        os.close(descriptor)
+    with in_memory(chain.encode()) as file:
+        context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
