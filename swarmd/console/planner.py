@@ -28,7 +28,8 @@ def main() -> None:
     """
     asked = json.load(sys.stdin)
     limit = asked.pop("memory_bytes")
-    resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
+    if sys.platform != "darwin":  # macOS refuses the limit, and is no manager
+        resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
     client = PlannedClient(asked.pop("host"))
     client.own_headers = asked.pop("headers")
     notes: list[str] = []

@@ -27,7 +27,7 @@ from swarmd.model.user import User
 
 log = logging.getLogger(__name__)
 
-#: Uploads may hold secrets, so they stay in memory.
+#: Uploads may hold secrets, so they stay in memory.  macOS has no such folder.
 _MEMORY = "/dev/shm"  # noqa: S108 - only as the parent of a private directory
 _TIMEOUT_S = 300
 #: What planning may allocate: it runs on a manager.
@@ -159,7 +159,8 @@ async def roll_back(client: Client, user: User, asked: StackRollback) -> None:
 def _unpacked(upload: Upload) -> Iterator[str]:
     if upload.main not in upload.files or "," in upload.main:
         raise HttpError(400, "Upload a Compose file whose name has no comma.")
-    with tempfile.TemporaryDirectory(prefix="swarmd-upload-", dir=_MEMORY) as folder:
+    parent = None if sys.platform == "darwin" else _MEMORY
+    with tempfile.TemporaryDirectory(prefix="swarmd-upload-", dir=parent) as folder:
         for name, data in upload.files.items():
             if not name.isprintable() or {"", ".", ".."} & set(name.split("/")):
                 raise HttpError(400, f"{name!r} is not a path below the uploaded directory.")

@@ -88,8 +88,10 @@ def _on_enter(call: Callable[[], None]) -> None:
 @contextlib.contextmanager
 def _browser(link: Callable[[], str]) -> Iterator[None]:
     """Open a link through a private file, because every user can read a browser's command line."""
-    opener = shutil.which("xdg-open")
-    if opener is None or not (os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY")):
+    is_mac = sys.platform == "darwin"
+    opener = shutil.which("open" if is_mac else "xdg-open")
+    has_screen = is_mac or os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY")
+    if opener is None or not has_screen:
         yield
         return
     with tempfile.NamedTemporaryFile("w", prefix="swarmd-console-", suffix=".html") as file:

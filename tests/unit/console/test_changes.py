@@ -1,7 +1,9 @@
 import base64
 import contextlib
 import os
+import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -98,6 +100,14 @@ async def test_an_upload_sees_its_own_variables_only(
     assert spec["TaskTemplate"]["ContainerSpec"]["Hostname"] == "upload"
     assert (await last_principal(page)).startswith("ada via ")
     assert await page.status("/api/stacks/apply", agreed) == 404
+
+
+@pytest.mark.slow
+async def test_a_mac_plans_an_upload_without_shared_memory(page: Page, monkeypatch) -> None:
+    mac = SimpleNamespace(platform="darwin", path=sys.path)
+    monkeypatch.setattr("swarmd.console.stacks.sys", mac)
+    monkeypatch.setattr("swarmd.console.stacks._MEMORY", "/nonexistent")
+    assert await page.status("/api/stacks/plan", upload(WEB)) == 200
 
 
 @pytest.mark.slow
