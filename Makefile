@@ -94,11 +94,16 @@ test-tools: .images/built
 	$(BIN)/python -m tools.images
 	@touch $@
 
-# The next three need micromamba.  Without it their tests fail, and the others still run.
+# The next four need micromamba.  Without it their tests fail, and the others still run.
 # The current docker command, for tests/compat.
 test-tools: .cli/bin/docker
 .cli/bin/docker:
 	-tools/get-cli .cli
+
+# buildx, for the tests of builds.
+test-tools: .buildx/bin/docker-buildx
+.buildx/bin/docker-buildx:
+	-tools/conda-install $(abspath .buildx) docker-buildx
 
 # Traefik, for the test of its example and as the judge of routes.
 test-tools: .traefik/bin/traefik
@@ -128,6 +133,10 @@ $(BIN)/restic: $(VENV)/installed tools/get-restic
 .firewalls/fetched: tools/get-firewalls | system
 	tools/get-firewalls .firewalls
 
+test-tools: .mirrors/fetched
+.mirrors/fetched: tools/get-mirrors requirements.lock | setup
+	tools/get-mirrors $(VENV) .mirrors
+
 .sshd/fetched: tools/get-sshd | system
 	tools/get-sshd .sshd
 
@@ -141,4 +150,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .venv-3.13 .engine .cli .traefik .haproxy .rclone .rsync .firewalls .sshd .images .machine dist
+	rm -rf $(VENV) .venv-3.13 .engine .cli .traefik .haproxy .rclone .rsync .firewalls .sshd .mirrors .buildx .images .machine dist

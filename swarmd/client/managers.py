@@ -194,7 +194,9 @@ class _Managers:
         if hurried and not self._pick(verdicts):  # this machine's own link may be slow
             verdicts[hurried[0]] = self._probe(hurried[0], _PATIENT_S)
         if not (host := self._pick(verdicts)):
-            raise UnavailableError(self._describe_failure(verdicts))
+            is_logged_in = any(tunnel.is_open for tunnel in self._tunnels.values())
+            failure = UnavailableError if is_logged_in else ssh.LoginError
+            raise failure(self._describe_failure(verdicts))
         self._switch(host, verdicts)
 
     def _pick(self, verdicts: dict[str, Verdict]) -> str:

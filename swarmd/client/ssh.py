@@ -14,6 +14,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+from ipaddress import ip_address
 from typing import NamedTuple
 
 from swarmd.defaults import API_HOST
@@ -42,6 +43,10 @@ _GREETER = (
     '$_ == $s and print {$s->accept} "." for IO::Select->new($s, \\*STDIN)->can_read; unlink $ARGV[0]'
 )
 _GREETING_S = 30.0
+
+
+class LoginError(UnavailableError):
+    """A login has failed, or was of no use.  A firewall may punish a quick repetition."""
 
 
 class Tunnel(NamedTuple):
@@ -79,6 +84,37 @@ def destination(host: str) -> tuple[str, ...]:
     return (*(("-p", found["port"]) if found["port"] else ()), "--", target)
 
 
+def find_address(host: str) -> str:
+    """Return the IP address to which ssh connects; empty if it means nothing on other machines."""
+    done = subprocess.run(
+        ("ssh", "-G", *destination(host)), input="", capture_output=True, text=True, check=False
+    )
+    settings = dict(line.partition(" ")[::2] for line in done.stdout.splitlines())
+    if "hostname" not in settings or {"proxyjump", "proxycommand"} & settings.keys():
+        return ""
+    try:
+        answers = socket.getaddrinfo(settings["hostname"], None)
+    except socket.gaierror:
+        return ""
+    address = min((ip_address(answer[4][0]) for answer in answers), key=lambda ip: ip.version)
+    return "" if address.is_loopback or address.is_link_local else str(address)
+
+
+@functools.cache
+def share_connection(host: str) -> tuple[str, ...]:
+    """Return the options with which this process's calls of ssh share one login to the host."""
+    # A Mac's own temporary folder is too long for ssh's socket.
+    folder = tempfile.mkdtemp(prefix="swarmd-", dir="/tmp")
+    atexit.register(_close_shared, folder, destination(host))
+    return ("-oControlMaster=auto", f"-oControlPath={folder}/ssh", "-oControlPersist=60")
+
+
+def _close_shared(folder: str, where: tuple[str, ...]) -> None:
+    if os.path.exists(control := f"{folder}/ssh"):  # noqa: PTH110 - pathlib is slow to import
+        subprocess.run(("ssh", "-S", control, "-Oexit", *where), capture_output=True, check=False)
+    shutil.rmtree(folder, ignore_errors=True)
+
+
 @functools.cache
 def forwarded(host: str) -> str:
     """The path of a local socket that leads to the daemon.  Raises SwarmError.
@@ -96,7 +132,7 @@ def open_tunnel(host: str, connect_s: int | None = None) -> Tunnel:
     limit = (f"-oConnectTimeout={connect_s}",) if connect_s else ()
     if tunnel := _tunnel(host, remote, script, *limit):
         return tunnel
-    raise UnavailableError(
+    raise LoginError(
         f"{target} cannot use {remote}: start swarmd there, and log in as root or as a member of "
         "the group docker"
     )
@@ -141,7 +177,7 @@ def _tunnel(host: str, remote: str, script: str, *options: str) -> Tunnel | None
             return Tunnel(host, f"{folder}/api", process)
         if line.strip().endswith(_CLOSED.encode()):
             return None
-    raise UnavailableError(f"cannot connect to {host}: check that `ssh {target}` works")
+    raise LoginError(f"cannot connect to {host}: check that `ssh {target}` works")
 
 
 def _end(process: "subprocess.Popen[bytes]") -> None:

@@ -8,8 +8,9 @@ from fnmatch import fnmatchcase
 from http import HTTPStatus
 
 from swarmd import compose
+from swarmd.client import ssh
 from swarmd.client.files import payload_data
-from swarmd.client.http import ApiError, Client, Json, filters
+from swarmd.client.http import ApiError, Client, Json, filters, resolve_host
 from swarmd.client.nodes import update_node
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project.data import Group, Swarm, groups, tied
@@ -292,7 +293,7 @@ def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
 
 def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
     """Each route and published port of the stack, with its service."""
-    host = client.get("/info")["Swarm"].get("NodeAddr") or "NODE"
+    hosts = _find_node_addresses(client)
     for service in sorted(
         stack_services(client, stack), key=lambda service: service["Spec"]["Name"]
     ):
@@ -308,7 +309,17 @@ def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
                 for candidate in allocated
                 if candidate["TargetPort"] == port["TargetPort"] and key_of(candidate) not in taken
             )
-            yield name, _format_address(port, port.get("PublishedPort") or next(chosen, None), host)
+            number = port.get("PublishedPort") or next(chosen, None)
+            for address in dict.fromkeys(_format_address(port, number, host) for host in hosts):
+                yield name, address
+
+
+def _find_node_addresses(client: Client) -> list[str]:
+    """Return the node's address, and the one that ssh uses: on a cloud the first is private."""
+    advertised = client.get("/info")["Swarm"].get("NodeAddr") or "NODE"
+    host = resolve_host(client.host)
+    by_ssh = ssh.find_address(host) if host.startswith("ssh://") else ""
+    return [advertised, by_ssh] if by_ssh else [advertised]
 
 
 def _format_address(port: Json, number: int | None, host: str) -> str:

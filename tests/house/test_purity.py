@@ -48,7 +48,7 @@ IO = {
         "status token user user_context"
     ),
     "cli.commands.daily": "attach execute forward overrides run target terminal",
-    "cli.commands.hosts": "checkout installed remote rolling",
+    "cli.commands.hosts": "checkout installed remote rolling source",
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files",
     "cli.commands.swarm": "flags",

@@ -50,6 +50,8 @@ class Outside:
 
     def __init__(self, folder: Path, switch: int, own: Booted, hosts: list[Booted]) -> None:
         self.own, self.hosts, self._switch, self._folder = own, hosts, switch, folder
+        #: the Python whose swarmd is the command
+        self.python = sys.executable
         #: where commands run
         self.project = folder / "shop"
         self.project.mkdir()
@@ -104,7 +106,7 @@ class Outside:
         hide = 'mount -t tmpfs tmpfs /run; mount -t tmpfs tmpfs /var/lib; exec "$@"'
         enter = (*self._enter, "unshare", "--mount", "sh", "-ec", hide, "sh")
         with subprocess.Popen(
-            [*enter, sys.executable, "-m", "swarmd", *args],
+            [*enter, self.python, "-m", "swarmd", *args],
             cwd=self.project,
             env={
                 "PATH": f"{self._folder}:{os.defpath}",
@@ -131,6 +133,12 @@ class Outside:
 
 @pytest.fixture
 def outside(tmp_path: Path) -> Iterator[Outside]:
+    with boot_hosts(tmp_path, len(LINKS)) as outside:
+        yield outside
+
+
+@contextlib.contextmanager
+def boot_hosts(folder: Path, count: int) -> Iterator[Outside]:
     bridge = "ip link add lan up type bridge; echo; exec cat"
     hold = ["unshare", "--net", "sh", "-ec", bridge]
     with (
@@ -139,8 +147,10 @@ def outside(tmp_path: Path) -> Iterator[Outside]:
     ):
         assert switch.stdout is not None
         assert switch.stdout.readline()
-        own, *hosts = (stack.enter_context(booted(tmp_path / f"hosts{n}")) for n in range(4))
-        yield Outside(tmp_path, switch.pid, own, hosts)
+        # A host's control group is named after its folder, and another test may run meanwhile.
+        names = (f"hosts{os.getpid()}-{number}" for number in range(count + 1))
+        own, *hosts = (stack.enter_context(booted(folder / name)) for name in names)
+        yield Outside(folder, switch.pid, own, hosts)
 
 
 def write_shop(outside: Outside) -> None:
@@ -158,9 +168,7 @@ def write_shop(outside: Outside) -> None:
 
 def add_hosts(outside: Outside) -> None:
     swarmd = outside.swarmd
-    assert f"run `make package` in {outside.dist.parent}" in swarmd(
-        "node", "add", LOGINS[0], status=1
-    )
+    assert "this command's version" in swarmd("node", "add", "--dry-run", LOGINS[0])
     shutil.copy(newest(), outside.dist)
     said = swarmd("node", "add", LOGINS[0], "root@10.1.0.2:23", status=1)
     assert "cannot log in to root@10.1.0.2:23" in said

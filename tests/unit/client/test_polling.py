@@ -11,6 +11,7 @@ from swarmd.cli.commands.hosts import remote
 from swarmd.client.http import ApiError
 from swarmd.client.polling import MAX_OUTAGE_S, poll, retry
 from swarmd.client.progress import report_upload
+from swarmd.client.ssh import LoginError
 from swarmd.console.client import HttpError
 from swarmd.errors import PreconditionError, UnavailableError
 
@@ -102,3 +103,8 @@ def test_a_stalled_upload_reports_what_it_has_sent(monkeypatch: pytest.MonkeyPat
         assert (next(chunks), next(chunks)) == (b"abc", b"de")
         line = next(line for line in iter(lines.get, None) if not line.startswith("  0"))
     assert line.startswith("  3B sent")
+
+
+def test_a_wait_for_a_host_stays_below_the_limit_of_ufw(pauses: list[float]) -> None:
+    remote.wait(answer(*[LoginError("refused")] * 3, ""), 300)
+    assert sum(pauses) > 30

@@ -3,6 +3,7 @@
 facts     what a host says of itself, and what a package is for
 checkout  finds the packages that `make package` built, for commands without `--package`
 installed packs the Debian package again that this command is from, likewise
+source    bundles this command's code, from which a host builds the package if none fits
 joining   decides which hosts can join, by which address, and which become managers
 turns     decides the order of hosts, and whether the swarm can spare one
 remote    runs scripts on a host as root, and waits

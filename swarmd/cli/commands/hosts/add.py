@@ -6,16 +6,17 @@ join token travels only in the API's bodies, inside ssh.
 
 import contextlib
 from collections.abc import Collection, Mapping, Sequence
-from ipaddress import IPv4Network, IPv6Network, ip_network
+from dataclasses import replace
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any
 
 import click
 
 from swarmd.cli.command import Parsed, Session, command, repeated, switch
 from swarmd.cli.commands.doctor import PROBLEM, told
-from swarmd.cli.commands.hosts import checkout, joining, remote, turns
+from swarmd.cli.commands.hosts import joining, remote, turns
 from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
-from swarmd.client import remembered
+from swarmd.client import remembered, ssh
 from swarmd.client.http import ApiError, Client, Json, SwarmHost, resolve_host
 from swarmd.client.manager_choice import Record, format_record
 from swarmd.client.nodes import update_node
@@ -23,6 +24,10 @@ from swarmd.defaults import API_HOST, LISTEN_ADDRESS
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
 
 _DOCTOR = "/swarmd/doctor"
+_PUBLIC_NOTE = (
+    "Nodes will talk by public addresses. Open 4789/udp only to the other nodes, and see "
+    "'Encrypted networks' in docs/networking.md."
+)
 _PATIENCE_S, _SETTLING_S = 120.0, 30.0
 
 
@@ -61,6 +66,8 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
         goal = "forms a new swarm" if host == first and not members else f"joins {through}"
         step = f"{goal}, at {chosen[host.name]}" if host in new else "is in the swarm already"
         remote.say(f"{host.name}: {step}")
+    if any(ip_address(address).is_global for address in chosen.values()):
+        remote.say(_PUBLIC_NOTE)
     if flags["dry_run"]:
         click.echo(remote.UNCHANGED)
         return 0
@@ -133,7 +140,7 @@ def _checked(
                 members,
                 packages[host.name],
                 installs_engine=flags["install_engine"],
-                how_to_get=checkout.remedy(host.architecture),
+                how_to_get=remote.explain_missing_package(host),
             )
         )
     remote.refuse(problems)
@@ -155,7 +162,8 @@ def _addresses(
     subnet: IPv4Network | IPv6Network | None,
 ) -> dict[str, str]:
     known = [one.rpartition(":")[0].strip("[]") for one in _manager_addresses(nodes)]
-    ranked = joining.candidates(hosts, known, subnet)
+    located = [replace(host, ssh_address=ssh.find_address(remote.url(host.name))) for host in hosts]
+    ranked = joining.candidates(located, known, subnet)
     offered = {host.name: ranked[host.name] for host in new}
     reached = {}
     for host in hosts:
@@ -168,6 +176,7 @@ def _prepare(host: Facts, package: Package | None) -> None:
     if not host.engine:
         remote.install_engine(host.name)
     if package is not None and package.version != host.version:
+        remote.build(host.name, package)
         remote.install(host.name, package)
     remote.start(host.name)
     client = Client(remote.url(host.name))

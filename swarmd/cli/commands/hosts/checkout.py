@@ -37,7 +37,4 @@ def remedy(architecture: str) -> str:
     flag = f"--package FOLDER/swarmd_VERSION_{architecture}.deb"
     if checkout := folder():
         return f"run `{make}` in {checkout} (that needs Debian 12), or give {flag}"
-    return (
-        f"give {flag}, because this command came with none for {architecture}. Take it from a "
-        f"release of swarmd, or run `{make}` in a checkout on Debian 12"
-    )
+    return f"give {flag}. `{make}` builds that file in a checkout on Debian 12"

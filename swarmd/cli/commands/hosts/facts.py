@@ -1,10 +1,13 @@
 """What a host says of itself, and what a package is for."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from swarmd.errors import InvalidArgumentError
 
+ARCHITECTURES = ("amd64", "arm64")
+_OLDEST_FOR_PACKAGE = {"debian": 12, "ubuntu": 22}
+_OLDEST_FOR_BUILD = {"debian": 12, "ubuntu": 24}
 _ARCHIVE = b"!<arch>\n"
 #: Prints a line for each fact, and changes nothing.  A login script may print other lines.
 SURVEY = r"""
@@ -48,6 +51,22 @@ class Facts:
     members: tuple[str, ...] = ()
     #: each with its prefix length
     addresses: tuple[str, ...] = ()
+    #: the address by which ssh reaches it; behind 1:1 NAT it is on no interface
+    ssh_address: str = ""
+
+    @property
+    def can_run_package(self) -> bool:
+        """Whether its system is one that the package is for."""
+        return self.has_systemd and self._is_at_least(_OLDEST_FOR_PACKAGE)
+
+    @property
+    def can_build_package(self) -> bool:
+        """Whether its system has a Python that is new enough for swarmd."""
+        return self.architecture in ARCHITECTURES and self._is_at_least(_OLDEST_FOR_BUILD)
+
+    def _is_at_least(self, oldest: Mapping[str, int]) -> bool:
+        system, _, release = self.system.partition(" ")  # Debian's testing has no number
+        return system in oldest and (not release or int(release.split(".")[0]) >= oldest[system])
 
     @property
     def lacks_swarmd(self) -> bool:
@@ -79,11 +98,12 @@ def facts_of(name: str, output: str) -> Facts:
 
 @dataclass(frozen=True)
 class Package:
-    """A .deb of swarmd."""
+    """A .deb of swarmd, or with `is_source` the bundle from which a host builds one."""
 
     version: str
     architecture: str
     data: bytes = b""
+    is_source: bool = False
 
 
 def head_of(data: bytes) -> bytes:
@@ -106,5 +126,6 @@ def package_of(file: str, data: bytes, control: str) -> Package:
 
 
 def package_for(host: Facts, packages: Sequence[Package]) -> Package | None:
-    """The package of the host's architecture."""
-    return next((one for one in packages if one.architecture == host.architecture), None)
+    """The package of the host's architecture, unless the host would have to build it and cannot."""
+    usable = (package for package in packages if host.can_build_package or not package.is_source)
+    return next((package for package in usable if package.architecture == host.architecture), None)

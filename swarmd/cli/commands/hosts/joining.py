@@ -3,13 +3,10 @@
 from collections.abc import Collection, Mapping, Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface
 
-from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
+from swarmd.cli.commands.hosts.facts import ARCHITECTURES, Facts, Package, package_for
 from swarmd.client.http import Json
 from swarmd.errors import PreconditionError
 from swarmd.wire.errors import LEAVE_SWARM_MODE
-
-_OLDEST = {"debian": "12", "ubuntu": "22.04"}
-_ARCHITECTURES = ("amd64", "arm64")
 
 
 def refusal(
@@ -26,8 +23,6 @@ def refusal(
     """
     if host.node_id in members:
         return ""
-    system, _, release = host.system.partition(" ")
-    is_supported = system in _OLDEST and (not release or release >= _OLDEST[system])
     checks = (
         (host.state == "locked", "is a locked manager: run `swarmd swarm unlock` there"),
         (
@@ -47,14 +42,15 @@ def refusal(
             ),
         ),
         (
-            not (is_supported and host.has_systemd) and (not host.state or packages),
+            not host.can_run_package and (not host.state or packages),
             (
                 f"runs {host.system or 'an unknown system'}, and the package needs Debian 12 or Ubuntu "
-                "22.04 or newer, with systemd: install swarmd's archive there, and omit --package"
+                "22.04 or newer, with systemd: install swarmd there with uv, as docs/install.md "
+                "says under 'pip and uv', and omit --package"
             ),
         ),
         (
-            host.lacks_swarmd and host.architecture not in _ARCHITECTURES,
+            host.lacks_swarmd and host.architecture not in ARCHITECTURES,
             f"is an {host.architecture} machine: use one with amd64 or arm64",
         ),
         (
@@ -87,6 +83,7 @@ def candidates(
 
     The best is in a subnet with the managers, then with most other hosts, and then private:
     overlay networks are not encrypted.  An address that two hosts have leads to neither.
+    The last is the one by which ssh reaches the host, for hosts in different private networks.
     """
     found = {}
     for host in hosts:
@@ -100,6 +97,10 @@ def candidates(
                 -sum(address in one.network for address in others),
             )
         )
+        taken = {*map(str, others), *known, *(str(interface.ip) for interface in own)}
+        taken |= {peer.ssh_address for peer in hosts if peer != host}
+        if host.ssh_address and host.ssh_address not in taken:
+            own.append(ip_interface(host.ssh_address))
         found[host.name] = [str(one.ip) for one in own if subnet is None or one.ip in subnet]
     return found
 
@@ -116,12 +117,16 @@ def addresses(
         others = [other for other in reached if other != name]
         good = [one for one in own if all(one in reached[other] for other in others)]
         if missed := sorted(set(known) - set(reached[name])):
-            problems.append(f"{name} does not reach the manager at {missed[0]}: {remedy}.")
+            problems.append(
+                f"{name} does not reach the manager at {missed[0]}: {remedy}. If that address is "
+                "in another private network, first connect the two networks."
+            )
         elif not own:
             problems.append(f"{name} has no address to join by: check `ip addr` and --subnet.")
         elif not good:
             other = next(other for other in others if own[0] not in reached[other])
-            problems.append(f"{other} does not reach {name} at {own[0]}: {remedy}.")
+            tried = [address for address in own if address not in reached[other]]
+            problems.append(f"{other} does not reach {name} at {' or '.join(tried)}: {remedy}.")
         else:
             chosen[name] = good[0]
     if problems:

@@ -8,17 +8,18 @@ from pathlib import Path
 import click
 
 from swarmd.cli.command import SeveralError
-from swarmd.cli.commands.hosts import checkout, installed
+from swarmd.cli.commands.hosts import checkout, installed, source
 from swarmd.cli.commands.hosts.facts import SURVEY, Facts, Package, facts_of, head_of, package_of
 from swarmd.client import ssh
-from swarmd.client.polling import poll
+from swarmd.client.polling import pause, poll
 from swarmd.errors import ProgramError, SwarmError, UnavailableError
 from swarmd.lib.printable import one_line
 
 UNCHANGED = "Nothing was changed."
 PACKAGE_HELP = (
     "swarmd's .deb on this machine, one for each architecture (default: the package that this "
-    "command was installed from, or the last build in its checkout)"
+    "command was installed from, the last build in its checkout, or else this command's "
+    "version, built on each host)"
 )
 _NO_ROOT = "swarmd-no-root"
 _AS_ROOT = (
@@ -42,6 +43,13 @@ _ENGINE = """command -v dockerd || add docker.io; command -v docker || add docke
 systemctl enable --now docker"""
 _PACKAGE = """folder=$(mktemp -d); trap 'rm -rf "$folder"' EXIT; chmod 755 "$folder"
 cat >"$folder/swarmd.deb"; add --reinstall "$folder/swarmd.deb" """
+#: Not in /tmp, where a host may forbid programs.  Only the package outlasts the build.
+_BUILD_FOLDER = "/var/cache/swarmd-build"
+_BUILD = f"""umask 022; rm -rf {_BUILD_FOLDER}; mkdir -p {_BUILD_FOLDER}/work; cd {_BUILD_FOLDER}/work
+trap 'rm -rf {_BUILD_FOLDER}/work' EXIT; tar -xzmf -
+add --no-install-recommends --no-upgrade python3-venv ca-certificates debian-archive-keyring
+sh {source.BUILD_SCRIPT} {{version}}; mv swarmd.deb .."""
+_BUILT_PACKAGE = f"trap 'rm -rf {_BUILD_FOLDER}' EXIT; add --reinstall {_BUILD_FOLDER}/swarmd.deb"
 #: sshd opens swarmd's socket as the user who has logged in.
 _START = """set -e; systemctl start swarmd 2>&1 || [ -S /run/swarmd.sock ]
 [ "${SUDO_USER:-root}" = root ] || id -nG "$SUDO_USER" | grep -qw docker ||
@@ -56,6 +64,8 @@ _REMEDIES = {
     "Permission denied": "it refuses your key: run `ssh-copy-id {}`",
 }
 _SSH_FAILED, _POLL_S = 255, 0.5
+#: `ufw limit ssh` rejects the sixth connection in 30 seconds, and counts the rejected ones too.
+_LOGIN_INTERVAL_S = 10.0
 
 
 def url(name: str) -> str:
@@ -69,20 +79,31 @@ def run(name: str, script: str, data: bytes = b"") -> str:
     options = ("-T", "-oRemoteCommand=none", "-oClearAllForwardings=yes")
     patience = ("-oConnectTimeout=20", "-oServerAliveInterval=15")
     words = shlex.join(("sh", "-c", _AS_ROOT, script))
-    argv = ("ssh", *options, *patience, *destination, target, words)
+    argv = (
+        "ssh",
+        *options,
+        *patience,
+        *ssh.share_connection(url(name)),
+        *destination,
+        target,
+        words,
+    )
     done = subprocess.run(argv, input=data, capture_output=True, check=False)
     said = done.stderr.decode(errors="replace").strip()
     if done.returncode == _SSH_FAILED:
         last, login = said.rpartition("\n")[2], " ".join((*destination[:-1], target))
         remedies = (text for words, text in _REMEDIES.items() if words in last)
         remedy = next(remedies, "check that `ssh {}` works").format(login)
-        raise UnavailableError(f"cannot log in to {name} ({last.rstrip('.')}): {remedy}.")
+        raise ssh.LoginError(f"cannot log in to {name} ({last.rstrip('.')}): {remedy}.")
     if _NO_ROOT in said:
         raise ProgramError(f"{name} is not root: log in as root, or allow sudo without a password.")
+    output = done.stdout.decode(errors="replace")
     if done.returncode:
-        lines = (f"    {line}" for line in said.splitlines()[-10:])
-        raise ProgramError("\n".join([f"a command failed on {name}:", *lines]))
-    return done.stdout.decode(errors="replace")
+        # A cloud's image refuses root on the standard output, and names the right user there.
+        lines = [*output.strip().splitlines()[-3:], *said.splitlines()[-10:]]
+        heading = f"a command failed on {name}, with status {done.returncode}:"
+        raise ProgramError("\n    ".join([heading, *lines]))
+    return output
 
 
 def survey(name: str) -> Facts:
@@ -113,14 +134,31 @@ def reached(name: str, addresses: Collection[str]) -> list[str]:
 
 
 def packages(files: Sequence[str], hosts: Sequence[Facts]) -> list[Package]:
-    """Read the files, or else those of this command.  A host's dpkg does that: this machine may have none."""
+    """Read the files, or else those of this command.  A host's dpkg does that: this machine may have none.
+
+    Without `files`, each architecture that has no package gets this command's source.
+    """
     found = []
     for reader in [host.name for host in hosts if host.architecture][:1]:
         for file, data in _offered(files):
             control = run(reader, "dpkg-deb --field /dev/stdin || true", head_of(data))
             found.append(package_of(file, data, control))
             say(f"Package: {file}")
+    if not files and source.is_available():
+        missing = {host.architecture for host in hosts if host.can_build_package}
+        missing -= {package.architecture for package in found}
+        for architecture in sorted(missing):
+            found.append(source.make_package(architecture))
+            say(f"Package: this command's version, which each {architecture} host builds")
     return found
+
+
+def explain_missing_package(host: Facts) -> str:
+    """Say how to get a package to a host for which `packages` has none."""
+    remedy = checkout.remedy(host.architecture)
+    if host.can_build_package:
+        return remedy
+    return f"{remedy}. Only Debian 12, Ubuntu 24.04 and newer build it themselves"
 
 
 def _offered(files: Sequence[str]) -> list[tuple[str, bytes]]:
@@ -152,10 +190,20 @@ def install_engine(name: str) -> None:
     run(name, _APT + _ENGINE)
 
 
+def build(name: str, package: Package) -> None:
+    """Have the host build the package for `install`, if it is a source.  swarmd keeps running."""
+    if package.is_source:
+        say(f"{name}: downloading libraries and restic, and building the package")
+        run(name, _APT + _BUILD.format(version=shlex.quote(package.version)), package.data)
+
+
 def install(name: str, package: Package) -> None:
-    """Copy the package to the host, and install it.  That restarts swarmd."""
+    """Install the package, or what `build` has made of it.  That restarts swarmd."""
     say(f"{name}: installing swarmd {package.version}")
-    run(name, _APT + _PACKAGE, package.data)
+    if package.is_source:
+        run(name, _APT + _BUILT_PACKAGE)
+    else:
+        run(name, _APT + _PACKAGE, package.data)
 
 
 def start(name: str) -> None:
@@ -170,6 +218,9 @@ def wait(trouble: Callable[[], str], patience_s: float) -> None:
     def ask() -> str:
         try:
             return trouble()
+        except ssh.LoginError as error:
+            pause(_LOGIN_INTERVAL_S)
+            return str(error)
         except (SwarmError, TimeoutError) as error:  # a daemon or a host is starting
             return str(error)
 

@@ -12,7 +12,7 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Session, command, repeated, switch
-from swarmd.cli.commands.hosts import checkout, remote, turns
+from swarmd.cli.commands.hosts import remote, turns
 from swarmd.cli.commands.hosts.facts import Facts, package_for
 from swarmd.client import remembered, ssh
 from swarmd.client.http import Client, Json, filters, path
@@ -58,7 +58,7 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
         if not host.architecture:
             problems.append(f"{host.name} has no dpkg: upgrade it by hand, and name the others.")
         elif (package := package_for(host, packages)) is None:
-            remedy = checkout.remedy(host.architecture)
+            remedy = remote.explain_missing_package(host)
             problems.append(f"{host.name} needs the new version's package: {remedy}.")
         elif package.version == host.version:
             with _stopping_at(host):  # an earlier run may not have seen it come back
@@ -78,6 +78,7 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
             remote.say(f"{host.name}: would get swarmd {package.version}")
             continue
         with _stopping_at(host):
+            remote.build(host.name, package)
             fleet.wait_to_spare(node)
             remote.install(host.name, package)
             fleet.wait_for_node(node, host)

@@ -63,7 +63,7 @@ def test_a_survey_is_read_past_a_login_scripts_words() -> None:
         ({"state": "locked"}, DEB, "swarm unlock"),
         ({"has_stored_node": True}, DEB, "systemctl start swarmd"),
         ({"system": "debian 11"}, DEB, "runs debian 11"),
-        ({"system": "fedora 42"}, DEB, "archive"),
+        ({"system": "fedora 42"}, DEB, "with uv"),
         ({"has_systemd": False}, DEB, "with systemd"),
         ({"architecture": "armhf"}, DEB, "amd64 or arm64"),
         ({"architecture": "arm64"}, DEB, "swarmd_VERSION_arm64.deb"),
