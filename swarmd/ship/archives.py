@@ -4,6 +4,7 @@ import gzip
 import io
 import json
 import shutil
+import sys
 import tarfile
 import tempfile
 from collections.abc import Iterator
@@ -13,6 +14,11 @@ from typing import IO
 from swarmd.client.http import Json
 from swarmd.engine.archive import layers_of
 from swarmd.errors import PreconditionError
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
 
 #: What an image tells its containers.  The other keys describe the build.
 _SETTINGS = """
@@ -71,16 +77,12 @@ def _layers(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[tuple
             layer = _member(archive, name)
             start, size = layer.read(len(_ZSTD)), layer.seek(0, io.SEEK_END)
             layer.seek(0)
-            if start == _ZSTD:
-                raise PreconditionError(
-                    "a layer is compressed with zstd, which swarmd cannot read: use a base image "
-                    "with gzip, or a registry"
-                )
-            if not start.startswith(_GZIP):
+            if not start.startswith((_GZIP, _ZSTD)):
                 yield layer, size
                 continue
-            with tempfile.TemporaryFile() as plain, gzip.open(layer) as unzipped:
-                shutil.copyfileobj(unzipped, plain)
+            unpacked = zstd.open(layer) if start == _ZSTD else gzip.open(layer)  # noqa: SIM115
+            with unpacked, tempfile.TemporaryFile() as plain:
+                shutil.copyfileobj(unpacked, plain)
                 size = plain.tell()
                 plain.seek(0)
                 yield plain, size

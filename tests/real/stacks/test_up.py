@@ -12,6 +12,7 @@ from tests.real.swarm import RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
+BUILDX = Path(__file__).parents[3] / ".buildx/bin/docker-buildx"
 #: A one-shot setup and a worker on the application's volume, a database with a data directory and a
 #: loopback port, and a built proxy with mounted files.
 COMPOSE = """
@@ -62,7 +63,20 @@ FILES = {
 }
 
 
-def test_a_project_runs_unchanged_and_keeps_its_data(swarm: RealSwarm, tmp_path: Path) -> None:
+@pytest.fixture
+def buildx_config(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """A DOCKER_CONFIG with the plugin buildx.  The other tests build without it."""
+    if not BUILDX.exists():
+        pytest.fail("no buildx: run `make .buildx/bin/docker-buildx`")
+    plugins = tmp_path_factory.mktemp("docker") / "cli-plugins"
+    plugins.mkdir()
+    (plugins / BUILDX.name).symlink_to(BUILDX)
+    return str(plugins.parent)
+
+
+def test_a_project_runs_unchanged_and_keeps_its_data(
+    swarm: RealSwarm, tmp_path: Path, buildx_config: str
+) -> None:
     for name, text in FILES.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
@@ -70,6 +84,7 @@ def test_a_project_runs_unchanged_and_keeps_its_data(swarm: RealSwarm, tmp_path:
 
     variables = os.environ | {
         "PATH": f"{Path(swarm.docker_command(1)[0]).parent}:{os.environ['PATH']}",
+        "DOCKER_CONFIG": buildx_config,
         "DOCKER_HOST": f"unix://{swarm.lab.socket_path(swarm.host(1))}",
     }
 
@@ -89,6 +104,7 @@ def test_a_project_runs_unchanged_and_keeps_its_data(swarm: RealSwarm, tmp_path:
     up = ("up", "-p", "site", "--pull", "never")
     assert "./www/index.html" in said(*up, "--dry-run", status=2)
     shown = said(*up)
+    assert "exporting to image" in shown
     assert "app, setup, worker stay together on one node, with site_media, site_queue" in shown
     assert "proxy starts empty at /cache (volume site_at.proxy.cache)" in shown
     assert "service site_proxy: these labels have no effect on a container" in shown

@@ -14,7 +14,7 @@ from swarmd.engine.archive import digest_of
 from swarmd.engine.built import BuiltVerifier, chains, without_known
 from swarmd.errors import PreconditionError, WireError
 from swarmd.model.names import built_name, built_parts, built_prefix, is_mutable
-from swarmd.ship.archives import config_of, write_archive
+from swarmd.ship.archives import config_of, write_archive, zstd
 from swarmd.ship.docker import Docker
 from swarmd.ship.platforms import node_platforms
 from swarmd.ship.recipes import Recipe, recipes
@@ -189,11 +189,10 @@ def contents(data: bytes) -> dict[str, bytes]:
         return {one.name: archive.extractfile(one).read() for one in archive}
 
 
-def test_the_missing_layers_travel_uncompressed_in_either_store(tmp_path: Path) -> None:
+@pytest.mark.parametrize("compress", [gzip.compress, zstd.compress], ids=["gzip", "zstd"])
+def test_the_missing_layers_travel_uncompressed_in_either_store(tmp_path: Path, compress) -> None:
     config, sent = config_of(inspected(b"base", b"zipped", b"plain")), io.BytesIO()
-    write_archive(
-        sent, config, saved(tmp_path, config, b"base", gzip.compress(b"zipped"), b"plain"), 1
-    )
+    write_archive(sent, config, saved(tmp_path, config, b"base", compress(b"zipped"), b"plain"), 1)
     assert list(contents(sent.getvalue()).values()) == [config, b"zipped", b"plain"]
 
     verifier = BuiltVerifier(NAME, digest_of(config), {digest_of(b"base"): 4}, 1 << 20)
@@ -201,9 +200,6 @@ def test_the_missing_layers_travel_uncompressed_in_either_store(tmp_path: Path) 
     [entry] = json.loads(files["index.json"])["manifests"]
     [manifest] = [data for data in files.values() if digest_of(data) == entry["digest"]]
     assert [layer["size"] for layer in json.loads(manifest)["layers"]] == [4, 6, 5]
-
-    with pytest.raises(PreconditionError, match="zstd"):
-        write_archive(sent, config, saved(tmp_path, config, b"", b"\x28\xb5\x2f\xfd.", b""), 1)
 
 
 def test_an_export_without_its_content_is_refused_with_the_remedy(tmp_path: Path) -> None:
