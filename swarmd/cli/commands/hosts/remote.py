@@ -41,15 +41,17 @@ add() { dpkg --force-confold --configure -a || true; get install "$@" || { get u
 #: Debian 13 only recommends the docker command, which `SURVEY` needs.
 _ENGINE = """command -v dockerd || add docker.io; command -v docker || add docker-cli
 systemctl enable --now docker"""
-_PACKAGE = """folder=$(mktemp -d); trap 'rm -rf "$folder"' EXIT; chmod 755 "$folder"
-cat >"$folder/swarmd.deb"; add --reinstall "$folder/swarmd.deb" """
+#: HAProxy is only recommended, and some clouds' images leave such packages out.
+_INSTALL = "add --reinstall --install-recommends"
+_PACKAGE = f"""folder=$(mktemp -d); trap 'rm -rf "$folder"' EXIT; chmod 755 "$folder"
+cat >"$folder/swarmd.deb"; {_INSTALL} "$folder/swarmd.deb" """
 #: Not in /tmp, where a host may forbid programs.  Only the package outlasts the build.
 _BUILD_FOLDER = "/var/cache/swarmd-build"
 _BUILD = f"""umask 022; rm -rf {_BUILD_FOLDER}; mkdir -p {_BUILD_FOLDER}/work; cd {_BUILD_FOLDER}/work
 trap 'rm -rf {_BUILD_FOLDER}/work' EXIT; tar -xzmf -
 add --no-install-recommends --no-upgrade python3-venv ca-certificates debian-archive-keyring
 sh {source.BUILD_SCRIPT} {{version}}; mv swarmd.deb .."""
-_BUILT_PACKAGE = f"trap 'rm -rf {_BUILD_FOLDER}' EXIT; add --reinstall {_BUILD_FOLDER}/swarmd.deb"
+_BUILT_PACKAGE = f"trap 'rm -rf {_BUILD_FOLDER}' EXIT; {_INSTALL} {_BUILD_FOLDER}/swarmd.deb"
 #: sshd opens swarmd's socket as the user who has logged in.
 _START = """set -e; systemctl start swarmd 2>&1 || [ -S /run/swarmd.sock ]
 [ "${SUDO_USER:-root}" = root ] || id -nG "$SUDO_USER" | grep -qw docker ||
