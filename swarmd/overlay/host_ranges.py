@@ -5,12 +5,11 @@ VPN's or cloud's subnet behind a gateway, with its DNS server, registry or datab
 """
 
 import ipaddress
-import re
 from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
-from swarmd.model.networking.devices import BRIDGE_PREFIX, TUNNEL
+from swarmd.model.networking.devices import BRIDGE_PREFIX, CONTAINER_BRIDGE, TUNNEL
 from swarmd.model.node import MOST_OTHER_ADDRESSES
 from swarmd.overlay.subnet_conflicts import link_networks
 from swarmd.ports import Link, Route
@@ -20,7 +19,6 @@ _Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 _MOST = 256
 #: Routes that are too many are told as subnets of this length, or the next.
 _COARSE = (24, 20, 16, 12, 8, 0)
-CONTAINER_BRIDGE = re.compile(rf"{BRIDGE_PREFIX}.*|docker0|docker_gwbridge|br-[0-9a-f]{{12}}")
 
 
 class Host(msgspec.Struct, frozen=True, kw_only=True):

@@ -10,7 +10,7 @@ from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_network, summarize_address_range
 
 from swarmd.model.networking.dataplane import DataPlane
-from swarmd.overlay.host_ranges import CONTAINER_BRIDGE
+from swarmd.model.networking.devices import CONTAINER_BRIDGE
 from swarmd.ports.kernel import Link
 
 _Network = IPv4Network | IPv6Network

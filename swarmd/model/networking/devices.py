@@ -2,6 +2,7 @@
 
 import hashlib
 import ipaddress
+import re
 from collections.abc import Sequence
 from functools import lru_cache
 
@@ -13,6 +14,8 @@ NETWORK_LABEL = "swarmd.network"
 NODE_LOCAL_LABEL = "swarmd.node-local"
 BRIDGE_PREFIX = "swb"
 VXLAN_PREFIX = "swx"
+#: The bridges that swarmd or the engine makes for containers.
+CONTAINER_BRIDGE = re.compile(rf"{BRIDGE_PREFIX}.*|docker0|docker_gwbridge|br-[0-9a-f]{{12}}")
 #: The WireGuard interface, and the nodes' addresses on it.
 TUNNEL = "swg0"
 TUNNEL_PREFIX = "fd73:7761:726d::/48"
