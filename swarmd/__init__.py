@@ -43,10 +43,11 @@ Each package's `__init__.py` lists its modules.
     linux       disk, clock, netlink, nftables
     sim         the simulator
     lib         helpers that know nothing of swarms
+    legacy      the Python names of released versions, for other programs
 """
 
-from swarmd import moved
+from swarmd.legacy import hook
 
 __version__ = "0.4.0"
 
-moved.install()
+hook.install()

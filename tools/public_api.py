@@ -2,7 +2,7 @@
 
     python -m tools.public_api tests/fixtures/COMMIT/swarmd.tar.xz
 
-Both versions are imported, because a static tool sees neither the paths that `swarmd.moved` keeps
+Both versions are imported, because a static tool sees neither the paths that `swarmd.legacy` keeps
 nor the generated constructors of structs and named tuples.  A name is public if it has no leading
 underscore, and its module defines it or lists it in `__all__`.
 """
@@ -49,7 +49,9 @@ def main() -> int:
         print("All released names and signatures still work.")
         return 0
     print(*breakages, sep="\n")
-    print("Give what has moved a row in swarmd/moved.py.  Put new parameters last, with defaults.")
+    print(
+        "Give what has moved a row in swarmd/legacy/moved.py.  Put new parameters last, with defaults."
+    )
     return 1
 
 
@@ -118,7 +120,7 @@ def _list_members(cls: type) -> list[str]:
         if base.__module__.partition(".")[0] == package:
             names |= {*vars(base), *inspect.get_annotations(base)}
             if inspect.isfunction(constructor := vars(base).get("__init__")):
-                steps = dis.get_instructions(constructor)
+                steps = dis.get_instructions(inspect.unwrap(constructor))
                 names |= {step.argval for step in steps if step.opname == "STORE_ATTR"}
     return sorted(name for name in names if not name.startswith("_"))
 

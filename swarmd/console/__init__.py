@@ -11,7 +11,6 @@ For a user who is limited to stacks or has the role deploy, it asks with that us
     feed       keeps one copy of the swarm's state for all pages, in the form that `summary` gives it
     mirror     its copy of nodes and tasks
     problems   the leader's list of problems, and each user's share of it
-    shortages  what waiting tasks lack, for programs that import it
     details    what a page loads on demand
     tokens     lists and revokes the tokens of the API
     volumes    the volumes of all nodes and their operations, loaded once for all pages

@@ -1,12 +1,42 @@
 """What version 0.2.0 offered for import is still there, and swarmd itself uses only the new names."""
 
+import subprocess
 from importlib import import_module
+from pathlib import Path
 from types import ModuleType
 
 import pytest
 
-from swarmd.moved import OLD_NAMES
+from swarmd.legacy.changed import ADAPTERS, KEYWORDS
+from swarmd.legacy.moved import OLD_NAMES
 from tests.house.tree import ROOT, files, imports, others
+from tools.public_api import find_breakages
+
+ADAPTED = {*KEYWORDS, *ADAPTERS}
+#: What the comparison with version 0.2.0 reports although it has no row, and why.
+WITHOUT_ROW = {
+    "compose.model.Service.is_on_host_network": "a key of a TypedDict, now `sole_network`",
+    "daemon.hooks.ManagingHooks.on_store": "hooks that are made with it have it",
+    "daemon.node.Node.port": "never an attribute of the node, but of its tunnel",
+    "dispatcher.scheduler.filters.host_ports": "a cache, which takes the spec by position",
+    "importing.stack.Stack": "only its private fields have moved",
+    "model.sameness.in_one_order": "a cache, which takes the spec by position",
+    **{
+        f"{module}.Kernel.{method}": "a Protocol; both implementations have rows"
+        for module in ("ports", "ports.kernel")
+        for method in ("hold_port", "is_port_served")
+    },
+}
+
+
+@pytest.mark.slow
+def test_each_signature_that_differs_from_the_release_has_a_row(tmp_path: Path) -> None:
+    archive = ROOT / "tests/fixtures/2a29bf8/swarmd.tar.xz"
+    subprocess.run(["tar", "-C", tmp_path, "-xf", archive], check=True)
+    reported = {
+        line.partition(":")[0].removeprefix("swarmd.") for line in find_breakages(tmp_path, ROOT)
+    }
+    assert reported == {*WITHOUT_ROW, *(path.replace(":", ".") for path in ADAPTED)}
 
 
 def test_every_module_and_class_of_the_release_can_be_imported() -> None:
@@ -28,7 +58,8 @@ def test_an_old_name_leads_to_the_same_object_as_the_new_one() -> None:
         names = {old_name: new_name} if old_name else {n: n for n in vars(before) if n[0] != "_"}
         for one, other in names.items():
             if old_name or not isinstance(getattr(after, other, before), ModuleType):
-                assert getattr(before, one) is getattr(after, other), old
+                value = vars(before)[one] if f"{was}:{one}" in ADAPTED else getattr(before, one)
+                assert value is vars(after)[other], old
 
 
 def test_a_name_that_never_existed_is_refused_as_usual() -> None:

@@ -78,6 +78,7 @@ IO = {
     "ingress.virtual_ips": "loop",
     "keepalived": "connections process",
     "kept_logs": "gather keeper lines search",
+    "legacy": "cli console daemon",
     "lib": "bell tasks",
     "linux": (
         "trees background ca_roots clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "

@@ -12,7 +12,7 @@ FOLDER_MODULES = 50
 MEDIAN_FILE_LINES = 200
 MEDIAN_FUNCTION_LINES = 12
 #: Tables are looked up, not read, and a row belongs with the others.
-TABLES = {"swarmd.model.settings", "swarmd.moved"}
+TABLES = {"swarmd.model.settings", "swarmd.legacy.moved"}
 
 
 def test_no_file_is_longer_than_five_hundred_lines() -> None:

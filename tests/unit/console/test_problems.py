@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from swarmd.console import feed
 from swarmd.console.client import Client
-from swarmd.console.shortages import Shortages
 from swarmd.defaults import AS_HEADER
 from swarmd.health.problem import Problem, Topic
+from swarmd.legacy.shortages import Shortages
 from swarmd.model.cluster import HOUR
 from swarmd.model.node import NodeState
 from swarmd.store.entry import PutNode

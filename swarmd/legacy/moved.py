@@ -1,15 +1,10 @@
-"""Keeps the import paths of released versions working.  swarmd's own code uses none of them."""
-
-import sys
-from collections.abc import Sequence
-from importlib import import_module
-from importlib.machinery import ModuleSpec, PathFinder
-from types import ModuleType
-from typing import Any
+"""Where the modules and names of released versions are now."""
 
 #: Old → new, below `swarmd`: of a module, or as `module:name` of one thing in it.
 OLD_NAMES = {
     "agent.actions:LeadAway": "agent.actions:DrainConnections",
+    "agent.task:not_behind": "agent.statuses:not_behind",
+    "agent.task:stamped": "agent.statuses:stamped",
     "api.attaching": "api.proxy.network_connect",
     "api.backup": "api.extensions.backup",
     "api.container_lookup": "api.proxy.container_lookup",
@@ -58,6 +53,7 @@ OLD_NAMES = {
     "api.planning": "api.extensions.plan",
     "api.rebalancing": "api.extensions.rebalance",
     "api.saved_plans": "api.extensions.saved_plans",
+    "api.server:check_aiohttp": "api.connections:check_aiohttp",
     "api.services": "api.docker.services",
     "api.stacks": "api.extensions.stacks",
     "api.state_index": "api.extensions.state_index",
@@ -103,6 +99,7 @@ OLD_NAMES = {
     "cli.node": "cli.commands.node",
     "cli.output": "cli.format.tables",
     "cli.parse": "cli.flags.parse",
+    "cli.parse:since": "legacy.cli:since",
     "cli.parse_mount": "cli.flags.mounts",
     "cli.parse_port": "cli.flags.ports",
     "cli.passed": "cli.commands.docker_cli",
@@ -115,6 +112,7 @@ OLD_NAMES = {
     "cli.progress": "cli.format.progress",
     "cli.rebalance": "cli.commands.rebalance",
     "cli.recover": "cli.commands.recover",
+    "cli.registry:pinned": "legacy.cli:pinned",
     "cli.registry:tagged": "client.digests:tagged",
     "cli.relay": "cli.commands.background",
     "cli.removing": "cli.remove",
@@ -126,12 +124,15 @@ OLD_NAMES = {
     "cli.service_logs": "cli.commands.service.logs",
     "cli.service_run": "cli.commands.service.run",
     "cli.service_spec": "cli.commands.service.spec",
+    "cli.service_spec:settings": "legacy.cli:settings",
     "cli.service_update": "cli.commands.service.update",
     "cli.stack": "cli.commands.stack.manage",
+    "cli.stack:remove_services": "legacy.cli:remove_services",
     "cli.stack_check": "cli.commands.stack.check",
     "cli.stack_config": "cli.commands.stack.config",
     "cli.stack_deploy": "cli.commands.stack.deploy",
     "cli.stack_files": "cli.commands.stack.files",
+    "cli.stack_files:dotenv": "legacy.cli:dotenv",
     "cli.stack_history": "cli.commands.stack.history",
     "cli.stack_revision": "deploy.revision",
     "cli.stack_revision:wait_for": "cli.commands.stack.wait:wait_for",
@@ -142,14 +143,20 @@ OLD_NAMES = {
     "cli.swarm_flags": "cli.commands.swarm.flags",
     "cli.swarm_lock": "cli.commands.swarm.lock",
     "cli.tasks": "cli.format.tasks",
+    "cli.tasks:task_list": "legacy.cli:task_list",
     "cli.template": "cli.format.template",
     "cli.user": "cli.commands.user",
     "cli.whatif": "cli.commands.whatif",
     "compose.project_data": "compose.project.data",
     "compose.project_mounts": "compose.project.mounts",
+    "console.sessions:ATTEMPTS_S": "lib.attempts:ATTEMPTS_S",
     "console.sessions:Attempts": "lib.attempts:Attempts",
+    "console.sessions:MAX_ATTEMPTS": "lib.attempts:MAX_ATTEMPTS",
     "console.sessions:client_of": "lib.clients:network_of",
+    "console.shortages": "legacy.shortages",
+    "console.summary:unplaced": "legacy.console:unplaced",
     "daemon.addresses": "peers.addresses",
+    "daemon.addresses:LOOK": "legacy.iproute2:LINKS",
     "daemon.anew": "manager.recovery",
     "daemon.anew:Summoned": "manager.recovery:AnnouncementReply",
     "daemon.anew:Summons": "manager.recovery:LeaderAnnouncement",
@@ -245,9 +252,11 @@ OLD_NAMES = {
     "dispatcher.control.agenda:Agenda": "dispatcher.control.work_queue:WorkQueue",
     "dispatcher.control.control": "dispatcher.control.passes",
     "dispatcher.control.control:Docket": "dispatcher.control.passes:DirtySet",
+    "dispatcher.control.revisions:digest_of": "legacy.leader:digest_of",
     "dispatcher.control.revisions:missing": "dispatcher.control.versions:missing",
     "dispatcher.control.revisions:next_version": "dispatcher.control.versions:next_version",
     "dispatcher.differences": "explain.differences",
+    "dispatcher.differences:is_local_volume": "legacy.leader:is_local_volume",
     "dispatcher.digesting": "dispatcher.feed.digest_loop",
     "dispatcher.event_text": "explain.event_text",
     "dispatcher.explain": "explain.service",
@@ -257,6 +266,7 @@ OLD_NAMES = {
     "dispatcher.hasten": "explain.fast_forward",
     "dispatcher.hasten:hastened": "explain.fast_forward:fast_forwarded",
     "dispatcher.history": "explain.history",
+    "dispatcher.logs:QUEUE_BATCHES": "legacy.leader:QUEUE_BATCHES",
     "dispatcher.plain": "dispatcher.standalone",
     "dispatcher.plane": "dispatcher.feed.planes",
     "dispatcher.plane:KEPT_CHANGES": "dispatcher.feed.plane_log:KEPT_CHANGES",
@@ -292,9 +302,11 @@ OLD_NAMES = {
     "doctor.look:look": "health.doctor.collect:collect_facts",
     "doctor.nftables": "health.doctor.nftables",
     "doctor.swarm_findings": "health.doctor.swarm_findings",
+    "engine.observe:volume": "legacy.parsers:volume",
     "gossip.belief": "gossip.incarnations",
     "gossip.patience": "gossip.stall_clock",
     "gossip.patience:Patience": "gossip.stall_clock:StallClock",
+    "importing.affinity:selects": "importing.affinity:_selects",
     "ingress.counting": "ingress.virtual_ips.counters",
     "ingress.entering": "ingress.entry_rules",
     "ingress.entrances": "ingress.recent_clients",
@@ -309,12 +321,18 @@ OLD_NAMES = {
     "ingress.relaying": "ingress.ipv6_relay.loop",
     "ingress.reserve": "ingress.port_reservations",
     "ingress.reserve:Listener": "ports.kernel:PortUser",
+    "ingress.reserve:listeners": "legacy.iproute2:listeners",
+    "ingress.routes:ROUTES": "legacy.iproute2:MESH_ROUTES",
+    "ingress.routes:RULES": "legacy.iproute2:RULES",
+    "ingress.routes:read_routes": "legacy.iproute2:read_mesh_routes",
     "ingress.shared": "ingress.virtual_ips.shared_rules",
     "ingress.six": "ingress.ipv6_relay.rules",
     "ingress.six:SixRules": "ingress.ipv6_relay.rules:RelayRules",
     "ingress.vip": "ingress.virtual_ips.rules",
     "ingress.vips": "ingress.virtual_ips.loop",
     "ingress.written": "ingress.virtual_ips.installed",
+    "lib.decoding:T": "legacy.iproute2:T",
+    "lib.decoding:json_list": "legacy.iproute2:json_list",
     "lib.discreet": "lib.redact",
     "lib.discreet:discreet": "lib.redact:redacted",
     "lib.remembered": "lib.memo",
@@ -343,15 +361,19 @@ OLD_NAMES = {
     "model.plain:PlainContainer": "model.networking.standalone:StandaloneContainer",
     "model.plain:PlainContainers": "model.networking.standalone:StandaloneContainers",
     "model.planechanges": "model.networking.dataplane_diff",
+    "model.planechanges:note_difference": "legacy.network:note_difference",
     "model.planeparts": "model.networking.dataplane_delta",
     "model.port_addresses": "model.networking.port_addresses",
     "model.segments": "model.networking.segments",
     "model.settings:LEAST_MANAGER_GRACE": "model.setting_types:LEAST_MANAGER_GRACE",
     "model.settings:MOST_MANAGERS": "model.setting_types:MOST_MANAGERS",
+    "model.settings:untolerated": "dispatcher.scheduler.constraints:untolerated",
     "model.spec_size": "model.validation.spec_size",
     "model.standalone": "model.networking.standalone",
     "model.validate": "model.validation.validate",
     "model.volumes": "model.storage.volumes",
+    "moved": "legacy.moved",
+    "moved:install": "legacy.hook:install",
     "net.clock": "linux.clock",
     "net.conntrack": "linux.conntrack",
     "net.cores": "linux.core_dumps",
@@ -378,11 +400,19 @@ OLD_NAMES = {
     "notify.sender": "health.notify.sender",
     "notify.sending": "health.notify.sending",
     "overlay.carry": "overlay.apply",
+    "overlay.carry:look_at_links": "legacy.iproute2:look_at_links",
     "overlay.clash": "overlay.subnet_conflicts",
     "overlay.ends": "overlay.veths",
+    "overlay.ends:ends_command": "legacy.iproute2:ends_command",
     "overlay.observe": "overlay.observed",
+    "overlay.observe:FORWARDING": "legacy.iproute2:FORWARDING",
+    "overlay.observe:LINKS": "legacy.iproute2:LINKS",
+    "overlay.observe:NEIGHBOURS": "legacy.iproute2:NEIGHBOURS",
+    "overlay.observe:ROUTES": "legacy.iproute2:ROUTES",
     "overlay.observe:Route": "ports.kernel:Route",
     "overlay.observe:Vxlan": "ports.kernel:Vxlan",
+    "overlay.observe:read": "legacy.iproute2:read",
+    "overlay.observe:read_routes": "legacy.iproute2:read_routes",
     "overlay.peers": "overlay.tunnel_peers",
     "overlay.plain": "overlay.standalone",
     "overlay.probing": "overlay.prober",
@@ -424,6 +454,7 @@ OLD_NAMES = {
     "sim.history": "sim.checks.history",
     "sim.jobs": "sim.workloads.jobs",
     "sim.kernel": "sim.fakes.kernel",
+    "sim.kernel:Row": "legacy.sim:Row",
     "sim.members": "sim.managers.members",
     "sim.memory_files": "sim.fakes.memory_files",
     "sim.meters": "sim.fakes.meters",
@@ -442,6 +473,7 @@ OLD_NAMES = {
     "sim.releases": "sim.workloads.releases",
     "sim.rivals": "sim.workloads.rivals",
     "sim.room": "sim.checks.room",
+    "sim.run:FLEET_OPERATIONS": "legacy.sim:FLEET_OPERATIONS",
     "sim.signers": "sim.fakes.signers",
     "sim.sitting": "sim.managers.sitting",
     "sim.task_probes": "sim.fakes.task_probes",
@@ -452,57 +484,5 @@ OLD_NAMES = {
     "sim.writers": "sim.managers.writers",
     "usage.reports": "model.usage",
     "wire.plain": "wire.standalone",
+    "wire.templates:expand": "legacy.parsers:expand",
 }
-_PREFIX = "swarmd."
-#: The modules that are gone, or lack one of their names.
-_CHANGED = {_PREFIX + old.partition(":")[0] for old in OLD_NAMES}
-
-
-class _Finder:
-    """Finds the modules in the table, before Python looks for their files."""
-
-    def find_spec(
-        self, name: str, path: Sequence[str] | None, _target: ModuleType | None = None, /
-    ) -> ModuleSpec | None:
-        if name not in _CHANGED:
-            return None
-        old = name.removeprefix(_PREFIX)
-        if old in OLD_NAMES:
-            is_package = any(other.startswith(f"{old}.") for other in OLD_NAMES)
-            spec = ModuleSpec(name, None, is_package=is_package)
-        elif (found := PathFinder.find_spec(name, path)) is not None:
-            spec = found
-        else:
-            return None
-        spec.loader = _Loader(old, spec.loader)  # type: ignore[assignment]  # importlib.abc is slow to import
-        return spec
-
-
-class _Loader:
-    """Fills a module from its own file or from its successor, and adds its old names."""
-
-    def __init__(self, old: str, of_file: Any) -> None:
-        self._old, self._of_file = old, of_file
-
-    def create_module(self, _spec: ModuleSpec) -> None:
-        """Python makes an ordinary one."""
-
-    def exec_module(self, module: ModuleType) -> None:
-        if self._of_file is not None:
-            self._of_file.exec_module(module)
-        else:
-            successor = vars(import_module(_PREFIX + OLD_NAMES[self._old]))
-            vars(module).update({k: v for k, v in successor.items() if not k.startswith("__")})
-        vars(module)["__getattr__"] = self._renamed
-
-    def _renamed(self, name: str) -> object:
-        new = OLD_NAMES.get(f"{self._old}:{name}")
-        if new is None:
-            raise AttributeError(f"module '{_PREFIX}{self._old}' has no attribute '{name}'")
-        module, _, attribute = new.partition(":")
-        return getattr(import_module(_PREFIX + module), attribute)
-
-
-def install() -> None:
-    """Make `import` find the old names."""
-    sys.meta_path.insert(0, _Finder())

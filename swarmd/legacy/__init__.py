@@ -1,0 +1,24 @@
+"""Keeps the Python names and signatures of released versions working for other programs.
+
+swarmd's own code uses none of this.  It only installs the hook, which reads the two tables; the
+other modules are loaded when another program needs them.
+
+    hook       the import hook
+    moved      the table of modules and names that are elsewhere now
+    changed    the tables of changed signatures and of removed members of classes
+    calls      tells a call in the form of version 0.2.0 from a current one
+
+The adapters and removed functions, by subject:
+
+    agent      the agent's state and hooks
+    api        the HTTP server and its handlers
+    cli        helpers of commands
+    console    the console's server and tables
+    shortages  what waiting tasks lack, as the console once derived it
+    daemon     a daemon's ports, and the hooks between its parts
+    iproute2   parsers of the output of `ip`, `bridge` and `ss`
+    leader     the leader's passes and explanations
+    network    published ports and limits of connections
+    parsers    Compose files, imports, templates and the engine's JSON
+    sim        the simulator's kernel and ports
+"""

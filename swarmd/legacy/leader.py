@@ -1,0 +1,75 @@
+"""The leader's passes and explanations.  A pass that was given no time uses that of its view."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from swarmd.dispatcher.control import homes, revisions, rollback
+from swarmd.explain.service import Autoscaled, Failure
+from swarmd.health.doctor import swarm_findings
+from swarmd.health.doctor.facts import Finding
+from swarmd.model.payload import Payload
+from swarmd.model.service import Service, StoredSpec
+from swarmd.model.spec import Mount
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change
+from swarmd.store.view import View
+
+#: The length of a log subscription's queue in version 0.2.0.
+QUEUE_BATCHES = 64
+
+
+def bind_homes(view: View, service: Service) -> Iterator[Change]:
+    """Make the node of each placed task its slot's home, unless the slot has one."""
+    return homes.bind_homes(view, service, view.time)
+
+
+def renewed(view: View, service: Service, newer: Mapping[str, Payload]) -> tuple[Change, ...]:
+    """Return the changes that move a service to the `newer` revisions."""
+    return revisions.renewed(view, service, newer, view.time)
+
+
+def digest_of(view: View, service: Service) -> str:
+    """Return the image digest of the service's spec; empty until a node has reported it."""
+    stored = view.stored_spec(service.id, service.spec_version)
+    return stored.digest if stored else ""
+
+
+def obstacle(view: View, service: Service) -> str:
+    """Say why a service cannot go back to its previous spec; empty if it can."""
+    return rollback.obstacle(view, service, _find_previous_spec(view, service))
+
+
+def rolled_back(
+    view: View, service: Service, now: Timestamp, message: str, *, is_manual: bool
+) -> Service:
+    """Return the service rolled back to its previous spec, which must exist."""
+    previous = _find_previous_spec(view, service)
+    assert previous is not None, service.id
+    return rollback.rolled_back(view, service, previous, now, message=message, is_manual=is_manual)
+
+
+def _find_previous_spec(view: View, service: Service) -> StoredSpec | None:
+    version = service.previous_spec_version
+    return None if version is None else view.stored_spec(service.id, version)
+
+
+def is_local_volume(mount: Mount) -> bool:
+    """Whether the engine's own driver keeps the mounted volume on the node's disk."""
+    driver = mount.volume_options.driver_config if mount.volume_options else None
+    is_local = driver is None or (driver.name in ("", "local") and not driver.options)
+    return mount.type == "volume" and is_local
+
+
+def make_failure(*, text: str, count: int, hostname: str) -> Failure:
+    """Make a failure of the current spec, at an unknown time."""
+    return Failure(text=text, count=count, hostname=hostname, time="", is_replaced=False)
+
+
+def make_autoscaled(**fields: Any) -> Autoscaled:
+    """Make a decision that names no bound."""
+    return Autoscaled(**{"bound": ""} | fields)
+
+
+def down(hostname: str, node_id: str, *, is_manager: bool) -> Finding:
+    """Return the warning for a node that is down, without naming slots that wait for it."""
+    return swarm_findings.down(hostname, node_id, (), is_manager=is_manager)

@@ -1,0 +1,1 @@
+"""Calls in the forms of version 0.2.0."""

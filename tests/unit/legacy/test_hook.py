@@ -1,0 +1,71 @@
+"""The hook costs swarmd's own code nothing, and leaves current calls as they are."""
+
+import inspect
+import pickle
+import subprocess
+import sys
+
+import msgspec
+import pytest
+
+from swarmd.agent import executor
+from swarmd.config import AgentConfig
+from swarmd.legacy.changed import KEYWORDS
+from swarmd.lib import tasks
+from tests.unit.legacy.paths import old
+
+
+@pytest.mark.slow
+def test_a_daemon_loads_only_the_hook_and_its_tables():
+    code = "import sys, swarmd.cli.main, swarmd.daemon.main; print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    loaded = {name.rpartition(".")[2] for name in modules if name.startswith("swarmd.legacy.")}
+    assert loaded == {"hook", "moved", "changed"}
+
+
+def test_each_renamed_keyword_leads_to_a_parameter():
+    for path, renamed in KEYWORDS.items():
+        assert set(renamed.values()) <= set(inspect.signature(old(path)).parameters), path
+
+
+def test_both_forms_make_the_same_struct():
+    config = AgentConfig(lead_away_s=3)
+    assert config == AgentConfig(drain_connections_s=3) == pickle.loads(pickle.dumps(config))
+    assert type(config) is executor.AgentConfig
+    assert isinstance(config, AgentConfig)
+    assert issubclass(type(config), AgentConfig)
+    assert config.lead_away_s == 3
+
+
+def test_a_struct_can_still_be_decoded_and_subclassed():
+    class Extended(AgentConfig, frozen=True, kw_only=True):
+        extra: int = 1
+
+    assert (Extended(extra=2).extra, isinstance(AgentConfig(), Extended)) == (2, False)
+    assert msgspec.convert({"fetches": 7}, AgentConfig).fetches == 7
+    assert type(msgspec.convert({}, executor.AgentConfig)) is executor.AgentConfig
+
+
+def test_patches_reach_the_real_objects_and_are_undone():
+    plain = vars(tasks)["supervise"]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(AgentConfig, "fetches", 99)
+        patch.setattr(tasks, "supervise", print)
+        assert (executor.AgentConfig().fetches, tasks.supervise) == (99, print)
+    assert (executor.AgentConfig(fetches=2).fetches, vars(tasks)["supervise"]) == (2, plain)
+
+
+@pytest.mark.parametrize(
+    ("path", "arguments"),
+    [
+        ("config:AgentConfig", {"lead_away_s": 1, "drain_connections_s": 2}),
+        ("compose.reader:Reader", {"unknown": 1}),
+        ("compose.document:Document", {}),
+        ("api.server:Server", {}),
+        ("cli.output:image_name", {}),
+        ("dispatcher.explain:Autoscaled", {}),
+    ],
+)
+def test_a_call_in_neither_form_is_a_type_error(path, arguments):
+    with pytest.raises(TypeError):
+        old(path)(**arguments)
