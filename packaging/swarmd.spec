@@ -18,6 +18,7 @@ analysis = Analysis(
         "distutils",
         "multiprocessing",
         "pydoc",
+        "pygments",
         "readline",
         "setuptools",
         "uvloop._testbase",
