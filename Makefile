@@ -7,7 +7,8 @@ BIN = $(VENV)/bin
 # The latest release.
 RELEASED = ca2234b0
 
-.PHONY: demo demo-down package package-arm64 check quick-tests test test-all test-tools second-python booted lint seeds setup system clean
+.PHONY: demo demo-down package package-arm64 release releasable docs
+.PHONY: check quick-tests test test-all test-tools second-python booted lint lint-workflows seeds setup system clean
 
 demo: system setup
 	@$(MAKE) --silent $(BIN)/restic || echo "demo: to back up volumes, install restic 0.17.1 or newer yourself" >&2
@@ -29,6 +30,23 @@ dist/built: $(VENV)/installed $(BIN)/restic tools/package $(shell find swarmd pa
 package-arm64: setup
 	@tools/system arm64
 	tools/package-arm64 $(VENV) dist
+
+# All files of a release, in dist/release (docs/releasing.md).  SIGNING_KEY=FINGERPRINT names a key of gpg.
+ARCHITECTURES = amd64 arm64
+FOREIGN_ARCHITECTURES = $(filter-out $(shell dpkg --print-architecture 2>/dev/null),$(ARCHITECTURES))
+release: releasable package $(if $(filter arm64,$(FOREIGN_ARCHITECTURES)),package-arm64)
+	tools/release build "$(SIGNING_KEY)" $(VENV) $(ARCHITECTURES)
+
+# Refuses before the packages are built, which takes minutes.
+releasable:
+	@tools/system release
+	@tools/release check "$(SIGNING_KEY)"
+
+# The manual as a site with search, in dist/site.  A broken link fails the build.
+docs: setup
+	rm -rf dist/site dist/doctrees
+	$(BIN)/sphinx-build --quiet --fail-on-warning --conf-dir docs --doctree-dir dist/doctrees . dist/site
+	cp dist/site/README.html dist/site/index.html
 
 check: setup
 	@$(MAKE) --no-print-directory --jobs=2 lint quick-tests
@@ -64,6 +82,13 @@ lint: setup
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 	$(BIN)/python -m tools.public_api tests/fixtures/$(RELEASED)/swarmd.tar.xz
+
+# Not part of `lint`, because it needs micromamba.
+lint-workflows: .actionlint/bin/actionlint
+	$< .github/workflows/*.yml
+
+.actionlint/bin/actionlint:
+	tools/conda-install $(abspath .actionlint) actionlint=1.7
 
 seeds: setup
 	$(BIN)/python -m swarmd.sim --seeds 50
@@ -150,4 +175,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .venv-3.13 .engine .cli .traefik .haproxy .rclone .rsync .firewalls .sshd .mirrors .buildx .images .machine dist
+	rm -rf $(VENV) .venv-3.13 .actionlint .engine .cli .traefik .haproxy .rclone .rsync .firewalls .sshd .mirrors .buildx .images .machine dist

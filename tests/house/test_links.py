@@ -7,7 +7,7 @@ from tests.house.tree import ROOT
 
 
 def pages() -> list[Path]:
-    folders = ("docs", "benchmarks", "compose-examples", "tests")
+    folders = (".github", "docs", "benchmarks", "compose-examples", "tests")
     return [*ROOT.glob("*.md"), *(page for name in folders for page in (ROOT / name).rglob("*.md"))]
 
 
