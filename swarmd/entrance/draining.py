@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Callable, Collection, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
 from functools import partial
 
 from swarmd.entrance.floating import CallNode, FloatingLoop
@@ -13,7 +13,7 @@ from swarmd.model.grants import find_floating_program
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability
 from swarmd.peers import methods
-from swarmd.ports import Seconds
+from swarmd.ports import Peer, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.routes.loop import ProxyLoop
 
@@ -44,7 +44,7 @@ class Entrance:
             ports.vrrp, ports.kernel, proxy, call_node, node_id=node_id, program=program
         )
         #: for other nodes' calls, by method
-        self.handlers = {}
+        self.handlers: dict[str, Callable[[Peer | None, bytes], Awaitable[bytes]]] = {}
         if floating := self._floating:
             self.handlers[methods.CHECK_FLOATING] = floating.answer_check
             self.handlers[methods.RELAY_FLOATING] = floating.answer_relay
