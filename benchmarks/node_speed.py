@@ -32,10 +32,10 @@ import uvloop
 
 from benchmarks.peers import arguments
 from swarmd.daemon.main import calm_collector
+from swarmd.dataplane.dns.sockets import listen
+from swarmd.dataplane.dns.upstreams import Upstreams
 from swarmd.dataplane.loop import DataPlanes
 from swarmd.dataplane.withdrawals import Withdrawn
-from swarmd.dns.sockets import listen
-from swarmd.dns.upstreams import Upstreams
 from swarmd.ingress.virtual_ips.loop import GATHER_S
 from swarmd.lib.repairs import Pace
 from swarmd.linux.clock import SystemClock, SystemRandom

@@ -38,10 +38,10 @@ from benchmarks.peers import (
     swarmd_on,
     until,
 )
-from swarmd.haproxy import config, request_log
-from swarmd.haproxy.build import Lua
 from swarmd.model.routes import HTTP, ROUTE
 from swarmd.ports.proxy import ProxyRoute, ProxyTable
+from swarmd.routes.haproxy import config, request_log
+from swarmd.routes.haproxy.build import Lua
 from tools.lab.lab import Lab
 
 HOST, SITE, PORT = f"{PREFIX}1", "shop.test", 8000

@@ -33,7 +33,7 @@ from typing import Any
 from benchmarks.memory import mebibytes
 from benchmarks.peers import Member, arguments, form, hosts, swarmd_on, until
 from swarmd.linux import programs
-from swarmd.linux.volume_files import OPTIONS
+from swarmd.volumes.volume_files import OPTIONS
 from tests.real.sshd import find_sshd_command
 from tests.real.swarm import SLEEP
 from tools.lab.lab import Lab

@@ -25,18 +25,15 @@ Each package's `__init__.py` lists its modules.
     routes      HTTP routes and their certificates, for each node's proxy
     entrance    the floating address, and the health path for load balancers
 
-    dataplane   applies a node's networks, with the next three
-    overlay     bridges and VXLAN
+    dataplane   applies a node's networks: bridges, VXLAN, DNS and `ingress`
     ingress     nftables rules of published ports and virtual addresses
-    dns         answers the DNS queries of containers
 
     store raft  the replicated records, and their log
     gossip      detects failed nodes
     ca          rules of tokens and certificates
     peers net   calls between nodes, and their connections
     engine      the client of the Docker Engine
-    haproxy     configures and supervises HAProxy
-    keepalived  likewise for keepalived
+    keepalived  configures and supervises keepalived
     wire        Docker's JSON
     model       the records and specs; `model.settings` has the settings that Docker lacks
     ports       the Protocols of all I/O; published ports are in `ingress`

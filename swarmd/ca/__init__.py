@@ -11,11 +11,6 @@
     own_root    validates a user's root certificate (pure)
     api_certificates  those of the remote API's servers and clients
     sites       certificates for the hosts of routes
-    acme        the Acme port: orders them, and checks where a name leads
-    acme_calls  its blocking calls, by the `acme` library
-    dns_zones   the DnsZones port, for the challenge DNS-01
-    dns_queries   its blocking queries, by dnspython
-    dns_provider  its process that calls a provider, by dns-lexicon
     crypto      the Crypto port: keys, certificates, encryption
 
 The CA's key is stored only in the encrypted replicated state.

@@ -1,4 +1,4 @@
-"""Brings a service's `build` into one form, so that files merge.  `swarmd.ship` checks it.
+"""Brings a service's `build` into one form, so that files merge.  `swarmd.deploy.ship` checks it.
 
 A deployment without a build ignores the key, so nothing is refused here.
 """

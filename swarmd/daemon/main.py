@@ -38,7 +38,6 @@ from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.remote import RemoteApi
 from swarmd.api.server import Guards, Server
 from swarmd.api.socket_activation import FRONT, Inherited, take, turn_away
-from swarmd.ca.acme import AcmeClient
 from swarmd.ca.crypto import X509Crypto
 from swarmd.config import AgentConfig, DaemonConfig
 from swarmd.daemon import systemd
@@ -46,14 +45,13 @@ from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.logs import keeping, set_up
 from swarmd.daemon.metrics_server import exporting
 from swarmd.daemon.task_api import api_folder, serve_tasks
+from swarmd.dataplane.dns.probe import is_answered
+from swarmd.dataplane.dns.sockets import listen
+from swarmd.dataplane.dns.standby import Standby
 from swarmd.dataplane.nameservers import nameservers
-from swarmd.dns.probe import is_answered
-from swarmd.dns.sockets import listen
-from swarmd.dns.standby import Standby
 from swarmd.engine.client import DockerEngine
 from swarmd.engine.registries import EngineRegistries
 from swarmd.errors import InvalidArgumentError, StateError, SwarmError
-from swarmd.haproxy.process import HAProxy
 from swarmd.health.doctor.limits import limits
 from swarmd.health.notify.sending import AppriseNotifier
 from swarmd.keepalived.process import Keepalived
@@ -66,9 +64,7 @@ from swarmd.linux.log_files import HostLogFiles
 from swarmd.linux.memory_files import MountedFiles, proxy_root_for, root_for, vrrp_root_for
 from swarmd.linux.meters import LinuxMeters
 from swarmd.linux.pool import BtrfsPool
-from swarmd.linux.restic import Restic
 from swarmd.linux.task_probes import NamespaceProbes
-from swarmd.linux.volume_files import HostVolumeFiles
 from swarmd.model.spec import GenericResource, generic_resource
 from swarmd.net.https import HTTPSigners
 from swarmd.net.prometheus import HTTPPrometheus
@@ -76,6 +72,10 @@ from swarmd.net.streams import TLSNetwork
 from swarmd.node.settings import NodeSettings
 from swarmd.peers.api_tunnel import ApiTunnels
 from swarmd.ports.bundle import Ports
+from swarmd.routes.acme import AcmeClient
+from swarmd.routes.haproxy.process import HAProxy
+from swarmd.volumes.restic import Restic
+from swarmd.volumes.volume_files import HostVolumeFiles
 
 log = logging.getLogger(__name__)
 

@@ -10,4 +10,6 @@ open_requests        waits for the requests that proxies have sent to such a tas
 local_tasks          what the network loops need to know of this node's containers
 standalone           standalone containers in cluster networks
 nameservers          the host's current name servers
+overlay              bridges and VXLAN
+dns                  answers the DNS queries of containers
 """

@@ -33,7 +33,7 @@ class BackendFilter:
         self._dead: set[NodeID] = set()
         #: those whose daemon announced its stop
         self._left: set[NodeID] = set()
-        #: by `overlay.reachability`: for encrypted networks (True), and for the others
+        #: by `dataplane.overlay.reachability`: for encrypted networks (True), and for the others
         self._unreached: dict[bool, Set[NodeID]] = {False: Members(), True: Members()}
         self._encrypted: set[NetworkID] = set()
         #: tasks of this node that traffic may go to; None until the agent has looked

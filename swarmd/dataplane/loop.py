@@ -16,15 +16,19 @@ from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.presence import LocalContainer
 from swarmd.autoscale.wake import Waker
 from swarmd.dataplane.backend_filter import BackendFilter
+from swarmd.dataplane.dns.server import Known, Resolver
+from swarmd.dataplane.dns.upstreams import Upstreams
 from swarmd.dataplane.local_tasks import attached_tasks
 from swarmd.dataplane.open_requests import OpenRequests
+from swarmd.dataplane.overlay.apply import leave as leave_overlay
+from swarmd.dataplane.overlay.loop import OverlayLoop
+from swarmd.dataplane.overlay.prober import Prober
+from swarmd.dataplane.overlay.routing import RouteLoop
 from swarmd.dataplane.standalone import StandaloneLoop, StandalonePorts
 from swarmd.dataplane.stream import PlaneStream
 from swarmd.dataplane.withdrawal_delivery import Delivery
 from swarmd.dataplane.withdrawals import TOLD_S, Withdrawals, Withdrawn
 from swarmd.defaults import VXLAN_PORT
-from swarmd.dns.server import Known, Resolver
-from swarmd.dns.upstreams import Upstreams
 from swarmd.errors import EngineError, SwarmError, UnavailableError
 from swarmd.ingress.balance import ipv4
 from swarmd.ingress.firewall import is_ours
@@ -47,10 +51,6 @@ from swarmd.model.networking.devices import BRIDGE_PREFIX, VXLAN_PREFIX
 from swarmd.model.networking.segments import split
 from swarmd.model.spec import ContainerSpec
 from swarmd.model.task import Task
-from swarmd.overlay.apply import leave as leave_overlay
-from swarmd.overlay.loop import OverlayLoop
-from swarmd.overlay.prober import Prober
-from swarmd.overlay.routing import RouteLoop
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Peer
 from swarmd.ports.bundle import Ports

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from swarmd.dns.upstreams import ENGINE_CONFIG, Upstreams, upstreams
+from swarmd.dataplane.dns.upstreams import ENGINE_CONFIG, Upstreams, upstreams
 
 RESOLV_CONF = Path("/etc/resolv.conf")
 #: Where systemd-resolved and NetworkManager keep the servers that they ask, if resolv.conf names them.

@@ -15,6 +15,14 @@ from collections.abc import Awaitable, Callable, Sequence
 import msgspec
 
 from swarmd.agent.node_local import LocalNetworks
+from swarmd.dataplane.overlay.attach import task_networks
+from swarmd.dataplane.overlay.standalone import (
+    attachable,
+    local_tasks,
+    mac_rules,
+    told,
+    with_own_servers,
+)
 from swarmd.dispatcher.standalone import TOO_OLD
 from swarmd.errors import (
     ErrorCode,
@@ -38,8 +46,6 @@ from swarmd.model.networking.standalone import (
     Reserved,
     StandaloneContainers,
 )
-from swarmd.overlay.attach import task_networks
-from swarmd.overlay.standalone import attachable, local_tasks, mac_rules, told, with_own_servers
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Container, Engine, Kernel, Random, Seconds

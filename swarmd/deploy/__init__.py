@@ -10,6 +10,7 @@
     rollout   the safeguards of `swarmd up`
     pulls     which image a tag stands for; fetches images before anything changes
     builds    which services with `build` are not built
+    ship      builds images on the client, and uploads them
     tasks     how `swarmd up` runs tasks, and which stopped servers it starts
     writers   refuses `swarmd up` while another container writes to the project's data
     take_over replaces a project's containers of Docker Compose, and keeps their data

@@ -8,9 +8,9 @@ from swarmd import compose
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.model import Model
 from swarmd.compose.relations import name_in
+from swarmd.deploy.ship.steps import with_images
 from swarmd.model.names import BUILT
 from swarmd.model.storage.volumes import Spec
-from swarmd.ship.steps import with_images
 
 
 def skip_builds(

@@ -28,6 +28,7 @@ from swarmd.deploy.project import Project
 from swarmd.deploy.pulls import Logins, ProjectImages, look_up_digest, read_policies
 from swarmd.deploy.revision import Deployment, DeploymentClient, has_safeguards
 from swarmd.deploy.rollout import Rollout, plan_rollout
+from swarmd.deploy.ship import build_and_ship
 from swarmd.deploy.steps import Options, send
 from swarmd.deploy.take_over.images import fetch_former_specs
 from swarmd.deploy.take_over.plan import TakeOver
@@ -39,7 +40,6 @@ from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.names import NOT_BUILT, registry_of
 from swarmd.model.rollout import PullPolicy
 from swarmd.model.storage.volumes import Spec
-from swarmd.ship import build_and_ship
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

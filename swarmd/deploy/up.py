@@ -21,16 +21,16 @@ from swarmd.compose.project.mounts import Carried, LocalFile, carried, find_cove
 from swarmd.compose.relations import awaited, name_in
 from swarmd.compose.selection import only
 from swarmd.deploy.project import Project, local_files
+from swarmd.deploy.ship.docker import check_sources
+from swarmd.deploy.ship.platforms import architecture_of, node_platforms
+from swarmd.deploy.ship.recipes import recipes
+from swarmd.deploy.ship.steps import with_images
 from swarmd.errors import PreconditionError
 from swarmd.model.features import FOLDERS_LEVEL
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name
 from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
 from swarmd.model.settings import home_label, home_service, is_one_off
-from swarmd.ship.docker import check_sources
-from swarmd.ship.platforms import architecture_of, node_platforms
-from swarmd.ship.recipes import recipes
-from swarmd.ship.steps import with_images
 
 
 def stack_services(client: Client, stack: str) -> list[Json]:

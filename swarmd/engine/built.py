@@ -25,7 +25,7 @@ class _RootFS(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class _Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What `ship.archives.config_of` writes."""
+    """What `deploy.ship.archives.config_of` writes."""
 
     rootfs: _RootFS
     architecture: str = ""

@@ -38,7 +38,7 @@ def ipv4_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets) -> Ite
     yield from _input_chains(plane, left, IPV4)
     # From outside the overlays, only published ports are reachable.
     inward = f"iifname != {_OVERLAY} oifname {_OVERLAY}"
-    # The engine may leave these open to all, other networks of the swarm too (`overlay.quirks`).
+    # The engine may leave these open to all, other networks of the swarm too (`dataplane.overlay.quirks`).
     opened = [n.vni for n in plane.networks if n.is_ingress or not (n.is_internal or n.segments)]
     rules = (
         # A neighbour can route packets for 127.0.0.1 here.  NAT, the engine's too, would hide that.
@@ -162,7 +162,7 @@ def _forward_chains(
 def _internal_network_rules(plane: DataPlane) -> Iterator[str]:
     """Yield rules that isolate internal networks, which some engines are not told are internal.
 
-    `overlay.routing` guards networks with segments.
+    `dataplane.overlay.routing` guards networks with segments.
     """
     for network in plane.networks:
         if network.is_internal and not network.segments:

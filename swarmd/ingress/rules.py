@@ -277,7 +277,7 @@ def _nat_chains(
 def _cluster_subnets(plane: DataPlane, nodes: NodeSets) -> list[str]:
     """Return the cluster networks' subnets, collapsed as an interval set requires.
 
-    A network that overlaps the nodes' own is created on no node (`overlay.subnet_conflicts`).  It
+    A network that overlaps the nodes' own is created on no node (`dataplane.overlay.subnet_conflicts`).  It
     is left out, because its addresses belong to external clients.
     """
     subnets = (subnet for network in plane.networks for subnet in ipv4(network.subnets))

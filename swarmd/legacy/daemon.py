@@ -5,12 +5,10 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any
 
-from swarmd.ca.acme import AcmeClient
 from swarmd.ca.crypto import X509Crypto
 from swarmd.engine.client import DockerEngine
 from swarmd.engine.registries import EngineRegistries
 from swarmd.errors import PreconditionError
-from swarmd.haproxy.process import HAProxy
 from swarmd.health.notify.sending import AppriseNotifier
 from swarmd.images.copies import Copies
 from swarmd.images.fetch import Images
@@ -22,9 +20,7 @@ from swarmd.lib import tasks
 from swarmd.linux.disk import FileDisk
 from swarmd.linux.log_files import HostLogFiles
 from swarmd.linux.memory_files import proxy_root_for
-from swarmd.linux.restic import Restic
 from swarmd.linux.task_probes import NamespaceProbes
-from swarmd.linux.volume_files import HostVolumeFiles
 from swarmd.manager.announce_leader import Announce
 from swarmd.manager.hooks import ApiHooks, RoleWatcherHooks
 from swarmd.manager.manager import Manager
@@ -37,11 +33,15 @@ from swarmd.peers.methods import NEEDED_IMAGES
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Disk, Engine, Kernel, Peer
 from swarmd.ports.bundle import Ports
+from swarmd.routes.acme import AcmeClient
+from swarmd.routes.haproxy.process import HAProxy
 from swarmd.routes.samples import Readings
 from swarmd.sim.fakes.engine import SimEngine
 from swarmd.store.store import Store
 from swarmd.store.view import View
 from swarmd.usage.collector import Sampler
+from swarmd.volumes.restic import Restic
+from swarmd.volumes.volume_files import HostVolumeFiles
 
 
 async def supervise(

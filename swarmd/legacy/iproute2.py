@@ -10,12 +10,12 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from swarmd.dataplane.overlay import veths
+from swarmd.dataplane.overlay.observed import REBUILT_ALIAS, Observed, snapshot
 from swarmd.ingress.marks import ROUTE_PROTOCOL
 from swarmd.ingress.routes import Routes, own_routes
 from swarmd.model.ids import NetworkID
 from swarmd.model.networking.dataplane import LocalTask
-from swarmd.overlay import veths
-from swarmd.overlay.observed import REBUILT_ALIAS, Observed, snapshot
 from swarmd.peers import addresses as host_addresses
 from swarmd.ports import (
     MAIN_TABLE,

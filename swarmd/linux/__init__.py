@@ -13,14 +13,12 @@
     programs      runs programs that end with the daemon
     confinement   keeps such a program from being led out of a volume
     exec_guard    ends a command in a container when its caller is gone
-    volume_files  the VolumeFiles port: rsync
     peer_socket   gives a program a socket that leads to another node
     arp           asks who has an address
     pool          the Pool port: btrfs
     pool_setup    makes, enlarges and removes a pool
     tar           packs and unpacks a volume
     trees         the Tree port: single files of a volume
-    restic        the Archive port
     task_probes   the TaskProbes port
 
 Networking:

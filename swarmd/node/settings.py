@@ -6,7 +6,7 @@ import msgspec
 
 from swarmd.agent.description import NodeFacts
 from swarmd.config import AgentConfig, KeptLogsConfig
-from swarmd.dns.upstreams import Upstreams
+from swarmd.dataplane.dns.upstreams import Upstreams
 from swarmd.gossip.settings import DEFAULTS, GossipSettings
 from swarmd.raft.interface import RaftConfig
 

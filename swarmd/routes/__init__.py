@@ -28,4 +28,10 @@ feed     the leader issues certificates, and gives the table to the nodes
 loop     a node's loop: it keeps the proxy in line with the table and the data plane
 refusals finds the routes and certificates that its proxy refuses
 report   what the nodes say of their proxies, and the rows of `route ls`
+haproxy  configures and supervises HAProxy
+acme     the Acme port: orders them, and checks where a name leads
+acme_calls  its blocking calls, by the `acme` library
+dns_provider  its process that calls a provider, by dns-lexicon
+dns_queries  its blocking queries, by dnspython
+dns_zones  the DnsZones port, for the challenge DNS-01
 """

@@ -29,4 +29,6 @@ Act:
     take_over   a node hands the data of Docker Compose's containers to a stack
     catalog     a manager creates the repository, and lists backups
     report      a node lists or removes its volumes, and a manager asks for that
+    restic      the Archive port
+    volume_files  the VolumeFiles port: rsync
 """

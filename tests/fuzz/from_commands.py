@@ -6,6 +6,7 @@ from functools import partial
 
 from hypothesis import strategies as st
 
+from swarmd.dataplane.overlay.tunnel_peers import Peers
 from swarmd.engine.streams import LogSplitter
 from swarmd.errors import EngineError
 from swarmd.health.doctor import firewall
@@ -15,7 +16,6 @@ from swarmd.ingress.firewall import changes
 from swarmd.linux import netlink
 from swarmd.linux.ruleset import read_table
 from swarmd.model.networking.dataplane import DataPlane
-from swarmd.overlay.tunnel_peers import Peers
 from tests.fuzz.damage import damaged, json
 from tests.fuzz.decoder import Decoder
 from tests.unit.health.doctor.test_nftables import ACCEPT, NEW_STATES, PORTS, meta, port, tables

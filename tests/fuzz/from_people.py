@@ -13,8 +13,8 @@ from swarmd.ca.tokens import join_token, parse_token
 from swarmd.compose import ComposeError, load, specs
 from swarmd.compose.envfile import parse_env_file, parse_service_env
 from swarmd.compose.render import render
-from swarmd.dns import packets
-from swarmd.dns.sockets import take_packets
+from swarmd.dataplane.dns import packets
+from swarmd.dataplane.dns.sockets import take_packets
 from swarmd.errors import BadRequestError, InvalidArgumentError, StateError, SwarmError, WireError
 from swarmd.model.cluster import ClusterSpec
 from swarmd.model.network import NetworkSpec

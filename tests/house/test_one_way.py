@@ -9,7 +9,7 @@ import pytest
 from swarmd.errors import ErrorCode
 from tests.house.tree import ROOT, files, name_of, parsed
 
-CLIENTS = ("cli", "client", "deploy", "ship")
+CLIENTS = ("cli", "client", "deploy")
 #: Modules with a loop of requests that needs no `poll`.
 OWN_LOOPS = {
     "client.polling": "is the one way",
@@ -19,7 +19,7 @@ OWN_LOOPS = {
 }
 #: Modules that read the messages of other software, which has no codes.  `old_errors` reads swarmd's.
 FOREIGN_MESSAGES = {
-    "the engine": "agent.files agent.node_local agent.outcome engine.client overlay.apply",
+    "the engine": "agent.files agent.node_local agent.outcome engine.client dataplane.overlay.apply",
     "nft": "ingress.udp_flows",
     "msgspec": "api.read",
     "requests": "health.notify.sender",

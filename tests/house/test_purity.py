@@ -40,7 +40,6 @@ IO = {
     "api.proxy": "events forward hijack remote_containers upstream",
     "artifacts": "backups",
     "autoscale": "loop",
-    "ca": "acme acme_calls dns_provider dns_zones",
     "cli": "board main registry",
     "cli.bundle": "archive gist",
     "cli.commands": (
@@ -59,16 +58,17 @@ IO = {
     "daemon": "daemon main metrics_server node_runner preflight systemd task_api",
     "daemon.lifecycle": "init join leave recover restore transfer_leadership",
     "dataplane": "loop nameservers open_requests standalone stream withdrawal_delivery withdrawals",
+    "dataplane.dns": "forward probe server sockets standby",
+    "dataplane.overlay": "loop prober routing tunnel",
     "deploy": "folder_scans folders up tar_streams volume_targets files project revision",
+    "deploy.ship": "archives docker steps",
     "deploy.take_over": "plan",
     "dispatcher": "down_checks host_watch logs server wakeups",
     "dispatcher.control": "loop",
     "dispatcher.feed": "digest_loop",
-    "dns": "forward probe server sockets standby",
     "engine": "calls content log_settings registries",
     "entrance": "draining floating",
     "gossip": "loop",
-    "haproxy": "watchdog process rates",
     "health": "survey",
     "health.doctor": "checks collect echo limits log_files",
     "health.notify": "loop sender sending",
@@ -82,8 +82,8 @@ IO = {
     "lib": "bell tasks",
     "linux": (
         "trees background ca_roots clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
-        "netlink nft_batch nft_sockets nftables patching port_users programs restic rtnetlink thread "
-        "arp exec_guard peer_socket pool pool_setup tar task_probes volume_files"
+        "netlink nft_batch nft_sockets nftables patching port_users programs rtnetlink thread "
+        "arp exec_guard peer_socket pool pool_setup tar task_probes"
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "
@@ -94,19 +94,18 @@ IO = {
         "address_watch certificate_renewal container_inventory faults gossip_verdicts identity_writer liveness_probe "
         "manager_addresses node"
     ),
-    "overlay": "loop prober routing tunnel",
     "peers": "api_tunnel dispatcher_client fan_out listener pool",
     "ports": "bundle",
     "raft": "links member snapshotter waiting",
-    "routes": "feed loop meter monitor ordering shared_reading",
-    "ship": "archives docker steps",
+    "routes": "feed loop meter monitor ordering shared_reading acme acme_calls dns_provider dns_zones",
+    "routes.haproxy": "watchdog process rates",
     "sim": "faults host loop many run world",
     "sim.fakes": "chance disk dns_zones engine engine_state kernel memory_files net notifier probes proxy signers task_probes volumes vrrp",
     "sim.managers": "council members sitting writers",
     "sim.workloads": "application bad_releases client data fleet jobs operators outages payloads releases rivals tenant visitors workload",
     "store": "store",
     "usage": "collector",
-    "volumes": "archives catalog images local loop report runner transfer",
+    "volumes": "archives catalog images local loop report runner transfer restic volume_files",
     "volumes.mirrors": "keeper pool streams",
     "volumes.take_over": "installation runner",
 }
@@ -123,7 +122,7 @@ def test_the_index_of_io_is_complete_and_has_no_line_too_many() -> None:
 #: Sets that the simulator never iterates.  Its own tasks hash alike in every run.
 BY_ADDRESS = {
     ("swarmd.console.feed", "Bell"),
-    ("swarmd.dns.sockets", "_Stream"),
+    ("swarmd.dataplane.dns.sockets", "_Stream"),
     ("swarmd.ingress.ipv6_relay.connections", "_Side"),
 }
 

@@ -9,7 +9,9 @@ import sys
 
 import msgspec
 
-from swarmd.dns.server import Resolver
+from swarmd.dataplane.dns.server import Resolver
+from swarmd.dataplane.overlay import apply
+from swarmd.dataplane.overlay.loop import OverlayLoop
 from swarmd.engine.client import DockerEngine
 from swarmd.errors import EngineError
 from swarmd.ingress import loop as mesh_loop
@@ -18,8 +20,6 @@ from swarmd.ingress.virtual_ips.loop import VipLoop
 from swarmd.linux.kernel import LinuxKernel
 from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.networking.dataplane import DataPlane, LocalTask
-from swarmd.overlay import apply
-from swarmd.overlay.loop import OverlayLoop
 from swarmd.wire.task_networks import TaskNetworks
 
 ENGINE = "/run/docker.sock"

@@ -221,7 +221,7 @@ def warning(view: View, request_id: RequestID, spec: NetworkSpec) -> str:
 def _check_hosts(view: View, subnets: Sequence[_IPNetwork], now: Timestamp) -> None:
     """Raises NotPermittedError if a subnet would hide a live node's range, or any node's address.
 
-    Nodes refuse a network around another node's address, even if that one is down (`overlay.subnet_conflicts`).
+    Nodes refuse a network around another node's address, even if that one is down (`dataplane.overlay.subnet_conflicts`).
     """
     if not subnets or view.cluster is None:
         return

@@ -23,7 +23,7 @@ def relay(session: Session, args: list[str], *, end: bool) -> None:
 def resolver(session: Session, args: list[str]) -> None:
     """Resolve the swarm's names in the background, until the daemon is back."""
     del session
-    from swarmd.dns import standby  # noqa: PLC0415 - imports asyncio
+    from swarmd.dataplane.dns import standby  # noqa: PLC0415 - imports asyncio
 
     standby.start(Path(args[0]))
 
@@ -41,7 +41,7 @@ def planner(session: Session, args: list[str]) -> None:
 def dns_provider(session: Session, args: list[str]) -> None:
     """Make one call to a DNS provider for the leader."""
     del session, args
-    from swarmd.ca import dns_provider as process  # noqa: PLC0415 - imports lexicon
+    from swarmd.routes import dns_provider as process  # noqa: PLC0415 - imports lexicon
 
     process.main()
 

@@ -14,12 +14,12 @@ from swarmd.client.operations import OPERATIONS, chosen_backup
 from swarmd.client.polling import poll
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnreadableSnapshotError
 from swarmd.lib.printable import one_line
-from swarmd.linux.restic import Restic
 from swarmd.model.setting_types import LOCATION
 from swarmd.model.settings import BACKUP_TO
 from swarmd.ports.volumes import Repository
 from swarmd.store.apply import restore, snapshot
 from swarmd.volumes.repository import backups_among, read_credentials, state_repository
+from swarmd.volumes.restic import Restic
 from swarmd.volumes.status import shown_backup
 from swarmd.wire.backup import State
 from swarmd.wire.packed import pack, unpack

@@ -10,6 +10,8 @@ from swarmd.ca.issue import facts_of_node
 from swarmd.ca.locks import KEY_BYTES, next_lock
 from swarmd.ca.tokens import SECRET_BYTES, new_secret
 from swarmd.daemon.node_runner import READY_S, NodeRunner
+from swarmd.dataplane.overlay.apply import look_at_host
+from swarmd.dataplane.overlay.host_ranges import host_subnets
 from swarmd.defaults import VXLAN_PORT
 from swarmd.dispatcher.control.ipv6_pools import by_family
 from swarmd.dispatcher.control.pools import ingress_subnet, network_length
@@ -22,8 +24,6 @@ from swarmd.model.ids import ClusterID, NetworkID, NodeID, RequestID, id_from, i
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.model.node import Availability, Member, NodeSpec, NodeStatus, Role
 from swarmd.node.node import Node
-from swarmd.overlay.apply import look_at_host
-from swarmd.overlay.host_ranges import host_subnets
 from swarmd.peers.addresses import Addresses
 from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
 from swarmd.peers.sealed_keys import save

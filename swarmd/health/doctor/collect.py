@@ -11,10 +11,12 @@ from pathlib import Path
 
 import msgspec
 
+from swarmd.dataplane.dns.forward import Forward, forward
+from swarmd.dataplane.dns.packets import ARE_YOU_THERE
+from swarmd.dataplane.dns.upstreams import ENGINE_CONFIG
+from swarmd.dataplane.overlay.apply import look_at_host
+from swarmd.dataplane.overlay.host_ranges import host_subnets
 from swarmd.defaults import NODE_PORT, VXLAN_PORT
-from swarmd.dns.forward import Forward, forward
-from swarmd.dns.packets import ARE_YOU_THERE
-from swarmd.dns.upstreams import ENGINE_CONFIG
 from swarmd.errors import EngineError
 from swarmd.health.doctor.facts import HostFacts, Room, Taken
 from swarmd.health.doctor.firewall import VRRP, active_zones, has_engine_rules
@@ -24,8 +26,6 @@ from swarmd.health.doctor.nftables import read_drops
 from swarmd.linux.memory_files import proxy_root_for, vrrp_root_for
 from swarmd.model.cluster import DEFAULT_ADDR_POOL
 from swarmd.model.networking.devices import BRIDGE_PREFIX, TUNNEL
-from swarmd.overlay.apply import look_at_host
-from swarmd.overlay.host_ranges import host_subnets
 from swarmd.ports import Engine, EngineInfo, Kernel, Seconds
 from swarmd.ports.disk import FOLDERS
 

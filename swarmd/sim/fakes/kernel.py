@@ -362,7 +362,7 @@ class SimKernel:
         yield "", ""
 
     async def listen(self, address: str, _port: int, answer: Answer) -> Listening:
-        """As `dns.sockets.listen`, on this simulated host."""
+        """As `dataplane.dns.sockets.listen`, on this simulated host."""
         resolvers = self._state.resolvers
         if self._is_alive():
             resolvers[address] = answer

@@ -6,7 +6,7 @@ from swarmd.model.networking.devices import VXLAN_PREFIX
 from swarmd.sim.fakes.net import Fabric
 from swarmd.sim.host import Host
 
-#: As `dns.probe`: a packet a second, three times.
+#: As `dataplane.dns.probe`: a packet a second, three times.
 _TRIES, _PAUSE_S = 3, 1.0
 
 

@@ -6,8 +6,8 @@ import sys
 import pytest
 from msgspec.structs import replace
 
+from swarmd.dataplane.overlay import tunnel
 from swarmd.linux.ruleset import changes
-from swarmd.overlay import tunnel
 from tests.planes import HostTables, plane
 
 pytestmark = pytest.mark.real

@@ -9,6 +9,7 @@ import threading
 import pytest
 from msgspec.structs import replace
 
+from swarmd.dataplane.overlay.entries import forwarding_lines, moved
 from swarmd.ingress.balance import NO_TARGETS, family_of, to_addresses, to_ports
 from swarmd.ingress.routes import moved_work
 from swarmd.ingress.udp_flows import leading_rules, moved_rules
@@ -21,7 +22,6 @@ from swarmd.linux.nftables import Nftables
 from swarmd.linux.rtnetlink import parse_lines, send_requests
 from swarmd.linux.ruleset import Chain, Counter, Table, changes
 from swarmd.model.networking.dataplane import PlanePort, PlaneService, ServiceNetwork
-from swarmd.overlay.entries import forwarding_lines, moved
 from tests.planes import STACK, WEB_1, WEB_2, HostTables, backends_at, plane, without_tasks
 from tests.unit.ingress.test_rules import WEB
 

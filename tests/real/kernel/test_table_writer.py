@@ -7,6 +7,7 @@ import sys
 import msgspec
 import pytest
 
+from swarmd.dataplane.overlay import tunnel
 from swarmd.ingress.listing import listed_tables
 from swarmd.ingress.udp_flows import leading_rules, listed_backends
 from swarmd.ingress.virtual_ips.rules import ContainerRules
@@ -14,7 +15,6 @@ from swarmd.linux.kernel import LinuxKernel
 from swarmd.linux.ruleset import Chain, Set, Table, hook
 from swarmd.linux.table_writer import TableWriter
 from swarmd.model.networking.dataplane import DataPlane
-from swarmd.overlay import tunnel
 from tests.planes import NODES, WEB_1, WEB_2, HostTables, plane, without_tasks
 from tests.unit.ingress.test_rules import WEB
 

@@ -12,8 +12,8 @@ import pytest
 
 from swarmd.errors import ProgramError, UnavailableError, UnreadableSnapshotError
 from swarmd.linux import programs
-from swarmd.linux.restic import Restic
 from swarmd.ports.volumes import Repository
+from swarmd.volumes.restic import Restic
 
 pytestmark = pytest.mark.real
 

@@ -16,11 +16,12 @@ from pathlib import Path
 import pytest
 
 from swarmd.errors import ProgramError
-from swarmd.linux import programs, volume_files
+from swarmd.linux import programs
 from swarmd.linux.peer_socket import run_connected
-from swarmd.linux.volume_files import HostVolumeFiles
 from swarmd.ports import Peer
 from swarmd.ports.trees import Entry, EntryKind
+from swarmd.volumes import volume_files
+from swarmd.volumes.volume_files import HostVolumeFiles
 
 pytestmark = pytest.mark.real
 
@@ -268,7 +269,7 @@ async def test_a_copy_works_with_a_node_of_version_0_3(
 
 SEND_TO_SILENT_PEER = """
 import asyncio, sys
-from swarmd.linux.volume_files import HostVolumeFiles
+from swarmd.volumes.volume_files import HostVolumeFiles
 class Silent:
     def send(self, frame): print(frame.decode(), flush=True)
     async def drain(self): pass

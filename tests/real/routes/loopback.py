@@ -20,9 +20,9 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarmd.ca.crypto import X509Crypto
-from swarmd.haproxy import config
-from swarmd.haproxy.build import Lua
 from swarmd.ports.proxy import ProxyTable, Servers, SiteCertificate
+from swarmd.routes.haproxy import config
+from swarmd.routes.haproxy.build import Lua
 from tests.real.linux.test_volume_files import CLONE_NEWNET
 
 ROOT = Path(__file__).parents[3]

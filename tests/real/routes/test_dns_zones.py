@@ -31,7 +31,7 @@ _acme-challenge.blog CNAME Blog.Spare.Test.
 }
 PROGRAM = """\
 import asyncio
-from swarmd.ca.dns_zones import *
+from swarmd.routes.dns_zones import *
 try:
     print(asyncio.run(LexiconZones().{}))
 except AcmeError as error:

@@ -5,9 +5,9 @@ import contextlib
 
 import pytest
 
-from swarmd.haproxy import health, process
 from swarmd.linux.kernel import LinuxKernel
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, Serving
+from swarmd.routes.haproxy import health, process
 from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
 from tests.real.routes.test_hung_proxy import TABLE, root  # noqa: F401 - a fixture
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.haproxy.health import PATH
+from swarmd.routes.haproxy.health import PATH
 from tests.real.routed import OUTSIDE, Client, create, swarmd
 from tests.real.swarm import DockerError
 

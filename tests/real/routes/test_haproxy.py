@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from swarmd.haproxy import config
-from swarmd.haproxy.build import Lua
-from swarmd.haproxy.process import _SUCCESS
-from swarmd.haproxy.slots import Slots, counts_in
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, Target
+from swarmd.routes.haproxy import config
+from swarmd.routes.haproxy.build import Lua
+from swarmd.routes.haproxy.process import _SUCCESS
+from swarmd.routes.haproxy.slots import Slots, counts_in
 from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
 from tests.real.routes.loopback import run_haproxy, send_command
 from tests.real.routes.test_routes import SLOW_HASH

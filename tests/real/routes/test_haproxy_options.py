@@ -12,13 +12,13 @@ from collections.abc import Callable, Iterator
 import pytest
 from msgspec.structs import replace
 
-from swarmd.haproxy import config, forward_auth, limits, request_log
-from swarmd.haproxy.build import Lua
-from swarmd.haproxy.process import HAProxy, _Generation
-from swarmd.haproxy.slots import counts_in
 from swarmd.model.route_options import COMPRESSED_TYPES
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute, ProxyTable, RateLimit, Serving, Target
 from swarmd.ports.traffic import Ending, Traffic
+from swarmd.routes.haproxy import config, forward_auth, limits, request_log
+from swarmd.routes.haproxy.build import Lua
+from swarmd.routes.haproxy.process import HAProxy, _Generation
+from swarmd.routes.haproxy.slots import counts_in
 from tests.real.routes import loopback
 from tests.real.routes.loopback import (
     AUTH_PORT,
@@ -300,7 +300,7 @@ def test_a_request_over_the_rate_is_logged_and_is_no_error(serve):
 
 
 def test_a_rate_outlasts_a_new_process(proxy, monkeypatch):  # noqa: F811
-    monkeypatch.setattr("swarmd.haproxy.rates._TIMEOUT_S", 60)
+    monkeypatch.setattr("swarmd.routes.haproxy.rates._TIMEOUT_S", 60)
     table = ProxyTable(routes=(replace(WEB, rate=RateLimit(3600 * 10**6, 2)),))
 
     async def story():

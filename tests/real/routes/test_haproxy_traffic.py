@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.haproxy.build import Lua
-from swarmd.haproxy.traffic import TrafficReader
 from swarmd.ports.proxy import ProxyRoute
 from swarmd.ports.traffic import Ending, LoggedRequest, Tally
+from swarmd.routes.haproxy.build import Lua
+from swarmd.routes.haproxy.traffic import TrafficReader
 from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
 from tests.real.routes.test_haproxy import (
     PORT,
@@ -102,7 +102,7 @@ def test_a_wrong_port_and_a_missing_task_are_told_apart(meter: Meter, method: st
 def test_a_request_that_waits_for_a_service_at_zero_counts_once(monkeypatch: pytest.MonkeyPatch):
     route = ProxyRoute(service_id="b", host="a.test", path="/lazy", port=PORT, waits=True)
     monkeypatch.setattr("tests.real.routes.test_haproxy.ROUTES", (route,))
-    monkeypatch.setattr("swarmd.haproxy.config.WAKE_S", 4)
+    monkeypatch.setattr("swarmd.routes.haproxy.config.WAKE_S", 4)
     with run_proxy() as folder:
         meter = Meter(folder)
         meter.read()

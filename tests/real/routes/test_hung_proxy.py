@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.haproxy import config, process, watchdog
 from swarmd.linux.kernel import LinuxKernel
 from swarmd.model.networking.dataplane import DataPlane, PlaneService, ServiceNetwork
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, Serving
 from swarmd.routes.feed import Published
+from swarmd.routes.haproxy import config, process, watchdog
 from swarmd.routes.loop import ProxyLoop
 from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
 

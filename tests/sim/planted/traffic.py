@@ -6,10 +6,10 @@ import msgspec
 import pytest
 
 from swarmd.agent.local import Local
+from swarmd.dataplane.dns import server
+from swarmd.dataplane.dns.packets import NOERROR, REFUSED, Answer
+from swarmd.dataplane.dns.zone import Found, Zone
 from swarmd.dispatcher.control import addresses, allocate
-from swarmd.dns import server
-from swarmd.dns.packets import NOERROR, REFUSED, Answer
-from swarmd.dns.zone import Found, Zone
 from swarmd.ingress import balance, rules
 from swarmd.model.network import Network
 from tests.sim.planted import stories

@@ -4,8 +4,8 @@ import asyncio
 
 from msgspec.structs import replace
 
+from swarmd.dataplane.overlay.loop import PERIOD_S
 from swarmd.model.node import Role
-from swarmd.overlay.loop import PERIOD_S
 from tests.unit.daemon.swarm import Swarm
 
 

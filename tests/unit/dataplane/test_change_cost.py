@@ -8,15 +8,15 @@ import pytest
 
 from benchmarks.node_speed import APP, HERE, INGRESS, Cluster
 from swarmd.dataplane.backend_filter import BackendFilter
+from swarmd.dataplane.dns.zone import Zones
 from swarmd.dataplane.loop import attached_tasks
-from swarmd.dns.zone import Zones
+from swarmd.dataplane.overlay.entries import moved
+from swarmd.dataplane.overlay.prober import Prober
 from swarmd.ingress.routes import moved_work
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.ruleset import changes
 from swarmd.model.networking.dataplane import ServiceNetwork
 from swarmd.model.networking.dataplane_delta import PlaneChange, PlaneMirror
-from swarmd.overlay.entries import moved
-from swarmd.overlay.prober import Prober
 from tests.planes import HostTables
 
 pytestmark = pytest.mark.slow

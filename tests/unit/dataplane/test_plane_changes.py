@@ -10,7 +10,14 @@ from msgspec.structs import replace
 
 from swarmd.dataplane import filtered_plane
 from swarmd.dataplane.backend_filter import BackendFilter
-from swarmd.dns.zone import Zones
+from swarmd.dataplane.dns.zone import Zones
+from swarmd.dataplane.overlay.entries import (
+    forwarding_lines,
+    forwarding_of,
+    moved,
+    neighbour_lines,
+    neighbours_of,
+)
 from swarmd.ingress.published import Taken
 from swarmd.ingress.routes import moved_work, route_work, wanted_routes
 from swarmd.ingress.virtual_ips.rules import ContainerRules
@@ -34,16 +41,9 @@ from swarmd.model.networking.dataplane_delta import (
     ServicePart,
 )
 from swarmd.model.networking.dataplane_diff import differing
-from swarmd.overlay.entries import (
-    forwarding_lines,
-    forwarding_of,
-    moved,
-    neighbour_lines,
-    neighbours_of,
-)
 from swarmd.sim.fakes.kernel import applied
 from tests.planes import HostTables, without
-from tests.unit.dns.test_zone import answers
+from tests.unit.dataplane.dns.test_zone import answers
 
 pytestmark = pytest.mark.parametrize("seed", range(4))
 

@@ -4,9 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.errors import PreconditionError
-from swarmd.haproxy import health
 from swarmd.peers import methods
 from swarmd.ports import Peer
+from swarmd.routes.haproxy import health
 from swarmd.sim.fakes.vrrp import SimVrrp
 from tests.unit.routes.test_swarm import create, do, proxies
 from tests.unit.stacks.simulated import simulated

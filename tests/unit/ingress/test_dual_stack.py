@@ -4,7 +4,7 @@ import itertools
 
 from msgspec.structs import replace
 
-from swarmd.dns.zone import Zones, resolve
+from swarmd.dataplane.dns.zone import Zones, resolve
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.nft_batch import encode_batch
 from swarmd.model.network import with_ipv6

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from swarmd.dataplane.overlay.tunnel import Tunnel
 from swarmd.node.node import Node
-from swarmd.overlay.tunnel import Tunnel
 from tests.unit.daemon.scene import INIT, Scene
 
 

@@ -130,7 +130,7 @@ def _load(
     """The files, and with --build the stack with its shipped images."""
     loaded, files = load_with_files(flags["compose_file"], flags["profile"])
     if flags["build"]:
-        from swarmd.ship import build_and_ship  # noqa: PLC0415 - slow to import
+        from swarmd.deploy.ship import build_and_ship  # noqa: PLC0415 - slow to import
 
         folder, is_quiet = folder_of(flags["compose_file"]), flags.get("quiet", False)
         loaded = build_and_ship(client, stack, loaded, folder, messages, is_quiet=is_quiet)

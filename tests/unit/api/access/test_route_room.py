@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.ca.crypto import X509Crypto
-from swarmd.haproxy.config import files
 from swarmd.ports.proxy import ProxyRoute, ProxyTable
+from swarmd.routes.haproxy.config import files
 from swarmd.routes.room import NAMES_BYTES, TABLE_BYTES, left_out, reserved
 from swarmd.routes.start_budget import describe_slow_passwords, find_excess
 from swarmd.routes.table import all_routes

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from swarmd.dns.zone import Zones, resolve
+from swarmd.dataplane.dns.zone import Zones, resolve
 from swarmd.errors import InvalidArgumentError
 from swarmd.explain.service import explain
 from swarmd.model.container_options import READY, check_options

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from swarmd.dns.zone import Zones, resolve
+from swarmd.dataplane.dns.zone import Zones, resolve
 from swarmd.ingress.virtual_ips.ipv6_nat import IPv6Nat
 from swarmd.ingress.virtual_ips.loop import AGAIN_S, PERIOD_S, VipLoop
 from swarmd.lib.repairs import Repairs

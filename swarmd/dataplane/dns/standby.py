@@ -1,0 +1,87 @@
+"""A process that answers containers' queries while swarmd restarts or waits for its unlock key.
+
+A daemon that stops writes what its resolver knows to a file in memory, and starts this process.  The
+next daemon begins with the same file, so it needs no leader to take over.  Both can listen at once.
+
+The process ends soon after another daemon has opened gossip's port, which every version does.  An
+older one cannot share the resolver's port, and takes it afterwards.  The process also ends when the
+swarm's bridges are gone.
+"""
+
+import asyncio
+import contextlib
+import os
+import socket
+from pathlib import Path
+
+import uvloop
+
+from swarmd.dataplane.dns.server import Known, Resolver, own_addresses
+from swarmd.dataplane.dns.sockets import Pair, bound_pair, serve
+from swarmd.linux.background import detach, start_apart
+from swarmd.model.networking.devices import BRIDGE_PREFIX, GOSSIP_PORT, RESOLVER_PORT
+from swarmd.ports import Kernel
+from swarmd.ports.resolver import Answer, Listening
+from swarmd.wire.packed import unpack
+
+#: Between two looks for a successor, and from the first sight of one to the end.
+_LOOK_S = 1.0
+
+
+class Standby:
+    """The daemon's side.  `path` must not outlive a reboot."""
+
+    def __init__(self, kernel: Kernel, path: Path) -> None:
+        self._kernel, self._path = kernel, path
+
+    async def start(self, known: bytes) -> None:
+        """As `StandbyResolver.start`."""
+        self._path.unlink(missing_ok=True)
+        made = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        with os.fdopen(made, "wb") as file:
+            file.write(known)
+        description = "Names of the swarm's services while swarmd is stopped"
+        await start_apart(self._kernel, "resolver", str(self._path), description=description)
+
+    def take(self) -> bytes:
+        """As `StandbyResolver.take`."""
+        try:
+            return self._path.read_bytes()
+        except OSError:
+            return b""
+        finally:
+            with contextlib.suppress(OSError):
+                self._path.unlink()
+
+
+def start(path: Path) -> None:
+    """Listen, and go into the background.  Raises OSError."""
+    known, before = unpack(path.read_bytes(), Known), _gossiping()
+    pairs = {address: bound_pair(address, RESOLVER_PORT) for address in own_addresses(known.plane)}
+    detach()
+    uvloop.run(_serve(known, pairs, before))
+
+
+async def _serve(known: Known, pairs: dict[str, Pair], before: set[str]) -> None:
+    async def listen(address: str, _port: int, answer: Answer) -> Listening:
+        return await serve(pairs[address], answer)
+
+    resolver = Resolver(lambda _: asyncio.sleep(0), listen=listen, servers=lambda: known.servers)
+    resolver.resume(known)
+    async with asyncio.TaskGroup() as group:
+        running, is_needed = group.create_task(resolver.run()), True
+        while is_needed:
+            is_needed = _gossiping() <= before and _has_bridges()
+            await asyncio.sleep(_LOOK_S)
+        running.cancel()
+
+
+def _gossiping() -> set[str]:
+    """The inodes of the sockets at gossip's port."""
+    tables = (path for name in ("udp", "udp6") if (path := Path("/proc/net", name)).exists())
+    rows = (line.split() for path in tables for line in path.read_text().splitlines())
+    return {row[9] for row in rows if row[1].endswith(f":{GOSSIP_PORT:04X}")}
+
+
+def _has_bridges() -> bool:
+    return any(name.startswith(BRIDGE_PREFIX) for _, name in socket.if_nameindex())

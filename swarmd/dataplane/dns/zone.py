@@ -1,0 +1,172 @@
+"""Resolves names of services and tasks within the networks of the querying container.
+
+The engine's own resolver in each container, 127.0.0.11, asks the node's resolver from inside the
+container's network namespace; so the source address tells who asks.  A name is looked for in that
+task's networks, in their order; the ingress network has no names, since it joins what users keep
+apart.
+
+A stack's own services come first: what is called `db` in several stacks is, for a task of one of
+them, its own.  Other names that services share stand for all of them.
+
+Each name may be followed by the network's.
+"""
+
+import ipaddress
+import re
+from collections.abc import Iterator, Mapping
+
+import msgspec
+
+from swarmd.dataplane.dns.names import NetworkNames
+from swarmd.dataplane.dns.packets import NOERROR, NOTHING, REFUSED, Answer
+from swarmd.model.ids import NetworkID, TaskID
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.dataplane_diff import (
+    TasksHere,
+    changed_memberships,
+    has_same_networks,
+    tasks_here,
+)
+
+#: Where names of IPv4 addresses are asked for (RFC 1035, §3.5).
+_REVERSE = ".in-addr.arpa"
+_REVERSE6 = re.compile(r"((?:[0-9a-f]\.){32})ip6\.arpa")
+
+
+class Asker(msgspec.Struct, frozen=True):
+    """A task of this node as a DNS client, with the networks in which it resolves names."""
+
+    task_id: TaskID
+    networks: tuple[NetworkID, ...]
+    #: the task's stack, or empty
+    stack: str = ""
+    #: it has a network that leads out of the cluster
+    is_outward: bool = True
+
+
+class Zone(msgspec.Struct, frozen=True):
+    """All names in one node's networks, and the tasks that may query them."""
+
+    #: by address
+    askers: Mapping[str, Asker]
+    networks: Mapping[NetworkID, NetworkNames]
+
+
+NO_ZONE = Zone({}, {})
+
+
+class Found(msgspec.Struct, frozen=True):
+    """The result of a lookup.
+
+    Unknown names are REFUSED, so that the container's next server is asked.
+    """
+
+    rcode: int
+    #: without addresses: a service without tasks
+    answer: Answer = NOTHING
+
+
+class Zones:
+    """Updates the zone for each new data plane.  A zone is valid until the next is made."""
+
+    def __init__(self) -> None:
+        self._plane = DataPlane()
+        self._here: TasksHere = {}
+        self._zone = NO_ZONE
+
+    def of(self, plane: DataPlane) -> Zone:
+        """The zone of a node."""
+        before, askers, networks = self._plane, self._zone.askers, self._zone.networks
+        # The records are changed in place, so after an exception the next call must start anew.
+        self._plane, self._zone = DataPlane(), NO_ZONE
+        is_same = has_same_networks(before, plane)
+        if not is_same:
+            networks = _networks(plane, networks)
+        for (service_id, network_id), _, now in changed_memberships(before, plane):
+            if network_id in networks:
+                networks[network_id].set(service_id, now)
+        here = tasks_here(self._here, before, plane)
+        if not is_same or here is not self._here:
+            askers = _askers(plane, here)
+        self._plane, self._here, self._zone = plane, here, Zone(askers, networks)
+        return self._zone
+
+
+def _networks(
+    plane: DataPlane, known: Mapping[NetworkID, NetworkNames]
+) -> dict[NetworkID, NetworkNames]:
+    """New or changed networks begin without records."""
+    bare = (msgspec.structs.replace(n, endpoints=()) for n in plane.networks if not n.is_ingress)
+    return {
+        n.id: known[n.id] if n.id in known and known[n.id].network == n else NetworkNames(n)
+        for n in bare
+    }
+
+
+def _askers(plane: DataPlane, here: TasksHere) -> dict[str, Asker]:
+    """The tasks of this node, by address."""
+    scopes: dict[TaskID, list[NetworkID]] = {}
+    outward: set[TaskID] = set()
+    addresses: dict[str, TaskID] = {}
+    stacks: dict[TaskID, str] = {}
+    for network in plane.networks:
+        for endpoint in here[network.id]:
+            scope = scopes.setdefault(endpoint.task_id, [])
+            if not network.is_ingress:
+                scope.append(network.id)
+            if not network.is_internal:
+                outward.add(endpoint.task_id)
+            addresses.update(dict.fromkeys(endpoint.addresses, endpoint.task_id))
+            stacks[endpoint.task_id] = endpoint.stack
+    return {
+        address: Asker(
+            task_id, tuple(scopes[task_id]), stacks[task_id], is_outward=task_id in outward
+        )
+        for address, task_id in addresses.items()
+    }
+
+
+def resolve(zone: Zone, source: str, name: str) -> Found:
+    """The answer to a question that came from `source`."""
+    asker = zone.askers.get(source)
+    if asker is None:
+        return Found(REFUSED)
+    for stack in (asker.stack, "") if asker.stack else ("",):
+        for names in map(zone.networks.__getitem__, asker.networks):
+            for candidate in _candidates(name, names.network.name.lower()):
+                if stack and not names.is_short_name(candidate, stack):
+                    continue
+                if (addresses := names.addresses(candidate, stack)) is not None:
+                    return Found(NOERROR, Answer(addresses))
+    return Found(REFUSED)
+
+
+def reverse(zone: Zone, source: str, name: str) -> Found:
+    """The answer to a PTR query, such as `5.0.1.10.in-addr.arpa`."""
+    asker = zone.askers.get(source)
+    address = _reversed_address(name)
+    for network_id in asker.networks if asker else ():
+        pointer = zone.networks[network_id].pointer(address)
+        if pointer is not None:
+            return Found(NOERROR, Answer(pointer=pointer))
+    return Found(REFUSED)
+
+
+def _reversed_address(name: str) -> str:
+    """The address that a PTR query names; empty if it names none."""
+    if name.endswith(_REVERSE):
+        return ".".join(reversed(name.removesuffix(_REVERSE).split(".")))
+    nibbles = _REVERSE6.fullmatch(name)
+    return str(ipaddress.IPv6Address(int(nibbles[1][-2::-2], 16))) if nibbles else ""
+
+
+def turned(addresses: tuple[str, ...], turn: int) -> tuple[str, ...]:
+    """The addresses rotated by `turn`, since clients use the first one."""
+    start = turn % len(addresses) if addresses else 0
+    return addresses[start:] + addresses[:start]
+
+
+def _candidates(name: str, network: str) -> Iterator[str]:
+    yield name
+    if name.endswith("." + network):
+        yield name.removesuffix("." + network)

@@ -1,0 +1,232 @@
+"""Observes the node's networks and applies a plan, through the ports.
+
+This module decides only how to handle the engine's refusals.  The engine keeps a network while
+containers are attached, and refuses a subnet that it already uses.  Other networks are unaffected.
+"""
+
+import logging
+import re
+from collections.abc import Iterable, Sequence
+from itertools import chain
+
+import msgspec
+
+from swarmd.dataplane.overlay.host_ranges import Host
+from swarmd.dataplane.overlay.observed import Observed, snapshot
+from swarmd.dataplane.overlay.plan import NetworkWork, Removal, Work, plan
+from swarmd.dataplane.overlay.routing import write_rules
+from swarmd.dataplane.overlay.unlisted import conflict, unlisted_words
+from swarmd.dataplane.overlay.veths import attach_lines
+from swarmd.errors import EngineError
+from swarmd.model.ids import NetworkID
+from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.model.networking.devices import NETWORK_LABEL, NODE_LOCAL_LABEL
+from swarmd.ports import Engine, EngineNetwork, Kernel
+
+log = logging.getLogger(__name__)
+
+#: The engine's own status for a subnet that is in use.
+_FORBIDDEN = 403
+#: What iptables tells an engine whose chains a firewall has removed.
+_NO_CHAIN = re.compile(r"DOCKER.*(No chain/target/match by that name|does not exist)")
+_FLUSHED = "the engine's iptables chains are missing: run `systemctl restart docker` on this node"
+#: An error of `ip` → what the user is told.
+_LINK_REFUSALS = {
+    "Unknown device type": "this node's kernel has no VXLAN: install and load its module `vxlan`",
+    "specified VNI already exists": (
+        "another interface on this node has the network's VXLAN id: find it with "
+        "`ip -d link show type vxlan`, or create the network with another id"
+    ),
+    "Address already in use": (
+        "another program on this node has the swarm's VXLAN port: stop it, or init the swarm with "
+        "another --data-path-port"
+    ),
+}
+
+
+class Outcome(msgspec.Struct, frozen=True):
+    """The result of applying a plan."""
+
+    standing: frozenset[NetworkID]
+    #: networks that could not be set up, and why; others wait for something to be removed
+    refused: dict[NetworkID, EngineError]
+    #: False: something that should be gone is still there
+    is_tidy: bool
+
+
+async def observe(engine: Engine, kernel: Kernel) -> Observed:
+    """Read the node's networks from the engine and the kernel.  Raises EngineError or OSError."""
+    return await observe_kernel(kernel, await engine.list_networks(NETWORK_LABEL))
+
+
+async def observe_kernel(kernel: Kernel, networks: Sequence[EngineNetwork] = ()) -> Observed:
+    """The same with networks that the engine has listed already.  Raises OSError."""
+    return snapshot(
+        [network for network in networks if NODE_LOCAL_LABEL not in network.labels],
+        await kernel.list_links(),
+        await kernel.list_neighbours(),
+        await kernel.list_forwarding(),
+    )
+
+
+async def look_at_host(kernel: Kernel, name_servers: Sequence[str]) -> Host:
+    """Read the host's links and routes, without calling the engine.  Raises OSError."""
+    # VPNs have tables of their own, which are asked before the main one.
+    links, routes = await kernel.list_links(), await kernel.list_routes()
+    return Host(links=links, routes=routes, name_servers=name_servers)
+
+
+async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
+    """Apply a plan.
+
+    Raises OSError if the kernel refuses, EngineError if the engine is unreachable.
+    """
+    left = await _remove_unwanted(engine, kernel, work)
+    is_blocked = any(removal.is_replaced for removal in left)
+    refused: dict[NetworkID, EngineError] = {}
+    standing = []
+    for network in work.networks:
+        try:
+            await _make(engine, network)
+            for name, value in network.sysctls:  # those of the bridge, before its address changes
+                await kernel.sysctl(name, value)
+            await _link(kernel, network)
+        except EngineError as error:
+            if error.is_unreachable:
+                raise
+            if network.refusal or not is_blocked:
+                refused[network.id] = error
+            else:
+                # A network that is on its way out may have its bridge's name or its subnet: a stack
+                # that is removed and deployed again gets those of before.
+                log.debug(
+                    "postponed creating a network until unused ones are removed",
+                    extra={"network": network.id, "reason": str(error)},
+                )
+        else:
+            standing.append(network)
+    # Where IPv6 is off by default, a port takes no neighbour of it before this.
+    for name, value in chain.from_iterable(network.sysctls for network in standing):
+        await kernel.sysctl(name, value)
+    await kernel.ip(_joined(network.neighbours for network in standing))
+    if any(network.cut_off for network in standing):
+        await _attach_again(kernel, standing)
+    await kernel.bridge(_joined(network.forwarding for network in standing))
+    return Outcome(frozenset(network.id for network in standing), refused, not left)
+
+
+async def leave(engine: Engine, kernel: Kernel) -> None:
+    """Remove every overlay from this node: what carries our label or name, and nothing else.
+
+    Standalone containers run on without them.  Raises EngineError if others are still attached or the
+    engine does not answer, OSError if the kernel refuses.
+    """
+    # A bridge that was made anew is left when its network goes, so there is another time.
+    for _ in range(3):
+        observed = await observe(engine, kernel)
+        await write_rules(kernel, DataPlane(), observed)
+        if (await carry_out(engine, kernel, plan(DataPlane(), observed))).is_tidy:
+            return
+        for network in observed.networks:
+            await _disconnect_standalone(engine, network.name)
+    raise EngineError(_FORBIDDEN, "containers are still attached to networks of the swarm")
+
+
+async def _remove_unwanted(engine: Engine, kernel: Kernel, work: Work) -> list[Removal]:
+    """Apply a plan's removals, and return those that are not complete yet."""
+    lines, left = list(work.orphans), []
+    for removal in work.removals:
+        if removal.is_replaced:
+            await _disconnect_standalone(engine, removal.name)
+        is_removed = await _remove(engine, removal.engine_id)
+        if is_removed:
+            lines.extend(removal.links)
+        if not is_removed or removal.leaves_bridge:
+            left.append(removal)
+    await kernel.ip(lines)
+    return left
+
+
+async def _disconnect_standalone(engine: Engine, name: str) -> None:
+    """Disconnect a network's standalone containers.  Unlike tasks, nothing else would remove them."""
+    for container_id in await engine.list_members([name], TASK_ID_LABEL):
+        extra = {"container": container_id, "network": name}
+        try:
+            await engine.disconnect_network(name, container_id)
+        except EngineError as error:
+            if error.is_unreachable:
+                raise
+            log.warning("could not disconnect a container", extra={**extra, "reason": str(error)})
+        else:
+            log.warning("disconnected a container from a network that is gone", extra=extra)
+
+
+async def _remove(engine: Engine, engine_id: str) -> bool:
+    """False while the engine keeps it."""
+    try:
+        await engine.remove_network(engine_id)
+    except EngineError as error:
+        if error.is_unreachable:
+            raise
+        log.debug("could not remove a network", extra={"network": engine_id, "reason": str(error)})
+        return False
+    log.info("network removed", extra={"network": engine_id})
+    return True
+
+
+async def _make(engine: Engine, network: NetworkWork) -> None:
+    if network.refusal:
+        raise EngineError(_FORBIDDEN, network.refusal)
+    for engine_id in network.removed:
+        await engine.remove_network(engine_id)
+    if network.body:
+        await _create(engine, network.body)
+        log.info("network created", extra={"network": network.id})
+
+
+async def _link(kernel: Kernel, network: NetworkWork) -> None:
+    """A lasting failure refuses this network alone; others raise OSError and are retried."""
+    try:
+        await kernel.ip(network.links)
+    except OSError as error:
+        for words, refusal in _LINK_REFUSALS.items():
+            if words in str(error):
+                raise EngineError(_FORBIDDEN, refusal) from error
+        raise
+
+
+async def _create(engine: Engine, body: bytes) -> None:
+    try:
+        await engine.create_network(body)
+    except EngineError as error:
+        if _NO_CHAIN.search(str(error)):
+            raise EngineError(error.status, f"{_FLUSHED} ({error})") from error
+        other = conflict(str(error))
+        if other is None:
+            raise
+        is_listed = await engine.inspect_network(other.engine_id) is not None
+        words = other.words if is_listed else unlisted_words(other.engine_id)
+        raise EngineError(error.status, words) from error
+
+
+async def _attach_again(kernel: Kernel, networks: Sequence[NetworkWork]) -> None:
+    """Ends of containers whose bridge somebody deleted."""
+    links = await kernel.list_links()
+    lines: list[str] = []
+    for network in networks:
+        for task in network.cut_off:
+            try:
+                inner = await kernel.list_links(pid=task.pid)
+            except OSError as error:
+                extra = {"task": task.task_id, "reason": str(error)}
+                log.debug("could not list a container's interfaces", extra=extra)
+                continue
+            lines += attach_lines(network.id, network.bridge, task, inner, links)
+    if lines:
+        log.warning("containers attached again", extra={"lines": len(lines)})
+        await kernel.ip(lines)
+
+
+def _joined(lines: Iterable[tuple[str, ...]]) -> list[str]:
+    return list(chain.from_iterable(lines))

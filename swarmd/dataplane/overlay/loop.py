@@ -1,0 +1,326 @@
+"""Reconciles this node's overlay networks with the newest data plane.
+
+A round observes, plans and applies.  It runs when networks change, when a caller waits for one,
+after the engine returns, and every few seconds to repair changes by other programs.  If only tasks
+changed or nodes joined, their entries are written without observing first.  Nothing is changed before the
+first plane arrives, so a restarted daemon without a manager does not disturb traffic.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Collection, Container, Mapping, Sequence
+
+import msgspec
+
+from swarmd.dataplane.overlay.apply import Outcome, carry_out, look_at_host, observe, observe_kernel
+from swarmd.dataplane.overlay.attach import task_endpoint, task_networks
+from swarmd.dataplane.overlay.entries import moved, plan_entries
+from swarmd.dataplane.overlay.host_ranges import Host, hidden, host_addresses, host_subnets
+from swarmd.dataplane.overlay.plan import Work, mended, plan
+from swarmd.dataplane.overlay.quirks import Quirks, quirks_of
+from swarmd.dataplane.overlay.routing import write_rules
+from swarmd.dataplane.overlay.tunnel import Tunnel
+from swarmd.errors import EngineError
+from swarmd.lib.bell import Bell, Broadcast
+from swarmd.lib.repairs import Pace, Repairs
+from swarmd.model.ids import NetworkID, TaskID
+from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork
+from swarmd.model.networking.devices import NETWORK_LABEL
+from swarmd.model.networking.segments import by_segment, without_segment
+from swarmd.ports import Engine, EngineNetwork, Kernel, Seconds
+from swarmd.wire.task_networks import TaskNetworks
+
+log = logging.getLogger(__name__)
+
+#: Interval of full checks; longer if they are slow.
+PERIOD_S = 5.0
+#: Pause after a round that failed, or left what is still in use.
+AGAIN_S = 2.0
+#: While the engine takes longer than this to answer, entries are written without it.
+ENGINE_PATIENCE_S = 0.5
+_NO_ENTRIES = "could not write neighbour and forwarding entries"
+_WHO = "the swarm's networks"
+_EXPOSED = (
+    "WARNING: new tasks in network {} wait for the nftables rules that keep other hosts out; "
+    "run `swarmd doctor` on this node to see why they are not written"
+)
+
+
+class OverlayLoop:
+    """The overlays of one node."""
+
+    def __init__(  # noqa: PLR0913 - one for each thing that it asks or tells
+        self,
+        engine: Engine,
+        kernel: Kernel,
+        *,
+        on_made: Callable[[], None],
+        on_host: Callable[[], None] = lambda: None,
+        name_servers: Callable[[], Sequence[str]] = tuple,
+        repairs: Repairs | None = None,
+        guarded: Callable[[], Awaitable[Container[int]]] | None = None,
+    ) -> None:
+        self._engine, self._kernel = engine, kernel
+        self._repairs = repairs or Repairs()
+        self._pace = Pace(PERIOD_S)
+        #: called after a round that made or mended bridges: what stands on them can be mended too
+        self._on_made = on_made
+        #: called when `host_subnets`, `host_addresses` or the tunnel's key have changed
+        self._on_host = on_host
+        #: the host's
+        self._name_servers = name_servers
+        #: as `MeshLoop.guarded`
+        self._guarded = guarded
+        self.tunnel = Tunnel(kernel, on_host)
+        #: the ranges that the host uses, as of the last check
+        self.host_subnets: tuple[str, ...] = ()
+        self.host_addresses: tuple[str, ...] = ()
+        self._host = Host()
+        self._plane: DataPlane | None = None
+        #: tasks whose containers run here
+        self._tasks: Sequence[LocalTask] = ()
+        self._bell = Bell()
+        #: the next round is to look, whatever it was rung for
+        self._is_look_due = True
+        #: networks that stood at the end of the last whole look
+        self._standing: frozenset[NetworkID] = frozenset()
+        #: why others did not
+        self._refused: dict[NetworkID, EngineError] = {}
+        #: networks that stand open without their guards, as after a reboot
+        self._exposed: frozenset[NetworkID] = frozenset()
+        #: the plane that they stood for
+        self._kept: DataPlane | None = None
+        #: False: something that should be gone was still there
+        self._is_tidy = True
+        #: None = to be asked
+        self._quirks: Quirks | None = None
+        #: notified at the end of each round
+        self._news = Broadcast()
+
+    def follow(self, plane: DataPlane) -> None:
+        """Set the newest data plane, split into segments."""
+        before, self._plane = self._plane, plane
+        if before is None or _concern(plane) != _concern(before):
+            self._bell.ring()
+
+    def resync(self) -> None:
+        """Request a full check, such as after a restart of the engine or a network's removal."""
+        self._quirks = None
+        self._ring()
+
+    def _ring(self) -> None:
+        self._is_look_due = True
+        self._bell.ring()
+
+    def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
+        """Set all running tasks of this node that have addresses in cluster networks.
+
+        When a task has ended, failed removals of networks are retried.
+        """
+        before, self._tasks = self._tasks, tasks
+        if not self._is_tidy and len(tasks) < len(before):
+            self._ring()
+
+    async def attach(self, task_id: TaskID, network_ids: Collection[NetworkID]) -> TaskNetworks:
+        """Wait until the task's networks exist here with its addresses, and return its endpoints.
+
+        Waits as long as it takes for a plane that knows the task, and for the guards of open
+        networks.  Raises EngineError when the engine refuses one of the networks.
+        """
+        if not self._standing.issuperset(network_ids):
+            self._ring()
+        while not self._is_attachable(task_id, network_ids):
+            await self._news.wait()
+            for network_id, error in self._refused.items():
+                if without_segment(network_id) in network_ids:
+                    raise error
+        assert self._plane is not None
+        return task_networks(self._plane, task_id)
+
+    async def run(self) -> None:
+        """Keep the networks up to date until cancelled; they stay afterwards."""
+        pause_s = None if self._plane is None else 0.0
+        # This comes first, because the node describes itself once the tunnel has begun.
+        await self._look_at_host()
+        await self.tunnel.begin()
+        now = asyncio.get_running_loop().time
+        look_at = now()
+        while True:
+            await self._bell.wait(pause_s)
+            if self._plane is not None:
+                is_due, self._is_look_due = self._is_look_due or now() >= look_at, False
+                if is_due or not await self._follow_endpoints(self._plane):
+                    look_at = now() + await self._round(self._plane)
+                pause_s = max(0.0, look_at - now())
+
+    async def _look_at_host(self) -> None:
+        """Before there is a plane: networks that are given subnets are to leave the host its own."""
+        try:
+            await self._see()
+        except OSError as error:
+            log.warning(
+                "could not read the host's interfaces and routes", extra={"reason": str(error)}
+            )
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """Warnings about refused networks, those that hide the host's routes, and the tunnel."""
+        networks = self._plane.networks if self._plane else ()
+        found = (hidden(n.name, n.subnets, self._host) for n in networks if n.id in self._standing)
+        missing = (f"WARNING: {text}" for text in _missing(networks, self._refused))
+        exposed = (_EXPOSED.format(n.name) for n in networks if n.id in self._exposed)
+        tunnel = self.tunnel.warning, self.tunnel.problem
+        return tuple(filter(None, (*missing, *exposed, *found, *tunnel)))
+
+    async def _see(self) -> None:
+        self._host = await look_at_host(self._kernel, self._name_servers())
+        before = self.host_subnets, self.host_addresses
+        self.host_subnets = host_subnets(self._host)
+        self.host_addresses = host_addresses(self._host)
+        if (self.host_subnets, self.host_addresses) != before:
+            self._on_host()
+
+    def _is_attachable(self, task_id: TaskID, network_ids: Collection[NetworkID]) -> bool:
+        plane = self._plane
+        if plane is None:
+            return False
+        parts = [n for n in plane.networks if without_segment(n.id) in network_ids]
+        joined = {without_segment(n.id) for n in parts if task_endpoint(plane, n, task_id)}
+        is_ready = all(n.id in self._standing and n.id not in self._exposed for n in parts)
+        return is_ready and joined.issuperset(network_ids)
+
+    async def _follow_endpoints(self, plane: DataPlane) -> bool:
+        """False if that is not all there is to do."""
+        lines = moved(self._kept, plane) if self._kept and not self._refused else None
+        if lines is None:
+            return False
+        try:
+            await self._kernel.entries(lines.neighbours, lines.forwarding)
+        except OSError as error:
+            log.debug(_NO_ENTRIES, extra={"reason": str(error)})
+            return False
+        self._kept = plane
+        self._tell()
+        return True
+
+    async def _ask_engine(self) -> tuple[Quirks, Sequence[EngineNetwork]]:
+        quirks = self._quirks  # `resync` may forget them in the middle of the round
+        if quirks is None:
+            self._quirks = quirks = quirks_of(await self._engine.info())
+        return quirks, await self._engine.list_networks(NETWORK_LABEL)
+
+    async def _await_engine(self) -> tuple[Quirks, Sequence[EngineNetwork]]:
+        """While the engine hangs or fails, its containers may run on, and must reach new tasks."""
+        answered = asyncio.Event()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._write_entries_until(answered))
+            try:
+                return await self._ask_engine()
+            except EngineError as error:
+                failure = error  # the group would wrap it
+            finally:
+                answered.set()
+        await self._write_entries()
+        raise failure
+
+    async def _write_entries_until(self, answered: asyncio.Event) -> None:
+        written = self._kept
+        while not answered.is_set():
+            try:
+                async with asyncio.timeout(ENGINE_PATIENCE_S):
+                    await answered.wait()
+            except TimeoutError:
+                if self._plane is not written:
+                    written = await self._write_entries()
+
+    async def _write_entries(self) -> DataPlane | None:
+        """Update the entries of the standing networks; return the plane that they now follow."""
+        plane = self._plane
+        assert plane is not None
+        try:
+            lines = plan_entries(plane, await observe_kernel(self._kernel), self._standing)
+            await self._kernel.entries(lines.neighbours, lines.forwarding)
+        except OSError as error:
+            log.debug(_NO_ENTRIES, extra={"reason": str(error)})
+            return None
+        return plane
+
+    async def _round(self, plane: DataPlane) -> Seconds:
+        """One look and what follows from it; the pause before the next."""
+        pause_s, began = AGAIN_S, asyncio.get_running_loop().time()
+        try:
+            quirks, networks = await self._await_engine()
+            plane = self._plane or plane
+            started = {task.pid for task in self._tasks}
+            observed = await observe_kernel(self._kernel, networks)
+            if await self.tunnel.follow(plane, observed.links):
+                observed = await observe(self._engine, self._kernel)
+            observed = msgspec.structs.replace(observed, tunnel_problem=self.tunnel.problem)
+            await write_rules(self._kernel, plane, observed)
+            await self._see()
+            guarded = await self._guarded() if self._guarded else ()
+            # A container that started since has no port in the listing, and would seem cut off.
+            tasks = [task for task in by_segment(plane, self._tasks) if task.pid in started]
+            work = plan(plane, observed, tasks, engine=quirks, guarded=guarded)
+            outcome = await carry_out(self._engine, self._kernel, work)
+        except (EngineError, OSError) as error:
+            self._kept = None
+            log.warning(
+                "could not update the overlay networks, trying again", extra={"reason": str(error)}
+            )
+            self._repairs.ended(_WHO, f"{_WHO} could not be updated: {error}")
+        else:
+            self._say(outcome.refused)
+            now = asyncio.get_running_loop().time()
+            self._repairs.repaired(self._repaired(plane, work, outcome), now)
+            self._repairs.ended(_WHO, "; ".join(_missing(plane.networks, outcome.refused)))
+            self._kept = plane
+            self._refused, self._standing = outcome.refused, outcome.standing
+            self._is_tidy = outcome.is_tidy
+            self._exposed = frozenset(n.id for n in work.networks if n.is_exposed and self._guarded)
+            # A refusal stands until somebody asks for the network again, or the period is over.
+            is_whole = outcome.is_tidy and not (self.tunnel.problem or self._exposed)
+            pause_s = self._pace.pause_after(now - began) if is_whole else AGAIN_S
+            if any(network.links or network.cut_off for network in work.networks):
+                self._on_made()
+        self._tell()
+        return pause_s
+
+    def _tell(self) -> None:
+        self._news.notify()
+
+    def _repaired(self, plane: DataPlane, work: Work, outcome: Outcome) -> list[str]:
+        """What was to be done although nothing else was wanted than before."""
+        if self._kept is None or _concern(self._kept) != _concern(plane):
+            return []
+        names = {network.id: network.name for network in plane.networks}
+        stood = self._standing & outcome.standing
+        return [
+            f"{what} of network {names[network.id]}"
+            for network in work.networks
+            for what in mended(network)
+            if network.id in stood
+        ]
+
+    def _say(self, refused: Mapping[NetworkID, EngineError]) -> None:
+        """Each refusal once, however often it is tried again."""
+        for network_id, error in refused.items():
+            before = self._refused.get(network_id)
+            if before is None or str(before) != str(error):
+                extra = {"network": network_id, "reason": str(error)}
+                log.warning("could not create a network", extra=extra)
+
+
+def _missing(
+    networks: Sequence[PlaneNetwork], refused: Mapping[NetworkID, EngineError]
+) -> list[str]:
+    return [
+        f"network {network.name} could not be created: {refused[network.id]}"
+        for network in networks
+        if network.id in refused
+    ]
+
+
+def _concern(plane: DataPlane) -> tuple[object, ...]:
+    """What of a plane overlays are made of: tasks that begin or cease to serve change none of it."""
+    return plane.node_id, plane.nodes, plane.networks, plane.vxlan_port

@@ -1,0 +1,159 @@
+"""Probes the other nodes through the cluster's networks, as the core (`reachability`) decides."""
+
+import asyncio
+import logging
+import math
+from collections.abc import Callable, Collection, Iterator, Set
+
+from swarmd.dataplane.overlay.reachability import Reachability, addresses_of
+from swarmd.lib.bell import Bell
+from swarmd.lib.layered import Members
+from swarmd.model.faults import MAX_FAULTS_PER_KIND, Fault, FaultKind
+from swarmd.model.ids import NodeID
+from swarmd.model.networking.dataplane import DataPlane, PlaneNode
+from swarmd.model.networking.dataplane_diff import is_same_but_tasks, narrowed
+from swarmd.ports.resolver import Probe
+
+log = logging.getLogger(__name__)
+
+_BEHIND_NAT = "If one is behind NAT, create the networks with --opt encrypted"
+_BOTH_BEHIND_NAT = (
+    "If both are behind NAT, forward that port on one router. If they share a router, join each "
+    "with its own address as --data-path-addr"
+)
+_OTHER_FAMILY = (
+    "One data path is IPv4 and the other IPv6: have one node leave, and join it with a "
+    "--data-path-addr of the other's family"
+)
+
+
+class Prober:
+    """Probes the network paths from this node to the others."""
+
+    def __init__(
+        self,
+        probe: Probe,
+        on_change: Callable[[Set[NodeID]], None],
+        *,
+        is_encrypted: bool = False,
+    ) -> None:
+        self._probe = probe
+        #: which networks are probed
+        self._is_encrypted = is_encrypted
+        self._kind = "encrypted" if is_encrypted else "overlay"
+        #: called with the nodes that are to be spared, whenever they are others than before
+        self._on_change = on_change
+        self._ways = Reachability()
+        self._plane = DataPlane()
+        #: nodes that gossip calls dead: nobody asks them
+        self._dead: set[NodeID] = set()
+        self._closed: Members[NodeID] = Members()
+        self._silent: Members[NodeID] = Members()
+        self._bell = Bell()
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """A warning about nodes that do not answer probes, if there are any."""
+        return self.list_warnings(())
+
+    def list_warnings(self, down: Collection[str]) -> tuple[str, ...]:
+        """`warnings`, but for the nodes in `down`."""
+        silent = (node_id for node_id in self._silent if node_id not in down)
+        nodes = list(filter(None, map(self._plane.node, silent)))
+        if not nodes:
+            return ()
+        first = min(nodes, key=lambda node: node.data_path)
+        others = f" and {len(nodes) - 1} more" if len(nodes) > 1 else ""
+        warning = (
+            f"WARNING: no packet of the {self._kind} networks comes back from {first.data_path}{others}: "
+            f"this node prefers tasks on other nodes. {self._advise(first)}"
+        )
+        return (warning,)
+
+    def list_faults(self, is_behind_nat: Callable[[PlaneNode | None], bool]) -> Iterator[Fault]:
+        """Faults for the nodes that do not answer probes, as many as a report can hold."""
+        plane = self._plane
+        silent = sorted(
+            filter(None, map(plane.node, self._silent)),
+            key=lambda node: (is_behind_nat(node), node.id),
+        )
+        for node in silent[:MAX_FAULTS_PER_KIND]:
+            ends = (plane.node_id, node.id)
+            yield Fault(
+                kind=FaultKind.ENCRYPTED_PATH if self._is_encrypted else FaultKind.OVERLAY_PATH,
+                subject=node.id,
+                detail=self._advise(node),
+                behind_nat=tuple(end for end in ends if is_behind_nat(plane.node(end))),
+            )
+
+    def _advise(self, node: PlaneNode) -> str:
+        if not self._is_encrypted and node.id not in self._plane.direct_paths():
+            return _OTHER_FAMILY
+        port, advice = (
+            (node.tunnel_port, _BOTH_BEHIND_NAT)
+            if self._is_encrypted
+            else (self._plane.vxlan_port, _BEHIND_NAT)
+        )
+        return f"Open {port}/udp between the hosts, in both directions. {advice}"
+
+    def follow(self, plane: DataPlane) -> None:
+        """Set the newest data plane."""
+        before, self._plane = self._plane, plane
+        if not is_same_but_tasks(before, plane):
+            planes = narrowed(before, plane)
+            self._follow(joined=planes[1] if planes else None)
+
+    def live(self, node_id: NodeID, *, is_alive: bool) -> None:
+        """Record gossip's view of a node.  One that comes back must answer a probe first."""
+        if is_alive is (node_id in self._dead):
+            self._dead ^= {node_id}
+            self._follow()
+
+    def _follow(self, joined: DataPlane | None = None) -> None:
+        """Probe the nodes of the plane; with `joined`, only these may be new."""
+        ways = addresses_of(joined or self._plane, is_encrypted=self._is_encrypted)
+        live = {node_id: way for node_id, way in ways.items() if node_id not in self._dead}
+        follow = self._ways.add if joined else self._ways.follow
+        follow(live, asyncio.get_running_loop().time())
+        self._tell()
+        self._bell.ring()
+
+    async def run(self) -> None:
+        """Send probes until cancelled."""
+        loop = asyncio.get_running_loop()
+        self._ways = Reachability()
+        self._follow()
+        async with asyncio.TaskGroup() as group:
+            while True:
+                for node_id, address in self._ways.due(loop.time()):
+                    group.create_task(self._ask(node_id, address))
+                next_at = self._ways.next_at()
+                await self._bell.wait(
+                    None if next_at == math.inf else max(0.0, next_at - loop.time())
+                )
+
+    async def _ask(self, node_id: NodeID, address: str) -> None:
+        is_answered = await self._probe(address)
+        self._ways.heard(node_id, asyncio.get_running_loop().time(), is_answered=is_answered)
+        self._tell()
+        self._bell.ring()
+
+    def _tell(self) -> None:
+        if self._ways.silent is not self._silent:
+            self._log_changes()
+        before, self._closed = self._closed, self._ways.closed
+        if self._closed is not before and self._closed != before:
+            self._on_change(self._closed)
+
+    def _log_changes(self) -> None:
+        before, self._silent = self._silent, self._ways.silent
+        for node_id in sorted(self._silent - before):
+            log.warning(
+                "a node does not answer on the overlay networks: run `swarmd doctor`",
+                extra={"node": node_id, "networks": self._kind},
+            )
+        for node_id in sorted(before - self._silent):
+            log.info(
+                "a silent node answers on the overlay networks again, or has left",
+                extra={"node": node_id, "networks": self._kind},
+            )

@@ -1,0 +1,267 @@
+"""Routes traffic between the segments of an overlay (`model.networking.segments`).
+
+The sender's host routes a packet to the receiver's segment, so requests and replies take different
+paths.  They are therefore not tracked, which also keeps the engine from masquerading them.  A mark
+lets them pass the engine's isolation of bridges.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Container, Iterator, Sequence
+from typing import NamedTuple
+
+from swarmd.dataplane.overlay.observed import Observed
+from swarmd.dataplane.overlay.subnet_conflicts import clash
+from swarmd.lib.bell import Bell, Broadcast
+from swarmd.lib.repairs import Pace
+from swarmd.linux.ruleset import Chain, Table, hook
+from swarmd.linux.table_writer import TableWriter
+from swarmd.model.ids import TaskID
+from swarmd.model.network import Segment, segment_index
+from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork
+from swarmd.model.networking.devices import ACCEPT_ROUTED, NETWORK_LABEL, ROUTED_MARK, bridge_name
+from swarmd.model.networking.segments import gateways, without_segment
+from swarmd.ports import MAIN_TABLE, Kernel, Route, Seconds
+
+log = logging.getLogger(__name__)
+
+#: Interval at which containers' routes are written again; longer if that is slow.
+PERIOD_S: Seconds = 5.0
+_USER = "DOCKER-USER"
+
+
+def rules(plane: DataPlane, refused: Container[int] = ()) -> Table:
+    """The table that marks traffic between segments, and isolates them from other networks.
+
+    `refused` has the VXLAN ids of segments whose subnets this host uses for something else.
+    """
+    networks = {network.segments: network for network in plane.networks if network.segments}
+    table = Table("inet swarmd_segments")
+    if not networks:
+        return table
+    marking = tuple(rule for segments in networks for rule in _marking(segments))
+    guards = tuple(rule for network in networks.values() for rule in _guards(network, refused))
+    return table.having(
+        [
+            Chain("routed", marking, hook("filter", "prerouting", -300)),
+            Chain("guard", guards, hook("filter", "forward", -10)),
+        ]
+    )
+
+
+def _bridges(segments: Sequence[Segment]) -> str:
+    return "{ " + ", ".join(f'"{bridge_name(segment.vni)}"' for segment in segments) + " }"
+
+
+def _marking(segments: Sequence[Segment]) -> Iterator[str]:
+    for subnets in zip(*(segment.subnets for segment in segments), strict=True):
+        family = "ip6" if ":" in subnets[0] else "ip"
+        for subnet in subnets:
+            others = ", ".join(other for other in subnets if other != subnet)
+            yield (
+                f"{family} saddr {subnet} {family} daddr {{ {others} }} iifname {_bridges(segments)} "
+                f"fib daddr type != local notrack meta mark set {ROUTED_MARK:#x}"
+            )
+
+
+def _guards(network: PlaneNetwork, refused: Container[int]) -> Iterator[str]:
+    """An engine that filters with nftables is told to leave these bridges open."""
+    bridges = _bridges(network.segments)
+    inward = f"oifname {bridges} iifname != {bridges}"
+    outward = f"iifname {bridges} oifname != {bridges}"
+    if network.is_encrypted:
+        # A container that has no routes yet sends through the bridge of another network.
+        ours = (segment.subnets for segment in network.segments if segment.vni not in refused)
+        for subnets in zip(*ours, strict=True):
+            family = "ip6" if ":" in subnets[0] else "ip"
+            yield f"{family} daddr {{ {', '.join(subnets)} }} oifname != {bridges} drop"
+    if network.is_internal:
+        yield f"{outward} drop"
+    else:
+        # While a bridge is down, the host's default route would carry its packets in clear text.
+        yield f"meta mark {ROUTED_MARK:#x} {outward} drop"
+        yield f"{inward} ct state established,related accept"
+        yield f"{inward} ct status dnat accept"
+    yield f"{inward} drop"
+
+
+def refused_segments(plane: DataPlane, observed: Observed) -> set[int]:
+    """The VXLAN ids of the segments that this node does not create because their subnets clash."""
+    created = {network.labels.get(NETWORK_LABEL) for network in observed.networks}
+    missing = (n for n in plane.networks if n.segments and n.id not in created)
+    return {network.vni for network in missing if clash(plane, network, observed)}
+
+
+async def write_rules(kernel: Kernel, plane: DataPlane, observed: Observed) -> None:
+    """Write the host's rules, or remove them with the engine's last segments.  Raises OSError."""
+    table = rules(plane, refused_segments(plane, observed))
+    if table.is_empty and all(without_segment(one.name) == one.name for one in observed.networks):
+        return
+    writer = TableWriter(kernel)
+    writer.forget()
+    await writer.write([table])
+    # `ingress.firewall` has the same rule for IPv4.
+    is_wanted = any(network.segments and network.subnets[1:] for network in plane.networks)
+    with contextlib.suppress(FileNotFoundError):  # then no such rules close anything
+        for chain in (_USER, "FORWARD"):
+            rule = ACCEPT_ROUTED.split()
+            is_there = not await kernel.run("ip6tables", "-w", "-C", chain, *rule)
+            if is_there and not is_wanted:
+                await kernel.run("ip6tables", "-w", "-D", chain, *rule)
+            elif is_wanted and not is_there:
+                with contextlib.suppress(OSError):  # the chain does not exist
+                    listed = await kernel.output("ip6tables", "-w", "-S", chain)
+                    number = str(_rule_number(chain, listed))
+                    await kernel.run("ip6tables", "-w", "-I", chain, number, *rule)
+
+
+def _rule_number(chain: str, listed: str) -> int:
+    """The position after an administrator's rules in DOCKER-USER, and before the engine's."""
+    there = [line.removeprefix(f"-A {chain} ") for line in listed.splitlines()[1:]]
+    if chain == _USER:
+        return [*there, "-j RETURN"].index("-j RETURN") + 1
+    return there.index(f"-j {_USER}") + 2 if f"-j {_USER}" in there else 1
+
+
+class _DefaultRoute(NamedTuple):
+    """A container's IPv4 default route."""
+
+    line: str
+    #: the gateways that the engine may have chosen instead
+    replaces: frozenset[str]
+
+
+class _Routes(NamedTuple):
+    """The wanted routes of one container."""
+
+    pid: int
+    #: `ip` lines for other segments
+    lines: str
+    default: _DefaultRoute | None
+
+
+def _routes(plane: DataPlane, task: LocalTask) -> _Routes | None:
+    # `ip` stops at the first failure, and a container may have IPv6 disabled: IPv4 goes first.
+    lines = "".join(sorted(_segment_lines(plane, task), key=lambda line: ":" in line))
+    default = _default_route(plane, task)
+    return _Routes(task.pid, lines, default) if lines or default else None
+
+
+def _segment_lines(plane: DataPlane, task: LocalTask) -> Iterator[str]:
+    """`ip` lines for a container's routes to the other segments of its networks.
+
+    `src` makes the first line fail in any other namespace, in case the process id was reused.
+    """
+    for network in plane.networks:
+        if network.segments and (own := task.addresses.get(network.id)):
+            home = segment_index(network.segments, own[0])
+            via = gateways(network, plane.node_id)[home]
+            for segment in (*network.segments[:home], *network.segments[home + 1 :]):
+                for subnet, gateway in zip(segment.subnets, via, strict=False):
+                    source = "" if ":" in subnet else f" src {own[0]}"
+                    yield f"route replace {subnet} via {gateway}{source}\n"
+
+
+def _default_route(plane: DataPlane, task: LocalTask) -> _DefaultRoute | None:
+    """Engines prefer a dual-stack network for the default route, whatever its priority.
+
+    A UDP server would answer clients of the mesh from its address there, which they never asked.
+    A UDP port of mode host needs the engine's route for the same reason.
+    """
+    ingress = plane.ingress
+    if ingress is None or ingress.is_internal or not (own := task.addresses.get(ingress.id)):
+        return None
+    dual_stack = [n for n in plane.networks if n.has_ipv6 and n.id in task.addresses]
+    if not dual_stack:
+        return None
+    ports = (port for one in plane.services if one.id == task.service_id for port in one.ports)
+    if any(port.protocol == "udp" for port in ports) and "udp" not in dict(task.host_ports):
+        for gateway in ingress.node_addresses(plane.node_id)[:1]:
+            others = frozenset(
+                address
+                for network in dual_stack
+                for addresses in gateways(network, plane.node_id)
+                for address in addresses
+                if address != gateway
+            )
+            return _DefaultRoute(f"route replace default via {gateway} src {own[0]}\n", others)
+    return None
+
+
+class RouteLoop:
+    """Writes routes into containers, whose default route may lead to another network."""
+
+    def __init__(self, kernel: Kernel) -> None:
+        self._kernel = kernel
+        self._plane = DataPlane()
+        self._tasks: Sequence[LocalTask] = ()
+        #: of the containers that need routes
+        self._wanted: dict[TaskID, _Routes] = {}
+        self._tried: dict[TaskID, _Routes] = {}
+        self._bell = Bell()
+        self._news = Broadcast()
+
+    def follow(self, plane: DataPlane) -> None:
+        """Set the newest data plane."""
+        self._plane = plane
+        self.follow_tasks(self._tasks)
+
+    def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
+        """Set all running containers of this node that are in cluster networks."""
+        self._tasks = tasks
+        is_needed = any(network.segments or network.has_ipv6 for network in self._plane.networks)
+        self._wanted = {
+            task.task_id: routes
+            for task in (tasks if is_needed else ())
+            if (routes := _routes(self._plane, task))
+        }
+        if self._wanted != self._tried:
+            self._bell.ring()
+
+    async def written(self, task_id: TaskID) -> None:
+        """Wait until a running container's routes were written, or that failed."""
+        while self._wanted.get(task_id) != self._tried.get(task_id):
+            await self._news.wait()
+
+    async def run(self) -> None:
+        """Keep the routes in place until cancelled."""
+        now = asyncio.get_running_loop().time
+        repair_at, pace = now(), Pace(PERIOD_S)
+        while True:
+            began, wanted = now(), self._wanted
+            for task_id, routes in wanted.items():
+                if began >= repair_at or self._tried.get(task_id) != routes:
+                    await self._write(task_id, routes)
+            if began >= repair_at:
+                repair_at = now() + pace.pause_after(now() - began)
+            self._tried = wanted
+            self._news.notify()
+            if wanted == self._wanted:
+                await self._bell.wait(max(0.0, repair_at - now()) if wanted else None)
+
+    async def _write(self, task_id: TaskID, routes: _Routes) -> None:
+        ip = "nsenter", "-t", str(routes.pid), "-n", "--", "ip"
+        if routes.lines:
+            with _logging_failure(task_id):
+                await self._kernel.feed(routes.lines, *ip, "-batch", "-")
+        if routes.default:
+            with _logging_failure(task_id):
+                # A route that the container set stays: a VPN's traffic would leave in clear text.
+                found = await self._kernel.list_routes(pid=routes.pid)
+                if _default_gateway(found) in routes.default.replaces:
+                    await self._kernel.feed(routes.default.line, *ip, "-batch", "-")
+
+
+def _default_gateway(routes: Sequence[Route]) -> str:
+    defaults = (one for one in routes if (one.table, one.destination) == (MAIN_TABLE, "default"))
+    return next((route.gateway for route in defaults), "")
+
+
+@contextlib.contextmanager
+def _logging_failure(task_id: TaskID) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        extra = {"task": task_id, "reason": str(error)}
+        log.info("could not write a container's routes", extra=extra)

@@ -1,0 +1,55 @@
+"""Reattaches containers to a rebuilt bridge after the old one was deleted.
+
+The engine does not do this; it only keeps the network while containers are attached.  The host's
+end of a veth pair is found from inside the container, where the interface has a known MAC address
+and reports its peer's index.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from swarmd.dataplane.overlay.observed import REBUILT_ALIAS
+from swarmd.model.ids import NetworkID
+from swarmd.model.networking.dataplane import LocalTask, PlaneNetwork
+from swarmd.model.networking.devices import bridge_name, mac_of
+from swarmd.ports import Link
+
+
+def cut_off(
+    network: PlaneNetwork, tasks: Sequence[LocalTask], links: Mapping[str, Link]
+) -> tuple[LocalTask, ...]:
+    """The network's local tasks if its bridge has too few ports for them; otherwise none."""
+    bridge = bridge_name(network.vni)
+    here = tuple(task for task in tasks if task.addresses.get(network.id))
+    count = sum(link.master == bridge and link.vxlan is None for link in links.values())
+    return here if count < len(here) else ()
+
+
+def rebuilt(network: PlaneNetwork, own: Sequence[str], mtu: int) -> Iterator[str]:
+    """`ip` lines that make the bridge as the engine made it."""
+    bridge = bridge_name(network.vni)
+    yield f"link add {bridge} type bridge"
+    yield from address_lines(network, own)
+    # The engine does not delete a bridge that it did not make: this one is found by its alias.
+    yield f"link set {bridge} alias {REBUILT_ALIAS}"
+    yield f"link set {bridge} mtu {mtu} up"
+
+
+def address_lines(network: PlaneNetwork, own: Sequence[str]) -> Iterator[str]:
+    """`ip` lines that give the bridge this node's addresses."""
+    for address, subnet in zip(own, network.subnets, strict=False):
+        yield f"addr add {address}/{subnet.partition('/')[2]} dev {bridge_name(network.vni)}"
+
+
+def attach_lines(
+    network_id: NetworkID,
+    bridge: str,
+    task: LocalTask,
+    inner: Sequence[Link],
+    links: Sequence[Link],
+) -> Iterator[str]:
+    """`ip` lines that reattach a task to the bridge.  `inner` has the links of its container."""
+    mac = mac_of(task.addresses[network_id])
+    peers = {link.peer for link in inner if link.mac == mac}
+    for end in links:
+        if end.index in peers and end.master != bridge:
+            yield f"link set {end.name} master {bridge} up"

@@ -1,0 +1,136 @@
+"""Runs the client's own `docker`, with its context, builder and logins."""
+
+import contextlib
+import io
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from swarmd.client.http import Json
+from swarmd.deploy.ship.recipes import Recipe
+from swarmd.errors import PreconditionError
+from swarmd.lib.printable import one_line
+
+_STDERR = 2
+#: Lines of the builder without buildx.
+_STEP = re.compile(r"Step \d+/\d+ : ")
+_CACHED = " ---> Using cache"
+_NOISE = re.compile(r" ---> |Removing intermediate container |Successfully (built|tagged) ")
+
+
+class Docker:
+    """Raises PreconditionError if there is no `docker`, or no engine behind it.
+
+    Attributes:
+        architecture: the engine's, as Go names it.
+    """
+
+    def __init__(self) -> None:
+        self.architecture = _output("version", "--format={{.Server.Arch}}").strip()
+        is_off = os.environ.get("DOCKER_BUILDKIT", "").lower() in ("0", "false")
+        self._has_buildx = not is_off and _run("buildx", "version").returncode == 0
+
+    def check(self, recipe: Recipe) -> None:
+        """Raises ComposeError if the build cannot even start."""
+        check_sources(recipe)
+        if recipe.of_buildx and not self._has_buildx:
+            raise recipe.at.refusal(
+                f"{recipe.of_buildx[0]} needs buildx: install that plugin of docker"
+            )
+
+    def build(self, recipe: Recipe, tag: str, *, is_quiet: bool) -> Json | None:
+        """What `docker image inspect` says of the new image; None if the build fails.
+
+        The builder prints to the standard error.
+        """
+        verb = ("buildx", "build", "--load") if self._has_buildx else ("build", "--force-rm")
+        quiet = ("--quiet",) if is_quiet else ()
+        output = _STDERR if self._has_buildx else subprocess.PIPE
+        with subprocess.Popen(
+            ["docker", *verb, *quiet, f"--tag={tag}", *recipe.flags, "--", recipe.context],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL if is_quiet else output,
+            env={**os.environ, **recipe.variables},
+        ) as builder:
+            assert builder.stdin is not None
+            with contextlib.suppress(BrokenPipeError), builder.stdin:  # its exit status tells
+                builder.stdin.write(recipe.dockerfile.encode())
+            if builder.stdout:
+                # A carriage return ends a line too, so that progress bars move.
+                lines = io.TextIOWrapper(builder.stdout, errors="replace", newline="")
+                for line in _skip_cached_steps(lines):
+                    sys.stderr.write(line)
+                    sys.stderr.flush()
+        return None if builder.returncode else dict(json.loads(_output("image", "inspect", tag))[0])
+
+    def tag(self, image_id: str, name: str) -> None:
+        """Give an image another name."""
+        _output("tag", "--", image_id, name)
+
+    def save(self, image_id: str, file: Path) -> None:
+        """Write the image's archive.  By a pipe: Ubuntu's snap of docker has a /tmp of its own."""
+        argv, pipe = ["docker", "save", image_id], subprocess.PIPE
+        with subprocess.Popen(argv, stdout=pipe, stderr=pipe) as saving, file.open("wb") as target:
+            assert saving.stdout is not None
+            shutil.copyfileobj(saving.stdout, target)
+            _, errors = saving.communicate()
+        if saving.returncode:
+            raise _failure("save", errors.decode(errors="replace"))
+
+
+def _skip_cached_steps(lines: Iterable[str]) -> Iterator[str]:
+    """The classic builder's output without its ids, and without the steps that did no work."""
+    step = ""
+    for line in lines:
+        if step and not line.startswith(_CACHED):
+            yield step
+        step = line if _STEP.match(line) else ""
+        if not (step or _NOISE.match(line)):
+            yield line
+    yield step
+
+
+def check_sources(recipe: Recipe) -> None:
+    """Raises ComposeError if the context or the Dockerfile is missing.  It needs no `docker`."""
+    if recipe.is_remote:
+        return
+    if not os.path.isdir(recipe.context):  # noqa: PTH112 - Path's raises for a closed folder
+        raise recipe.at.refusal(f"the context {recipe.context} is no folder: correct the path")
+    usual = [f"{recipe.context}/{name}" for name in ("Dockerfile", "dockerfile")]
+    files = [recipe.file] if recipe.file else usual
+    if not (recipe.dockerfile or any(map(os.path.exists, files))):
+        raise recipe.at.refusal(f"there is no {files[0]}: name the file with `dockerfile`")
+
+
+def _run(*arguments: str) -> "subprocess.CompletedProcess[str]":
+    try:
+        return subprocess.run(
+            ["docker", *arguments],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            encoding="utf-8",
+            errors="replace",
+            check=False,
+        )
+    except FileNotFoundError:
+        raise PreconditionError(
+            "a build needs the docker command on this machine: install Docker"
+        ) from None
+
+
+def _output(*arguments: str) -> str:
+    ended = _run(*arguments)
+    if ended.returncode:
+        raise _failure(arguments[0], ended.stderr)
+    return ended.stdout
+
+
+def _failure(verb: str, errors: str) -> PreconditionError:
+    return PreconditionError(
+        f"`docker {verb}` failed on this machine, which builds the images: {one_line(errors.strip())}"
+    )

@@ -1,0 +1,199 @@
+"""Turns the `build` of a service into the arguments of `docker build`.  Pure."""
+
+import csv
+import io
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, cast
+
+from swarmd.compose import Loaded, shapes
+from swarmd.compose.document import Json, Place
+from swarmd.compose.paths import absolute
+from swarmd.deploy.ship.platforms import chosen
+
+#: A context that is not a folder: a URL, a repository of git, an image.
+_REMOTE = re.compile(r"[a-z][a-z0-9+.-]*://|git@|github\.com/")
+_SECRET = shapes.fields({"source": shapes.text, "target": shapes.text})
+
+
+def _secret(value: Json, at: Place) -> Json:
+    return {"source": str(value)} if isinstance(value, str) else _SECRET(value, at)
+
+
+_KEYS: Mapping[str, shapes.Shape] = {
+    "context": shapes.text,
+    "dockerfile": shapes.text,
+    "dockerfile_inline": shapes.text,
+    "args": shapes.environment,
+    "target": shapes.text,
+    "labels": shapes.pairs,
+    "network": shapes.text,
+    "extra_hosts": shapes.hosts,
+    "shm_size": shapes.size,
+    "no_cache": shapes.boolean,
+    "pull": shapes.boolean,
+    "cache_from": shapes.texts,
+    "cache_to": shapes.texts,
+    "additional_contexts": shapes.pairs,
+    "secrets": shapes.each(_secret),
+    "ssh": shapes.pairs,
+    "platforms": shapes.texts,
+}
+_FLAGS = {
+    "target": "--target",
+    "network": "--network",
+    "shm_size": "--shm-size",
+    "extra_hosts": "--add-host",
+    "cache_from": "--cache-from",
+    "cache_to": "--cache-to",
+}
+_OF_BUILDX = ("additional_contexts", "cache_to", "secrets", "ssh")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Recipe:
+    """How one service's image is built."""
+
+    service: str
+    at: Place
+    platform: str
+    #: an absolute path, or a URL
+    context: str
+    flags: tuple[str, ...] = field(repr=False)
+    #: a Dockerfile for the standard input; empty if the flags name one
+    dockerfile: str
+    #: the Dockerfile's path; "-" for `dockerfile`, and empty for the builder's default
+    file: str
+    #: for `docker`, with the values of secrets
+    variables: Mapping[str, str] = field(repr=False)
+    #: the stack's secrets that it reads
+    secrets: tuple[str, ...]
+    #: its keys that the builder without buildx does not have
+    of_buildx: tuple[str, ...]
+
+    @property
+    def is_remote(self) -> bool:
+        """Whether the builder fetches the context itself."""
+        return _REMOTE.match(self.context) is not None
+
+
+def recipes(loaded: Loaded, folder: str, nodes: dict[str, list[str]]) -> list[Recipe]:
+    """One for each service with `build`.  `nodes` is `node_platforms`.  Raises ComposeError."""
+    services = cast("Mapping[str, Mapping[str, Json]]", loaded.written["services"])
+    return [
+        _Reading(loaded, folder, name, service).recipe(nodes)
+        for name, service in services.items()
+        if "build" in service
+    ]
+
+
+class _Reading:
+    """Reads one service."""
+
+    def __init__(self, loaded: Loaded, folder: str, name: str, service: Mapping[str, Json]) -> None:
+        self._loaded, self._folder, self._name, self._service = loaded, folder, name, service
+        self._at = at = loaded.place("services", name, "build")
+        given = shapes.mapped(service["build"], at, "must be a string or mapping")
+        for key in given:
+            if key not in _KEYS and not key.startswith("x-"):
+                raise loaded.place("services", name, "build", key).refusal(
+                    "swarmd does not build with this key: remove it, or build and push the image "
+                    "yourself"
+                )
+        read = cast("dict[str, Any]", shapes.fields(_KEYS)(given, at))
+        # Compose's dialect keeps zeros, such as `no_cache: false`.
+        self._build = {key: value for key, value in read.items() if value}
+        self._variables: dict[str, str] = {}
+
+    def recipe(self, nodes: dict[str, list[str]]) -> Recipe:
+        build = self._build
+        try:
+            platform, context = (
+                chosen(self._platform(), nodes),
+                self._path(build.get("context", ".")),
+            )
+            file = self._file(context)
+            flags = (
+                f"--platform={platform}",
+                *([f"--file={file}"] if file else ()),
+                *self._flags(),
+                *self._inputs(),
+            )
+        except ValueError as error:
+            raise self._at.refusal(str(error)) from error
+        return Recipe(
+            service=self._name,
+            at=self._at,
+            platform=platform,
+            context=context,
+            flags=flags,
+            dockerfile=build.get("dockerfile_inline", ""),
+            file=file,
+            variables=self._variables,
+            secrets=tuple(one["source"] for one in build.get("secrets", ())),
+            of_buildx=tuple(key for key in _OF_BUILDX if key in build),
+        )
+
+    def _platform(self) -> str:
+        listed = self._build.get("platforms", [])
+        if asked := self._service.get("platform"):
+            return str(asked)
+        if listed[1:]:
+            raise ValueError(
+                "a built image has one platform: choose it with the service's `platform`"
+            )
+        return str(listed[0]) if listed else ""
+
+    def _path(self, text: str) -> str:
+        if _REMOTE.match(text):
+            return text
+        return absolute(text, folder=self._folder, environment=self._loaded.environment)
+
+    def _file(self, context: str) -> str:
+        name: str = self._build.get("dockerfile", "")
+        if "dockerfile_inline" in self._build:
+            if name:
+                raise ValueError("it has dockerfile and dockerfile_inline: remove one")
+            return "-"
+        return posixpath.join(context, name) if name and not _REMOTE.match(context) else name
+
+    def _flags(self) -> Iterator[str]:
+        build = self._build
+        for key, flag in _FLAGS.items():
+            values = build.get(key, [])
+            yield from (
+                f"{flag}={one}" for one in (values if isinstance(values, list) else [values])
+            )
+        yield from (f"--{key.replace('_', '-')}" for key in ("no_cache", "pull") if key in build)
+        yield from (f"--label={name}={text}" for name, text in build.get("labels", {}).items())
+        for name, given in build.get("args", {}).items():
+            if (text := self._loaded.environment.get(name) if given is None else given) is not None:
+                yield f"--build-arg={name}={text}"
+
+    def _inputs(self) -> Iterator[str]:
+        """What the build reads beside its context."""
+        for name, place in self._build.get("additional_contexts", {}).items():
+            if place.startswith("service:"):
+                raise ValueError(
+                    f"the context {name} is another service's image: make it a stage of the Dockerfile"
+                )
+            yield f"--build-context={name}={self._path(place)}"
+        for name, key in self._build.get("ssh", {}).items():
+            yield f"--ssh={name}={self._path(key)}" if key else f"--ssh={name}"
+        for one in self._build.get("secrets", ()):
+            line, name = io.StringIO(), one.get("source", "")
+            fields = [f"id={one.get('target', name)}", self._source(name)]
+            csv.writer(line, lineterminator="").writerow(fields)
+            yield f"--secret={line.getvalue()}"
+
+    def _source(self, name: str) -> str:
+        secret = cast("Mapping[str, str]", self._loaded.written["secrets"].get(name, {}))
+        if "file" in secret:
+            return f"src={secret['file']}"
+        if (value := self._loaded.environment.get(secret.get("environment", ""))) is None:
+            raise ValueError(f"the secret {name} needs a `file`, or an `environment` that is set")
+        variable = f"SWARMD_BUILD_SECRET_{len(self._variables)}"
+        self._variables[variable] = value
+        return f"env={variable}"

@@ -1,0 +1,196 @@
+"""Checks all builds, runs them, and then ships what the swarm lacks."""
+
+import json
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, cast
+
+from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.client.progress import report_progress
+from swarmd.compose import Loaded
+from swarmd.compose.model import Model
+from swarmd.compose.relations import in_start_order
+from swarmd.deploy.ship.archives import config_of, write_archive
+from swarmd.deploy.ship.docker import Docker
+from swarmd.deploy.ship.platforms import architecture_of, node_platforms
+from swarmd.deploy.ship.recipes import Recipe, recipes
+from swarmd.engine.archive import digest_of, layers_of
+from swarmd.engine.built import count_known
+from swarmd.errors import ErrorCode, PreconditionError, SwarmError
+from swarmd.lib.printable import one_line
+from swarmd.model.names import BUILT, built_name, is_image, is_mutable
+
+#: Gets one message, without a final line break.
+Say = Callable[[str], None]
+
+
+def build_and_ship(  # noqa: PLR0913 - the last two are optional
+    client: Client,
+    stack: str,
+    loaded: Loaded,
+    folder: Path,
+    say: tuple[Say, Say],
+    *,
+    is_quiet: bool = False,
+    on_built: Callable[[str, Json], None] = lambda _name, _image: None,
+) -> Loaded:
+    """The stack with the name of a shipped image in each service that has `build`.
+
+    `folder` is the first file's, absolute.  `say` gets progress, and warnings.  With `is_quiet` the
+    builder prints only its errors.  No service changes, and nothing is shipped unless all builds
+    succeed.  `on_built` gets each new name, with what `docker image inspect` says.  Raises SwarmError.
+    """
+    if not any("build" in service for service in loaded.written["services"].values()):
+        return loaded
+    _known(client, stack)  # a refusal comes before the build
+    wanted = recipes(loaded, str(folder), node_platforms(client.list("/nodes")))
+    shipper = _Shipper(client, stack, Docker(), say)
+    for recipe in wanted:
+        shipper.docker.check(recipe)
+    if loaded.is_compose:
+        order = in_start_order(loaded.model["services"])
+        wanted.sort(key=lambda recipe: order.index(recipe.service))
+    built = {}
+    for recipe in wanted:
+        built[recipe.service] = shipper.build(recipe, is_quiet=is_quiet)
+        if loaded.is_compose and (local_name := _name_as_compose(loaded, stack, recipe.service)):
+            shipper.docker.tag(built[recipe.service]["Id"], local_name)
+    names = {service: shipper.ship(service, image) for service, image in built.items()}
+    for service, name in names.items():
+        on_built(name, built[service])
+    return with_images(loaded, names, [name for one in wanted for name in one.secrets])
+
+
+def _name_as_compose(loaded: Loaded, stack: str, service: str) -> str:
+    """The tag by which a later build finds the service's image; empty if it can have none."""
+    name = loaded.written["services"][service].get("image") or f"{stack}-{service}".lower()
+    return name if is_image(name) and is_mutable(name) else ""
+
+
+def with_images(loaded: Loaded, names: Mapping[str, str], build_secrets: Sequence[str]) -> Loaded:
+    """The stack with these images, and without the secrets that only builds read.
+
+    A service without `build` gets one too, if it has the same `image` as a service with it.
+    """
+    services = cast("Mapping[str, Mapping[str, Any]]", loaded.model["services"])
+    tags = {_tag(services[one]): name for one, name in names.items() if _tag(services[one])}
+    images = {one: names.get(one) or tags.get(_tag(service)) for one, service in services.items()}
+    used = {one["source"] for service in services.values() for one in service.get("secrets", ())}
+    model = {
+        **loaded.model,
+        "services": {
+            one: {**service, "image": images[one]} if images[one] else service
+            for one, service in services.items()
+        },
+        "secrets": {
+            name: secret
+            for name, secret in loaded.model["secrets"].items()
+            if name in used or name not in build_secrets
+        },
+    }
+    done = {(service, key) for service in names for key in ("build", "platform")}
+    notes = tuple(note for note in loaded.notes if (note.service, note.key) not in done)
+    return replace(loaded, model=cast("Model", model), notes=notes)
+
+
+def _tag(service: Mapping[str, Any]) -> str:
+    return str(service.get("image", "")).removesuffix(":latest")
+
+
+def _known(client: Client, stack: str) -> set[str]:
+    """The layers that the manager has, as `engine.built.chains`."""
+    try:
+        return set(client.get(path("swarmd", "stacks", stack, "layers"))["Chains"])
+    except ApiError as error:
+        if error.code is not ErrorCode.UNKNOWN_CALL:
+            raise
+        raise PreconditionError(
+            f"the daemon at {client.host} takes no built images: upgrade swarmd on all managers"
+        ) from error
+
+
+class _Shipper:
+    """Builds and ships the images of one stack."""
+
+    def __init__(self, client: Client, stack: str, docker: Docker, say: tuple[Say, Say]) -> None:
+        self._client, self._stack, self.docker = client, stack, docker
+        self._progress, self._warn = say
+
+    def build(self, recipe: Recipe, *, is_quiet: bool) -> Json:
+        """What `docker image inspect` says of the image."""
+        architecture, own = architecture_of(recipe.platform), self.docker.architecture
+        aside = f" for {recipe.platform}, on an engine for {own}" if architecture != own else ""
+        self._progress(f"Building {recipe.service}{aside}")
+        # The tag keeps the last build, and with it the cache of the builder without buildx.
+        repository = built_name(self._stack, recipe.service, "", "").partition(":")[0]
+        tag = f"swarmd-build/{repository.removeprefix(BUILT)}"
+        image = self.docker.build(recipe, tag, is_quiet=is_quiet)
+        if image is None:
+            advice = f". A build for {recipe.platform} may need buildx and QEMU" if aside else ""
+            raise recipe.at.refusal(
+                f"it failed, so nothing was deployed: see the lines above{advice}"
+            )
+        if (image["Os"], image["Architecture"]) != ("linux", architecture):
+            raise recipe.at.refusal(
+                f"the image is for {image['Os']}/{image['Architecture']}, and the nodes need "
+                f"{recipe.platform}: use a base image for that, and build with buildx"
+            )
+        return image
+
+    def ship(self, service: str, image: Json) -> str:
+        """The image's name in the swarm."""
+        config = config_of(image)
+        name = built_name(self._stack, service, image["Architecture"], digest_of(config))
+        layers = layers_of(config)
+        try:
+            known = count_known(layers, _known(self._client, self._stack))
+            if layers[known:]:
+                self._progress(f"Shipping {service}: {len(layers) - known} of {len(layers)} layers")
+            size, kept = self._upload(name, config, image["Id"] if layers[known:] else "", known)
+        except (SwarmError, OSError) as error:
+            raise PreconditionError(
+                f"failed to ship the image of {service}, so nothing was deployed: {error}"
+            ) from error
+        sent = f"{len(layers) - known} of {len(layers)} layers, {_size(size)}"
+        where = f"kept on {', '.join(kept['Nodes'])}" if kept["Nodes"] else "not copied yet"
+        self._progress(
+            one_line(f"Shipped {service}: {sent if layers[known:] else 'no new layer'}, {where}")
+        )
+        for problem in kept["Problems"]:
+            self._warn(one_line(f"The image of {service} has too few copies: {problem}"))
+        return name
+
+    def _upload(self, name: str, config: bytes, image_id: str, known: int) -> tuple[int, Json]:
+        """The bytes that were sent, and the answer.  Without `image_id`, no layer is missing."""
+        with tempfile.TemporaryDirectory(prefix="swarmd-") as folder:
+            saved, file = Path(folder, "saved") if image_id else None, Path(folder, "sent")
+            if saved:
+                with report_progress(self._progress, "reading the image from your engine"):
+                    self.docker.save(image_id, saved)
+            with (
+                file.open("wb") as target,
+                report_progress(
+                    self._progress, lambda: f"compressing, {_size(file.stat().st_size)} so far"
+                ),
+            ):
+                write_archive(target, config, saved, known)
+            target_path = path("swarmd", "stacks", self._stack, "images")
+            size = file.stat().st_size
+            with (
+                file.open("rb") as body,
+                report_progress(self._progress, lambda: _describe_upload(body.tell(), size)),
+            ):
+                answer = self._client.call("POST", target_path, {"name": name}, body=body)
+            return size, json.loads(answer.read())
+
+
+def _describe_upload(sent: int, size: int) -> str:
+    if sent < size:
+        return f"sent {_size(sent)} of {_size(size)}"
+    return f"sent {_size(size)}; the nodes are loading it"
+
+
+def _size(count: int) -> str:
+    return f"{count / 1e6:.1f} MB" if count >= 1e6 else f"{count / 1e3:.1f} kB"

@@ -1,0 +1,201 @@
+"""`swarmd dns-provider`: the process that makes one call to a DNS provider, by dns-lexicon.
+
+It reads a `ProviderCall` as JSON.  If that fails, it prints why and exits with 1.  It never prints
+a provider's own words, which may quote a URL with the password, or a token derived from it.
+"""
+
+import argparse
+import contextlib
+import difflib
+import os
+import socket
+import ssl
+import sys
+from typing import Any
+
+import dns.exception
+import dns.message
+import dns.rcode
+import dns.tsig
+import dns.update
+import msgspec
+import requests
+from lexicon._private.discovery import find_providers
+from lexicon.client import Client
+from lexicon.config import ConfigResolver, DictConfigSource
+from lexicon.exceptions import AuthenticationError, ProviderNotAvailableError
+
+from swarmd.linux.ca_roots import find_roots
+from swarmd.ports.acme import AcmeError
+from swarmd.ports.dns_zones import DnsProvider
+from swarmd.routes.dns_zones import ProviderCall
+
+_REFUSALS = (AuthenticationError, dns.tsig.PeerError, dns.tsig.BadSignature)
+_OUTAGES = (
+    requests.ConnectionError,
+    requests.Timeout,
+    ConnectionError,
+    TimeoutError,
+    socket.gaierror,
+    dns.exception.Timeout,
+)
+#: A CA's resolver should forget a name's old values before a failed order is repeated.
+_SHORT_TTL_S = 120
+#: The others keep lexicon's hour, because some of them refuse less.
+_SHORT_TTL_PROVIDERS = ("cloudflare", "ddns", "digitalocean", "hetzner", "ovh", "powerdns")
+
+
+def main() -> None:
+    """Run as the process."""
+    call = msgspec.json.decode(sys.stdin.buffer.read(), type=ProviderCall)
+    if trusted := find_roots():  # else requests uses a list of its own
+        os.environ["REQUESTS_CA_BUNDLE"] = trusted
+    if getattr(sys, "frozen", False):
+        # Lexicon lists its providers by pkgutil, which knows only Python's own finder of files.
+        del sys.path_hooks[:-1]
+    try:
+        with contextlib.redirect_stdout(sys.stderr):  # some providers print their requests
+            _run(call)
+    except AcmeError as error:
+        sys.stdout.write(str(error))
+        sys.exit(1)
+
+
+def _run(call: ProviderCall) -> None:
+    provider, zone = call.provider, call.record.zone
+    if call.action == "find":
+        _check_installed(provider.name)
+        return
+    config = ConfigResolver()  # type: ignore[no-untyped-call]
+    try:
+        client = Client(config.with_dict({"provider_name": provider.name, "domain": zone}))
+    except ProviderNotAvailableError:
+        _check_installed(provider.name)  # it has the better message
+        raise
+    parser = argparse.ArgumentParser()
+    client.provider_class.configure_parser(parser)
+    defaults = vars(parser.parse_args([]))
+    names = {f"LEXICON_{provider.name}_{option}".upper(): option for option in defaults}
+    if not provider.variables.keys() <= names.keys():
+        raise AcmeError(
+            f"the secret of --acme-dns-secret has a variable that {provider.name} does not know: "
+            f"write only {', '.join(names)}"
+        )
+    try:
+        # Lexicon has guessed the zone from the public suffix list.  `ddns` seeks it in its options.
+        options = _read_options(provider, names, defaults) | {"domain": zone}
+        settings: dict[str, object] = {"domain": zone, provider.name: options}
+        if provider.name in _SHORT_TTL_PROVIDERS:
+            settings["ttl"] = _SHORT_TTL_S
+        config.add_config_source(DictConfigSource(settings), 0)
+        _execute(client, call)
+    except Exception as error:  # providers raise all kinds, also `Exception` itself
+        reason = _explain(_find_cause(error), zone, ", ".join(names))
+        raise AcmeError(f"the DNS provider {provider.name} {reason}") from None
+
+
+def _check_installed(name: str) -> None:
+    """Raises AcmeError."""
+    has_libraries = find_providers()
+    by_cname = (
+        "lead _acme-challenge by a CNAME record to a zone at another provider, and write "
+        "--acme-dns DOMAIN=cname --acme-dns ZONE=PROVIDER"
+    )
+    if name not in has_libraries:
+        remedy = f"write its name in dns-lexicon, such as cloudflare or ddns, or {by_cname}"
+        if similar := difflib.get_close_matches(name, has_libraries, n=1, cutoff=0.7):
+            remedy = f"did you mean {similar[0]}?"
+        raise AcmeError(f"this swarmd has no DNS provider {name}: {remedy}")
+    if not has_libraries[name]:
+        remedy = by_cname
+        if not getattr(sys, "frozen", False):
+            remedy = (
+                f"install dns-lexicon[{name}] into swarmd's Python on each manager, or {remedy}"
+            )
+        raise AcmeError(f"the DNS provider {name} needs a library that this swarmd lacks: {remedy}")
+
+
+def _read_options(
+    provider: DnsProvider, names: dict[str, str], defaults: dict[str, object]
+) -> dict[str, object]:
+    options = dict(defaults)
+    for variable, text in provider.variables.items():
+        match defaults[option := names[variable]]:
+            case bool():
+                options[option] = text.lower() in ("1", "true", "yes")
+            case int() | float():
+                options[option] = float(text)
+            case _:
+                options[option] = text
+    return options
+
+
+class _NotDoneError(Exception):
+    """A provider has reported its failure by returning False."""
+
+
+def _execute(client: Client, call: ProviderCall) -> None:
+    record, is_ddns = call.record, call.provider.name == "ddns"
+    with client as operations:  # logs in
+        if is_ddns:
+            _check_update_responses(operations.provider)
+        is_done = True
+        if call.action == "add":
+            is_done = operations.create_record("TXT", record.name, record.value)
+        elif call.action == "remove":
+            is_done = operations.delete_record(None, "TXT", record.name, record.value)
+        elif is_ddns:
+            _send_empty_update(operations.provider)
+    if is_done is False:
+        raise _NotDoneError
+
+
+def _send_empty_update(ddns: Any) -> None:
+    """RFC 2136 has no login.  This tries the key, also one that may change only some names."""
+    ddns._run_query(dns.update.UpdateMessage(ddns.zone, keyring=ddns.keyring))  # noqa: SLF001
+
+
+def _check_update_responses(ddns: Any) -> None:
+    """Lexicon's `ddns` takes a refused update for a success."""
+    send = ddns._run_query  # noqa: SLF001
+
+    def send_and_check(update: dns.message.Message) -> None:
+        code = send(update).rcode()
+        if code in (dns.rcode.NOTAUTH, dns.rcode.REFUSED):
+            raise AuthenticationError
+        if code != dns.rcode.NOERROR:
+            raise _NotDoneError
+
+    ddns._run_query = send_and_check  # noqa: SLF001
+
+
+def _find_cause(error: BaseException) -> BaseException:
+    """The failure of the request, which a provider may have wrapped or failed to parse."""
+    cause: BaseException | None = error
+    while cause and not isinstance(cause, (requests.HTTPError, ssl.SSLError, *_OUTAGES)):
+        cause = cause.__context__
+    return cause or error
+
+
+def _explain(error: BaseException, zone: str, variables: str) -> str:
+    """What has happened and what to do, from nothing but the error's class and HTTP status."""
+    response = error.response if isinstance(error, requests.HTTPError) else None
+    status = 0 if response is None else response.status_code
+    if isinstance(error, dns.tsig.PeerBadTime | dns.tsig.BadTime):
+        return "has another time than the leader: correct their clocks"
+    if isinstance(error, requests.exceptions.SSLError | ssl.SSLError):
+        return "has a TLS certificate that is not trusted: add its CA to the managers' roots"
+    if isinstance(error, _OUTAGES) or type(error) is OSError:
+        return "cannot be reached: check that the managers can connect to it"
+    if status == 429 or status >= 500:
+        return f"answers {status}: wait until it has recovered"
+    if isinstance(error, _REFUSALS) or status in (401, 403):
+        failure = "refuses the credentials"
+    elif isinstance(error, _NotDoneError):
+        failure = "has not changed the record"
+    else:
+        failure = f"answers {status}" if status else f"fails with {type(error).__name__}"
+    return (
+        f"{failure}: give --acme-dns-secret a secret whose credentials may change the zone {zone} "
+        f"({variables})"
+    )

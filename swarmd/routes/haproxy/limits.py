@@ -1,0 +1,118 @@
+"""The rules that limit how often a client may ask, how much it may send, and how long it may stall."""
+
+from collections.abc import Collection, Iterable, Iterator
+
+from swarmd.ports.proxy import ProxyRoute, RateLimit
+from swarmd.routes.haproxy.request_log import build_sample_rules
+
+#: A short time-out is meant for the task, and not for a client with a bad connection.
+MIN_CLIENT_TIMEOUT_S = 60
+TIMEOUTS_MAP = "timeouts.map"
+#: A table stores 32 bits, so a time is counted in parts of the limit's interval, and wraps around.
+_TICKS_PER_REQUEST, _TICK_MASK = 16, (1 << 32) - 1
+#: Each thread has its own reading of the clock.
+_CLOCK_SKEW_US = 10_000_000
+#: A request may seem this much earlier than it was sent, so every burst covers that time.
+_JITTER_US = 100_000
+
+#: It reads a variable of `unanswered.build_filter_rules`.
+FILTER_LUA = """\
+local BodyLimit = {id = "body_limit", flags = filter.FLT_CFG_FL_HTX}
+BodyLimit.__index = BodyLimit
+
+function BodyLimit:new()
+    return setmetatable({}, BodyLimit)
+end
+
+function BodyLimit:http_headers(txn, message)
+    self.http_headers = false -- the second call would be for the answer
+    self.bytes_left = txn:get_var("txn.body_limit")
+    if self.bytes_left then
+        filter.register_data_filter(self, message.channel)
+    end
+    return filter.CONTINUE
+end
+
+function BodyLimit:http_payload(txn, message)
+    self.bytes_left = self.bytes_left - #(message:body() or "")
+    if self.bytes_left < 0 then
+        if not txn:get_var("txn.is_answered") then
+            pcall(txn.done, txn, txn:reply({status = 413}))
+        end
+        -- After `done` alone, HAProxy would go on forwarding and lose the answer.
+        error("the body is too large")
+    end
+end
+
+core.register_filter("body_limit", BodyLimit, function(class) return class end)
+"""
+
+
+def list_rate_tables(routes: Iterable[ProxyRoute]) -> dict[str, RateLimit]:
+    """By the name of each table."""
+    return {_name_table(route, route.rate): route.rate for route in routes if route.rate}
+
+
+def build_sections(routes: Iterable[ProxyRoute]) -> Iterator[str]:
+    """A table of clients for each rate limit.  A full one forgets its oldest clients."""
+    for name, rate in list_rate_tables(routes).items():
+        refill_s = rate.burst * rate.interval_us // 10**6 + 1
+        yield f"backend {name}"
+        yield f"    stick-table type ipv6 size 100k expire {refill_s}s store gpt0"
+
+
+def build_rate_rules(route: ProxyRoute, rate: RateLimit) -> Iterator[str]:
+    """A token bucket, as GCRA: the table has the time at which a client's bucket is full again.
+
+    HAProxy's own rates have no burst, and admit only half of "one a second".
+    """
+    jitter = (_JITTER_US - 1) * _TICKS_PER_REQUEST // rate.interval_us
+    capacity = max(rate.burst * _TICKS_PER_REQUEST, _TICKS_PER_REQUEST + jitter)
+    max_debt = capacity + _CLOCK_SKEW_US * _TICKS_PER_REQUEST // rate.interval_us + 1
+    now = f"date(0,us),mul({_TICKS_PER_REQUEST}),div({rate.interval_us})"
+    yield f"http-request track-sc2 var(txn.client),ipmask(32,64) table {_name_table(route, rate)}"
+    yield f"http-request set-var(txn.now) {now}"
+    yield f"http-request set-var(txn.debt) sc2_get_gpt0,sub(txn.now),and({_TICK_MASK})"
+    # A new client has no time, and one in the past has wrapped around.
+    is_full = f"{{ sc2_get_gpt0 eq 0 }} || {{ var(txn.debt) -m int gt {max_debt} }}"
+    yield f"http-request set-var(txn.debt) int(0) if {is_full}"
+    yield f"acl is_over_rate var(txn.debt) -m int gt {capacity - _TICKS_PER_REQUEST}"
+    yield from build_sample_rules("is_over_rate")
+    yield (
+        r'http-request return status 429 content-type text/plain string "429 Too Many Requests\n" '
+        f"hdr Retry-After {-(-rate.interval_us // 10**6)} if is_over_rate"
+    )
+    full_at = f"var(txn.now),add(txn.debt),add({_TICKS_PER_REQUEST}),and({_TICK_MASK})"
+    yield f"http-request sc-set-gpt0(2) {full_at}"
+
+
+def _name_table(route: ProxyRoute, rate: RateLimit) -> str:
+    return f"rate-{route.service_id}-{rate.interval_us}-{rate.burst}"
+
+
+def build_body_rules(route: ProxyRoute, *, has_filters: bool) -> Iterator[str]:
+    """Only a filter can count a body that streams through.  Without one, it needs a length."""
+    length, limit = "req.hdr_val(content-length)", route.max_body_bytes
+    yield f"http-request return status 413 if {{ {length} gt {limit} }}"
+    if has_filters:
+        yield "filter lua.body_limit"
+        yield f"http-request set-var(txn.body_limit) int({limit}) unless {{ {length} -m found }}"
+        return
+    yield "http-request return status 411 if { req.hdr(transfer-encoding) -m found }"
+    # By HTTP/2, only the next frame tells whether there is a body.
+    lacks_length = f"{{ method POST PUT PATCH }} !{{ {length} -m found }}"
+    yield f"http-request wait-for-body time {find_client_timeout([route])}s at-least 1 if {lacks_length}"
+    yield f"http-request return status 411 if {lacks_length} {{ req.body_len gt 0 }}"
+
+
+def find_client_timeout(routes: Iterable[ProxyRoute]) -> int:
+    """Seconds that a client of these routes may be silent, as it is during a stream."""
+    return max((MIN_CLIENT_TIMEOUT_S, *(route.timeout_s for route in routes)))
+
+
+def build_timeout_rules(routes: Collection[ProxyRoute], folder: str) -> Iterator[str]:
+    """The frontend has the longest time-out of all routes.  These give each request its own."""
+    if find_client_timeout(routes) > MIN_CLIENT_TIMEOUT_S:
+        yield ".if version_atleast(2.9)"
+        yield f"http-request set-timeout client var(txn.route),map_str_int({folder}/{TIMEOUTS_MAP})"
+        yield ".endif"

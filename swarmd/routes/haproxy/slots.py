@@ -1,0 +1,188 @@
+"""The server slots of one HAProxy process, and the commands that point them to a service's tasks."""
+
+import csv
+import re
+from collections.abc import Collection, Iterator, Mapping
+
+from swarmd.ports.proxy import ANSWER_TIMES_MS, Counts, Sample, Servers, Targets, Tasks
+from swarmd.routes.haproxy.config import service_of, slot_suffix, suffix_of
+from swarmd.routes.haproxy.forward_auth import AUTH_SUFFIX
+from swarmd.routes.haproxy.shares import Kind, map_entries, map_file, weights_of
+from swarmd.routes.haproxy.unanswered import UNSAFE_SUFFIX
+
+#: The columns of `show servers state`.
+_BACKEND, _SERVER, _ADDRESS, _ADMIN_STATE, _WEIGHT, _PORT = 1, 3, 4, 6, 7, 18
+#: The bit of the administrative state that `set server … state maint` sets.
+_MAINTENANCE = 1
+_KINDS = {kind.value: kind for kind in Kind}
+#: The columns of `show stat` for a server's answers, and for attempts that got none.
+FINAL_ANSWERS = ("hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
+_UNANSWERED = ("econ", "dresp", "wretr", "wredis")
+
+
+class _Backend:
+    def __init__(self, kind: Kind) -> None:
+        self.kind = kind
+        #: address → slot
+        self.used: dict[str, str] = {}
+        #: the one that has been free for longest comes first: its connections have ended
+        self.free: list[str] = []
+        #: what it was last made to follow, and the weights that it got for that
+        self.tasks: Tasks | None = None
+        self.wanted: Mapping[str, int] = {}
+        #: of its map, as far as they are known
+        self.entries: dict[str, str] = {}
+        #: None without a table; the slots then keep their ports
+        self.targets: Targets | None = None
+        #: by slot
+        self.ports: dict[str, int] = {}
+        #: the suffixes of its slots; several while its service's versions differ
+        self.protocols: set[str] = set()
+
+    def fits(self, slot: str, address: str) -> bool:
+        """Whether the slot speaks the task's protocol, as far as there is a choice."""
+        if self.targets is None or len(self.protocols) == 1:
+            return True
+        return suffix_of(slot) == slot_suffix(self.targets.get(address))
+
+    def update_port(self, slot: str, address: str) -> str:
+        """The end of the command that gives the slot the task's port; empty if it has that."""
+        if self.targets is None or self.ports.get(slot) == self.targets.get(address).port:
+            return ""
+        self.ports[slot] = self.targets.get(address).port
+        return f" port {self.ports[slot]}"
+
+
+class Slots:
+    """Begins with the answer to `show servers state`."""
+
+    def __init__(self, state: str, folder: str) -> None:
+        self._folder = folder
+        self._backends: dict[str, _Backend] = {}
+        for row in map(str.split, state.splitlines()):
+            if len(row) > _WEIGHT and row[0] != "#" and (kind := _KINDS.get(row[_SERVER][0])):
+                backend = self._backends.setdefault(row[_BACKEND], _Backend(kind))
+                backend.protocols.add(suffix_of(row[_SERVER]))
+                if len(row) > _PORT:
+                    backend.ports[row[_SERVER]] = int(row[_PORT])
+                if int(row[_ADMIN_STATE]) & _MAINTENANCE:
+                    backend.free.append(row[_SERVER])
+                else:
+                    backend.used[row[_ADDRESS]] = row[_SERVER]
+                    backend.wanted = {**backend.wanted, row[_ADDRESS]: int(row[_WEIGHT])}
+        #: whether every task had a slot at the last `follow`
+        self.has_room = True
+
+    def follow(self, servers: Servers, targets: Mapping[str, Targets] | None = None) -> list[str]:
+        """The commands after which the slots lead to `servers`.  It assumes that they succeed."""
+        commands: list[str] = []
+        self.has_room = True
+        for name, backend in self._backends.items():
+            tasks = servers.get(service_of(name), {})
+            main_name = name.removesuffix(UNSAFE_SUFFIX).removesuffix(AUTH_SUFFIX)
+            own = targets.get(main_name) if targets else None
+            if (tasks, own) != (backend.tasks, backend.targets):
+                backend.targets = own
+                commands += _changes(name, backend, tasks, self._folder)
+            self.has_room = self.has_room and len(backend.used) == len(backend.wanted)
+        return commands
+
+    def timed(self, services: Collection[str]) -> list[str]:
+        """The backends of these services that have `samples`."""
+        timed = (name for name, one in self._backends.items() if one.kind is not Kind.PLAIN)
+        return [name for name in timed if service_of(name) in services]
+
+    def samples(self, name: str, answer: str) -> Iterator[Sample]:
+        """Those in the answer to `show stat` of a backend's servers, and to `show table`."""
+        times = dict(re.findall(r"key=(\S+) .*http_req_cnt=(\d+)", answer))
+        rows, classes = {row["svname"]: row for row in _rows(answer)}, len(ANSWER_TIMES_MS) + 1
+        for address, slot in self._backends[name].used.items():
+            if row := rows.get(slot):
+                lost = sum(int(row.get(column) or 0) for column in _UNANSWERED)
+                # An answer that broke off is in both.  `eresp` also repeats some of `dresp`.
+                lost += min(int(row.get(column) or 0) for column in ("eresp", "srv_abrt"))
+                rejected = int(row["hrsp_4xx"] or 0)
+                # Scanners may be a preview's only clients, and they never reach the old tasks.
+                ignored = rejected if self._backends[name].kind is Kind.PREVIEW else 0
+                yield Sample(
+                    service_id=service_of(name),
+                    slot=f"{self._folder.rpartition('/')[2]}/{name}/{slot}",
+                    address=address,
+                    requests=_count_requests(row, lost) - ignored,
+                    errors=int(row["hrsp_5xx"] or 0) + lost,
+                    times=tuple(int(times.get(f"{slot}.{n}", 0)) for n in range(classes)),
+                    client_errors=rejected - ignored,
+                )
+
+
+def _count_requests(row: Mapping[str, str], lost: int) -> int:
+    """One counter has both 101, which ends a request, and the interim 100 and 103, which do not."""
+    ended = lost + sum(int(row[column] or 0) for column in FINAL_ANSWERS)
+    return ended + min(int(row["hrsp_1xx"] or 0), max(0, int(row.get("stot") or 0) - ended))
+
+
+def _changes(name: str, backend: _Backend, tasks: Tasks, folder: str) -> Iterator[str]:
+    """New tasks come before old ones go, so that no request finds the backend empty."""
+    backend.tasks, wanted = tasks, weights_of(backend.kind, tasks)
+    before, backend.wanted = backend.wanted, wanted
+    yield from _retarget(name, backend)
+    changed = [one for one in backend.used if wanted.get(one, before[one]) != before[one]]
+    weigh = {one: f"set server {name}/{backend.used[one]} weight {wanted[one]}" for one in changed}
+    yield from (command for one, command in weigh.items() if wanted[one])
+    new = [address for address in wanted if address not in backend.used]
+    yield from _filled(name, backend, new)
+    yield from _mapped(name, backend, folder)
+    for address in sorted(backend.used.keys() - set(wanted)):
+        backend.free.append(backend.used.pop(address))
+        yield f"set server {name}/{backend.free[-1]} state maint"
+    yield from _filled(name, backend, new)
+    yield from _mapped(name, backend, folder)
+    yield from (command for one, command in weigh.items() if not wanted[one])
+
+
+def _retarget(name: str, backend: _Backend) -> Iterator[str]:
+    """A task in a slot of the wrong protocol leaves it, and then counts as new."""
+    for address in sorted(backend.used.keys() & backend.wanted.keys()):
+        slot = backend.used[address]
+        if not backend.fits(slot, address):
+            backend.free.append(backend.used.pop(address))
+            yield f"set server {name}/{slot} state maint"
+        elif port := backend.update_port(slot, address):
+            yield f"set server {name}/{slot} addr {address}{port}"
+
+
+def _mapped(name: str, backend: _Backend, folder: str) -> Iterator[str]:
+    if backend.kind is Kind.SPLIT:
+        for key, value in map_entries(backend.tasks or {}, backend.used).items():
+            if backend.entries.get(key) != value:
+                backend.entries[key] = value
+                yield f"set map {map_file(folder, name)} {key} {value}"
+
+
+def _filled(name: str, backend: _Backend, new: list[str]) -> Iterator[str]:
+    for address in reversed([address for address in new if address not in backend.used]):
+        slot = next((slot for slot in backend.free if backend.fits(slot, address)), None)
+        if slot is None:
+            continue
+        backend.free.remove(slot)
+        backend.used[address] = slot
+        yield f"set server {name}/{slot} addr {address}{backend.update_port(slot, address)}"
+        yield f"set server {name}/{slot} weight {backend.wanted[address]}"
+        yield f"set server {name}/{slot} state ready"
+
+
+def _rows(statistics: str) -> Iterator[dict[str, str]]:
+    lines = statistics.splitlines()
+    header = next((line[2:].split(",") for line in lines if line.startswith("# pxname")), [])
+    return csv.DictReader(lines, header) if header else iter(())
+
+
+def counts_in(statistics: str) -> dict[str, Counts]:
+    """The counters of each backend in answers to `show stat`."""
+    return {
+        row["pxname"]: Counts(
+            int(row["stot"]), int(row["hrsp_5xx"] or 0), int(row["wretr"]) + int(row["wredis"])
+        )
+        for row in _rows(statistics)
+        if row.get("svname") == "BACKEND"
+    }

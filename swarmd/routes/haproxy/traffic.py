@@ -1,0 +1,193 @@
+"""Reads from one HAProxy process what each backend has done since the last reading.
+
+An idle proxy costs one command, and only backends with new requests are asked for their servers.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from http import HTTPStatus
+
+from msgspec.structs import replace
+
+from swarmd.ports.traffic import Ending, LoggedRequest, Tally, Traffic
+from swarmd.routes.haproxy.config import FRONTEND
+from swarmd.routes.haproxy.request_log import FAILURES_RING, SAMPLES_RING, Ring, parse_lines
+from swarmd.routes.haproxy.slots import FINAL_ANSWERS
+
+_CONNECT_FAILURES = ("econ", "wretr", "wredis")
+_ABORTS = ("srv_abrt", "cli_abrt", "eresp", "dresp")
+_COLUMNS = ("stot", "scur", "req_tot", "hrsp_1xx", *FINAL_ANSWERS, *_CONNECT_FAILURES, *_ABORTS)
+_UNANSWERED = (Ending.DROPPED, Ending.TIMED_OUT, Ending.INVALID)
+_SAMPLED = (Ending.TRUNCATED, Ending.RATE_LIMITED)
+#: Commands in one line, which must fit into HAProxy's buffer.
+_BATCH_SIZE = 50
+
+#: By the first two columns of `show stat`: the address, and the counters.
+_Rows = dict[tuple[str, str], tuple[str, Counter[str]]]
+#: Of each row of a backend: the slot, the address, and what the counters have gained.
+_Growths = Sequence[tuple[str, str, Counter[str]]]
+
+
+class TrafficReader:
+    """`ask` sends commands to the process, and raises OSError."""
+
+    def __init__(self, ask: Callable[[Sequence[str]], Awaitable[str]]) -> None:
+        self._ask = ask
+        self._rows: _Rows = {}
+        self._failures, self._samples = Ring(), Ring()
+        #: By backend: HAProxy 2.4 counts a 503 if a client leaves while it connects to a task.
+        #: A stalled upload gets 504, and an expired gRPC call 502.
+        #: The log is read after the counters, so it may be one reading ahead.
+        self._false_errors = Counter[str]()
+        #: An earlier swarmd has started the process, so the first reading's requests may be old.
+        self.is_adopted = True
+
+    async def read(self) -> dict[str, Traffic]:
+        """By backend.  If it fails or is cancelled, the next reading has these requests."""
+        rows = await self._read_changed_rows([f"show stat {FRONTEND} 1 -1"])
+        if not rows:
+            self.is_adopted = False
+            return {}
+        backends = await self._read_changed_rows(["show stat -1 2 -1"])
+        rows |= backends
+        rows |= await self._read_changed_rows([f"show stat {name} 4 -1" for name, _ in backends])
+        logs = await self._read_logs()
+        growths = defaultdict[str, list[tuple[str, str, Counter[str]]]](list)
+        for (name, slot), (address, counters) in rows.items():
+            _, before = self._rows.get((name, slot), ("", Counter[str]()))
+            growth = counters - before
+            growth["scur"] = counters["scur"]  # the open requests, which is no sum
+            if slot == "BACKEND" and (count := min(growth["hrsp_5xx"], self._false_errors[name])):
+                growth["hrsp_5xx"] -= count
+                self._false_errors[name] -= count
+            growths[name].append((slot, address, +growth))
+        self._rows |= rows
+        if self.is_adopted:
+            self.is_adopted = False
+            return {name: Traffic(log=log) for name, log in logs.items()}
+        return {
+            name: _sum_up(growths[name], logs.get(name, ()), is_flooded=self._failures.is_flooded)
+            for name in {**growths, **logs}
+        }
+
+    async def _read_changed_rows(self, commands: Sequence[str]) -> _Rows:
+        rows: _Rows = {}
+        for first in range(0, len(commands), _BATCH_SIZE):
+            rows.update(_parse_rows(await self._ask(commands[first : first + _BATCH_SIZE])))
+        return {key: row for key, row in rows.items() if row != self._rows.get(key)}
+
+    async def _read_logs(self) -> Mapping[str, Sequence[LoggedRequest]]:
+        failures = await self._ask([f"show events {FAILURES_RING}"])
+        samples = await self._ask([f"show events {SAMPLES_RING}"])
+        logs = defaultdict[str, list[LoggedRequest]](list)
+        for ring, text in ((self._failures, failures), (self._samples, samples)):
+            for name, request in parse_lines(ring.find_new_lines(text)):
+                is_sample = request.ending in _SAMPLED or not request.has_failed
+                if is_sample != (ring is self._samples):  # the failures are in both
+                    continue
+                if request.ending is Ending.CANCELLED:
+                    self._false_errors[name] += request.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+                    logs[name].append(replace(request, status=0))
+                else:
+                    logs[name].append(request)
+        return logs
+
+
+def count_silent_drops(log: Sequence[LoggedRequest]) -> int:
+    """The requests that got no status, so that HAProxy's counters lack them."""
+    return sum(request.ending in _UNANSWERED and not request.status for request in log)
+
+
+def _parse_rows(text: str) -> Iterator[tuple[tuple[str, str], tuple[str, Counter[str]]]]:
+    """Those that have counted something.  There may be thousands, of 200 columns each."""
+    index: dict[str, int] = {}
+    for line in text.splitlines():
+        if line.startswith("# pxname"):
+            index = index or {name: number for number, name in enumerate(line.split(","))}
+        elif index and len(cells := line.split(",", index["addr"] + 1)) > index["addr"]:
+            values = ((name, cells[index[name]]) for name in _COLUMNS)
+            if counters := {name: int(value) for name, value in values if value not in ("", "0")}:
+                address = cells[index["addr"]].rpartition(":")[0]
+                yield (cells[0], cells[1]), (address, Counter(counters))
+
+
+def _count_answers(growth: Counter[str], failures: int) -> int:
+    """One counter has both 101, which is a WebSocket's answer, and the interim 100 and 103.
+
+    So it counts only for the new requests that have not ended otherwise.  If none has ended, it
+    counts whole: a task whose handshakes outlast a reading must not seem silent.
+    """
+    final = sum(growth[name] for name in FINAL_ANSWERS)
+    if not (final or failures):
+        return growth["hrsp_1xx"]
+    return final + min(growth["hrsp_1xx"], max(0, growth["stot"] - final - failures))
+
+
+def _estimate_unanswered(growths: _Growths) -> Counter[str]:
+    """By the task's address, from the counters alone.  It is the higher of two low estimates.
+
+    The proxy's own errors are shared out by `eresp` and `dresp`, which count some requests twice.
+    No counter has a silent drop, so that is a new request which is neither open nor has ended.
+    An interim answer hides such a request, because it cannot be told from a WebSocket's.
+    """
+    own_errors, failures, missing = 0, Counter[str](), Counter[str]()
+    for slot, address, growth in growths:
+        own_errors += growth["hrsp_5xx"] if slot == "BACKEND" else -growth["hrsp_5xx"]
+        if address and slot not in ("BACKEND", "asleep"):
+            failures[address] += growth["eresp"] + growth["dresp"]
+            known = ("scur", "cli_abrt", "hrsp_1xx", *FINAL_ANSWERS, *_CONNECT_FAILURES)
+            missing[address] += growth["stot"] - sum(growth[name] for name in known)
+    total = max(1, own_errors, failures.total())
+    return missing | Counter({key: count * own_errors // total for key, count in failures.items()})
+
+
+def _count_held(growths: _Growths) -> int:
+    """The new requests that wait for a service at zero.  Their slot counts each of their retries."""
+    by_slot = {slot: growth for slot, _, growth in growths}
+    if not by_slot.get("asleep") or (backend := by_slot.get("BACKEND")) is None:
+        return 0
+    # The route's own rules answer redirects and refusals at once.
+    return max(0, backend["stot"] - backend["hrsp_3xx"] - backend["hrsp_4xx"])
+
+
+def _sum_up(growths: _Growths, log: Sequence[LoggedRequest], *, is_flooded: bool) -> Traffic:
+    """A server counts the answers of its task, and the backend also the proxy's own."""
+    tasks, errors = defaultdict[str, Tally](Tally), count_silent_drops(log)
+    truncations, unanswered = Counter[str](), Counter[str]()
+    for request in log:
+        if request.ending in _UNANSWERED:
+            unanswered[request.address] += 1
+        elif request.ending is Ending.TRUNCATED:
+            truncations[request.address] += request.weight
+    if is_flooded:  # perhaps by another route
+        unanswered |= _estimate_unanswered(growths)
+    for address, count in unanswered.items():
+        tasks[address] += Tally(requests=count, errors=count, dropped=count)
+    for slot, address, growth in growths:
+        if slot == "BACKEND":
+            errors += growth["hrsp_5xx"]
+        elif address and growth and slot != "asleep":
+            unreachable = sum(growth[name] for name in _CONNECT_FAILURES)
+            # The log has only a sample of these, and the counters include streams that ended.
+            # A body that turns invalid is only in `eresp`.
+            truncated = min(truncations[address], max(growth["srv_abrt"], growth["eresp"]))
+            errors += truncated
+            tasks[address] += Tally(
+                requests=_count_answers(growth, unanswered[address] + unreachable) + unreachable,
+                errors=growth["hrsp_5xx"] + unreachable + truncated,
+                dropped=truncated,
+                unreachable=unreachable,
+                client_errors=growth["hrsp_4xx"],
+                started=growth["stot"],
+            )
+    attempts = sum(tasks.values(), Tally())
+    if is_flooded:
+        errors = max(errors, attempts.errors - attempts.unreachable)
+    total = Tally(
+        requests=attempts.successes + attempts.client_errors + errors,
+        errors=errors,
+        dropped=attempts.dropped,
+        client_errors=attempts.client_errors,
+        started=attempts.started if tasks else _count_held(growths),
+    )
+    return Traffic(total=total, tasks=dict(tasks), log=log)

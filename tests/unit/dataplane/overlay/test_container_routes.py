@@ -1,0 +1,95 @@
+"""The routes that swarmd writes into containers."""
+
+import pytest
+
+from swarmd.dataplane.overlay.routing import RouteLoop
+from swarmd.model.network import Segment
+from swarmd.model.networking.dataplane import (
+    DataPlane,
+    Endpoint,
+    LocalTask,
+    PlaneNetwork,
+    PlanePort,
+    PlaneService,
+)
+from swarmd.ports import Route
+from tests.beside import beside
+
+MOVED = "route replace default via 10.0.0.2 src 10.0.0.9"
+ENGINES = Route("default", "eth1", "10.1.0.2")
+SEGMENTS = tuple(
+    Segment(vni=5000 + n, subnets=(f"10.{n}.0.0/24", f"fd0{n}::/64"), gateways=())
+    for n in (1, 3, 5)
+)
+
+
+class Container:
+    """`ip` in a container."""
+
+    def __init__(self, default: Route, refused: str = "nothing") -> None:
+        self.default, self.refused = default, refused
+        self.written: list[str] = []
+
+    async def list_routes(self, *, pid: int) -> list[Route]:
+        assert pid
+        return [Route("default", "eth1", "10.1.0.2", table=7), self.default]
+
+    async def feed(self, text: str, *_argv: str) -> str:
+        for line in text.splitlines():
+            if self.refused in line:
+                raise OSError("Command failed")
+            self.written.append(line)
+        return ""
+
+
+async def write(kernel: Container, segments: tuple[Segment, ...] = (), pid: int = 7) -> None:
+    ingress = PlaneNetwork(
+        id="in",
+        name="ingress",
+        vni=4096,
+        subnets=("10.0.0.0/24",),
+        is_ingress=True,
+        endpoints=(Endpoint(node_id="n", addresses=("10.0.0.2",)),),
+    )
+    dual = PlaneNetwork(
+        id="dual",
+        name="dual",
+        vni=5001,
+        subnets=SEGMENTS[0].subnets,
+        segments=segments,
+        endpoints=(Endpoint(node_id="n", addresses=("10.1.0.2", "fd01::2")),),
+    )
+    port = PlanePort(protocol="udp", published_port=53, target_port=53)
+    service = PlaneService(id="s", name="dns", ports=(port,))
+    addresses = {"in": ("10.0.0.9",), "dual": ("10.1.0.9", "fd01::9")}
+    loop = RouteLoop(kernel)
+    loop.follow(DataPlane(node_id="n", networks=(ingress, dual), services=(service,)))
+    loop.follow_tasks(
+        [LocalTask(task_id="t", service_id="s", container_id="c", pid=pid, addresses=addresses)]
+    )
+    async with beside(loop.run()):
+        await loop.written("t")
+
+
+@pytest.mark.parametrize(
+    ("default", "written"),
+    [
+        (ENGINES, [MOVED]),
+        (Route("default", "eth0", "10.0.0.2"), []),
+        (Route("default", "tun0"), []),
+        (Route("default", "eth1", "10.1.0.77"), []),
+        (Route("10.0.0.0/24", "eth0"), []),
+    ],
+)
+async def test_only_the_engines_default_route_is_moved(default: Route, written: list[str]) -> None:
+    container = Container(default)
+    await write(container)
+    assert container.written == written
+
+
+@pytest.mark.parametrize("refused", ["::", "default"])
+async def test_a_refused_route_leaves_no_segment_to_the_default_route(refused: str) -> None:
+    container = Container(ENGINES, refused)
+    await write(container, SEGMENTS)
+    assert {"10.3.0.0/24", "10.5.0.0/24"} <= {line.split()[2] for line in container.written}
+    assert (MOVED in container.written) == (refused != "default")
