@@ -4,7 +4,8 @@ A request that Traefik would give to a router which cannot be honoured must reac
 such a router also closes the routes that may get its requests, but only those of its own stack.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cache, partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -20,6 +21,8 @@ from swarmd.routes.secrets import users_in
 
 #: Stands for the hosts of a rule that names none.
 _ANY_HOST = "any.invalid"
+#: As `rules_of`, with the middlewares of one stack.
+_ReadRules = Callable[[tuple[str, ...]], Rules]
 
 
 class Shadow(NamedTuple):
@@ -66,15 +69,16 @@ def translated(
     spec: ServiceSpec, common: ProxyRoute, defined: Defined
 ) -> Iterator[tuple[ProxyRoute, Router, str]]:
     """Each route, its router, and why it must be closed.  `common` has the service's own options."""
+    read_rules = cache(partial(rules_of, defined=defined))  # a router may have a hundred hosts
     for (host, path), (router, *others) in leading_routers(spec).items():
         bare = replace(common, host=host, path=path, port=router.port)
         try:
-            route = _route(bare, router, defined, spec.labels)
+            route = _route(bare, router, read_rules, spec.labels)
         except InvalidArgumentError as error:
             yield bare, router, f"Traefik's router {router.name:.80}: {error}"
             continue
         if not spec.labels.get(routes.HTTP):
-            serves = _serves_http(bare, route, [router, *others], defined, spec.labels)
+            serves = _serves_http(bare, route, [router, *others], read_rules, spec.labels)
             route = replace(route, redirects=not serves)
         yield route, router, ""
 
@@ -118,14 +122,14 @@ def _serves_http(
     bare: ProxyRoute,
     route: ProxyRoute,
     routers: Sequence[Router],
-    defined: Defined,
+    read_rules: _ReadRules,
     labels: Mapping[str, str],
 ) -> bool:
     """Whether plain HTTP has a router, with the very rules of HTTPS.  Otherwise it is redirected."""
     for router in (one for one in routers if one.is_plain):
         try:
-            plain = _route(replace(bare, port=router.port), router, defined, labels)
-            rules = rules_of(router.middlewares, defined)
+            plain = _route(replace(bare, port=router.port), router, read_rules, labels)
+            rules = read_rules(router.middlewares)
             redirect = rules.find_redirect("http", bare.host)
         except InvalidArgumentError:
             return False
@@ -136,13 +140,13 @@ def _serves_http(
 
 
 def _route(
-    bare: ProxyRoute, router: Router, defined: Defined, labels: Mapping[str, str]
+    bare: ProxyRoute, router: Router, read_rules: _ReadRules, labels: Mapping[str, str]
 ) -> ProxyRoute:
     """Raises InvalidArgumentError.  The service's own password and networks replace the router's."""
     vague = (one.problem for one in router.targets if one[:2] == (bare.host, bare.path))
     if problem := next(filter(None, vague), router.problem):
         raise InvalidArgumentError(problem)
-    rules = rules_of(router.middlewares, defined)
+    rules = read_rules(router.middlewares)
     if not router.is_secure and _redirects_to_https(rules, bare.host):
         raise InvalidArgumentError("it redirects to HTTPS, which has no such router: give it tls")
     if redirect := _build_redirect(bare, router, rules):

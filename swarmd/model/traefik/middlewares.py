@@ -14,7 +14,10 @@ from swarmd.model.traefik.routers import Section, is_true, listed, local_name, u
 
 _T = TypeVar("_T")
 
-_MOST_STEPS = 50
+#: A router with this many middlewares, counting those in chains, is closed.
+MAX_STEPS = 50
+#: Each is evaluated for every host of its router, whenever a manager lists the routes.
+_MAX_REDIRECTS = 10
 #: Options of `headers` → the header, and its value if the option is a switch.  A later one wins.
 _HEADER_OPTIONS = {
     "framedeny": ("x-frame-options", "DENY"),
@@ -116,7 +119,7 @@ def rules_of(names: Sequence[str], defined: Defined) -> Rules:
         if int(options.get("ratelimit.average", 0)):
             rules = rules._replace(rate=_only(rules.rate, _read_rate(options), "ratelimit"))
         if "redirectregex" in kinds:
-            rules = rules._replace(regex_redirects=(read_redirect(options), *rules.regex_redirects))
+            rules = _add_redirect(rules, options)
         rules = _add_request_headers(rules, options)
         # An answer passes the middlewares from the last to the first, as this loop does.
         headers = dict((*rules.response_headers, *_read_headers(options)))
@@ -125,6 +128,14 @@ def rules_of(names: Sequence[str], defined: Defined) -> Rules:
             compressed_types=rules.compressed_types or _read_compressed_types(options),
         )
     return rules
+
+
+def _add_redirect(rules: Rules, options: Mapping[str, str]) -> Rules:
+    if len(rules.regex_redirects) >= _MAX_REDIRECTS:
+        raise InvalidArgumentError(
+            f"it has over {_MAX_REDIRECTS} middlewares of the kind redirectregex: split the router"
+        )
+    return rules._replace(regex_redirects=(read_redirect(options), *rules.regex_redirects))
 
 
 def _add_request_headers(rules: Rules, options: Mapping[str, str]) -> Rules:
@@ -195,7 +206,7 @@ def _only(earlier: _T | None, value: _T, kind: str) -> _T:
 def _steps(names: Sequence[str], defined: Defined) -> Iterator[Mapping[str, str]]:
     """The options of each middleware, and of those in its chain."""
     waiting = list(names)
-    for _ in range(_MOST_STEPS):
+    for _ in range(MAX_STEPS):
         if not waiting:
             return
         name = local_name(waiting.pop())

@@ -19,6 +19,8 @@ _USUAL_REGEX = re.compile(
 _GROUP = re.compile(r"\$(?:\{([0-9])\}|([0-9])\b)")
 _SAMPLE_PATHS = ("/", "/path/?query")
 _MAX_REPLACEMENT_CHARS = 300
+#: A usual expression has no more: the scheme, `www.`, the host and the path.
+_MAX_GROUPS = 4
 _UNUSUAL = (
     "its redirectregex may change only the host, or http to https: write it as "
     r"^https?://www\.(.+) and https://${1}, or let the application redirect"
@@ -54,6 +56,7 @@ def read_redirect(options: Mapping[str, str]) -> Redirect:
     regex, replacement, permanent = (
         options.get(f"redirectregex.{key}", "") for key in ("regex", "replacement", "permanent")
     )
-    if not _USUAL_REGEX.fullmatch(regex) or len(replacement) > _MAX_REPLACEMENT_CHARS:
+    is_short = len(replacement) <= _MAX_REPLACEMENT_CHARS and replacement.count("$") <= _MAX_GROUPS
+    if not (is_short and _USUAL_REGEX.fullmatch(regex)):
         raise InvalidArgumentError(_UNUSUAL)
     return Redirect(regex, replacement, is_true(permanent))

@@ -175,6 +175,8 @@ def test_only_a_whole_path_is_stripped():
         (regex("^https://a.test/(.*)", "https://a.test/hidden/$1"), "only the host"),
         (regex("^https://a.test/(.*)", "https://hidden\n b/$1"), "only the host"),
         (regex("^https://(.*)", "http://$1"), "only the host"),
+        (regex("^https://(.*)", "https://$1$9$9$9$9"), "only the host"),
+        ((*regex("^https://(.*)", "https://$1"), "r.middlewares=" + "m," * 11), "over 10"),
         (("r.tls=false", *regex("^http://(.*)", "https://$1")), "give it tls"),
         ((USES, "m.ratelimit.average=1", "m.ratelimit.period=hidden"), "is no time"),
         ((USES, "m.ipallowlist.sourcerange="), "1 to 100"),
