@@ -2,14 +2,16 @@
 
 import difflib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cache, partial
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.sites import covers, path_key
 from swarmd.model import routes
 from swarmd.model.networking.port_addresses import opened
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.traefik.middlewares import rules_of
-from swarmd.model.traefik.routers import listed, traefik_labels
+from swarmd.model.traefik.middlewares import MAX_STEPS, rules_of
+from swarmd.model.traefik.routers import leading_routers, listed, local_name, traefik_labels
 
 _GUARDS = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH)
 #: What other proxies call them.
@@ -58,10 +60,51 @@ def list_lost_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
 def describe_openings(old: ServiceSpec, new: ServiceSpec) -> list[str]:
     """Warnings about the routes and ports that an update or a rollback opens to more clients."""
     lost = list_lost_guards(old, new)
+    lost += sorted(
+        {f"the middleware {name:.80}" for name in _find_lost_middlewares(old, new, lost)}
+    )
     return [
-        *(f"the routes of {new.name} are no longer guarded by {label}" for label in lost),
+        *(f"the routes of {new.name} are no longer guarded by {guard}" for guard in lost),
         *opened(old, new),
     ]
+
+
+def _find_lost_middlewares(
+    old: ServiceSpec, new: ServiceSpec, lost_labels: Sequence[str]
+) -> Iterator[str]:
+    """Yield the middlewares that no longer guard a host, apart from those in `lost_labels`.
+
+    Their router may have a new name or fewer middlewares, or `swarmd.route` may have replaced it.
+    """
+    if not old.reads_traefik:
+        return
+    reported = {local_name(name) for label in lost_labels for name in listed(old.labels[label])}
+    before, after = _map_middlewares(old), _map_middlewares(new)
+    for (host, path), guards in before.items():
+        # The route with the longest path gets these requests now.
+        successors = [key for key in after if key[0] == host and covers(key[1], path)]
+        if not successors:
+            continue
+        kept = after[max(successors, key=lambda key: len(path_key(key[1])))]
+        for kind, name in guards.items():
+            is_kept = kind in kept or name in kept.values() or new.labels.get(kind)
+            if not (is_kept or name in reported):
+                yield name
+
+
+def _map_middlewares(spec: ServiceSpec) -> dict[tuple[str, str], dict[str, str]]:
+    """Return, for each route's host and path, the names of its guarding middlewares by kind."""
+    if not spec.reads_traefik:
+        return {(route.host, route.path): {} for route in routes.routes_of(spec)}
+    list_kinds = cache(partial(_list_kinds, spec=spec))
+    return {
+        address: {
+            kind: name
+            for name in map(local_name, router.middlewares[:MAX_STEPS])
+            for kind in list_kinds(name)
+        }
+        for address, (router, *_) in leading_routers(spec).items()
+    }
 
 
 def _guess_guard(label: str) -> str:
@@ -79,7 +122,7 @@ def _list_guards(labels: Mapping[str, str], spec: ServiceSpec) -> Iterator[str]:
     """Those of the labels that would guard a route of the service."""
     yield from filter(labels.get, _GUARDS)
     for label, value in labels.items():
-        if _names_middlewares(label, spec) and _may_guard(value, spec):
+        if _names_middlewares(label, spec) and _list_kinds(value, spec):
             yield label
 
 
@@ -89,9 +132,15 @@ def _names_middlewares(label: str, spec: ServiceSpec) -> bool:
     return match is not None and any(router.name == match[1] for router in routers)
 
 
-def _may_guard(middlewares: str, spec: ServiceSpec) -> bool:
+def _list_kinds(middlewares: str, spec: ServiceSpec) -> list[str]:
+    """Return the `_GUARDS` that the middlewares stand for.  Unknown ones are a kind of their own."""
     try:
         rules = rules_of(listed(middlewares), traefik_labels(spec).middlewares)
     except InvalidArgumentError:  # another service may define them
-        return True
-    return bool(rules.users or rules.allowed or rules.forward_auth)
+        return [f"middleware {middlewares}"]
+    kinds = {
+        routes.ALLOW: rules.allowed,
+        routes.AUTH: rules.users,
+        routes.FORWARD_AUTH: rules.forward_auth,
+    }
+    return [kind for kind, value in kinds.items() if value]

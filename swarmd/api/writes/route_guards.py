@@ -32,15 +32,22 @@ def check_guards_are_kept(view: View, old: ServiceSpec, new: ServiceSpec) -> Non
 
 def _is_from_files(view: View, spec: ServiceSpec, label: str) -> bool:
     """Whether the last deployment that changed the service gave it this guard."""
+
+    def has_guard(earlier: ServiceSpec) -> bool:
+        return label in earlier.labels and label not in list_lost_guards(spec, earlier)
+
+    stack = spec.labels.get(NAMESPACE_LABEL, "")
     deployments = [
         revision
-        for revision in revisions(view, spec.labels.get(NAMESPACE_LABEL, ""))
+        for revision in revisions(view, stack)
         if (revision.deployment or revision.files) and "rollback" not in revision.action
     ]
     for revision in reversed(deployments):
         for version in changed_in(view, revision):
             if version.service and version.name == spec.name:
-                deployed = version.service.spec
-                return label in deployed.labels and label not in list_lost_guards(spec, deployed)
-    # That deployment has left the history.
+                return has_guard(version.service.spec)
+    # That deployment has left the history, so a guard that a kept version lacks came after it.
+    for version in view.stack_objects(stack).values():
+        if version.service and version.name == spec.name and not has_guard(version.service.spec):
+            return False
     return any(label in file.text for last in deployments[-1:] for file in last.files)

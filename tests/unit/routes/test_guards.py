@@ -5,7 +5,7 @@ import re
 import pytest
 
 from swarmd.model import container_options, settings
-from swarmd.model.route_guards import describe_ineffective_guards
+from swarmd.model.route_guards import describe_ineffective_guards, describe_openings
 from swarmd.model.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
 from swarmd.model.spec import ServiceMode, ServiceSpec, TaskSpec
 from tests.unit.routes.test_swarm import create, do, routes
@@ -22,10 +22,30 @@ def shop(tmp_path):
         yield made
 
 
+def make_spec(labels: dict[str, str]) -> ServiceSpec:
+    return ServiceSpec(
+        name="a",
+        labels=labels,
+        task_template=TaskSpec(force_update=0),
+        mode=ServiceMode(),
+        reads_traefik=ROUTE not in labels,
+    )
+
+
 def find_slips(labels: dict[str, str]) -> str:
-    template = TaskSpec(force_update=0)
-    spec = ServiceSpec(name="a", labels=labels, task_template=template, mode=ServiceMode())
-    return " ".join(describe_ineffective_guards(spec))
+    return " ".join(describe_ineffective_guards(make_spec(labels)))
+
+
+def router(middlewares: str, name="r", rule="Host(`a.test`) && Path(`/admin`)") -> dict[str, str]:
+    labels = traefik_labels(
+        f"r.middlewares={middlewares}",
+        "http.middlewares.office.ipAllowList.sourceRange=192.0.2.7",
+        "http.middlewares.home.ipAllowList.sourceRange=192.0.2.8",
+        "http.middlewares.sso.forwardAuth.address=http://sso",
+        "http.middlewares.gzip.compress=true",
+        rule=rule,
+    )
+    return {label.replace(".r.", f".{name}."): value for label, value in labels.items()}
 
 
 def write(shop, labels: dict[str, str], /, **keys) -> str:
@@ -60,6 +80,25 @@ def test_no_other_label_is_taken_for_a_guard():
     others = ("swarmd.route-timout", "swarmd.author", "team.route-auth", "swarmpit.auth")
     labels = (*settings.SETTINGS, *container_options.PARSERS, *others)
     assert [label for label in labels if find_slips({label: "x"} | OPEN)] == []
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "lost"),
+    [
+        ("sso", router("sso") | OPEN, ["the middleware sso"]),
+        ("sso", router("", name="renamed"), ["the middleware sso"]),
+        ("office,sso", router("office"), ["the middleware sso"]),
+        ("foreign,other", router("other@swarm"), ["the middleware foreign"]),
+        ("office,sso", router(""), ["traefik.http.routers.r.middlewares"]),
+        ("sso,gzip", router("sso", name="renamed"), []),
+        ("office", router("home"), []),
+        ("office,sso", OPEN | GUARDS, []),
+        ("sso", router("", name="renamed", rule="Host(`b.test`)"), []),
+    ],
+)
+def test_an_update_names_each_middleware_that_no_longer_guards_a_route(before, after, lost):
+    warnings = describe_openings(make_spec(router(before)), make_spec(after))
+    assert warnings == [f"the routes of a are no longer guarded by {guard}" for guard in lost]
 
 
 @pytest.mark.slow
@@ -102,6 +141,17 @@ def test_files_remove_their_own_guard_with_a_warning(shop, monkeypatch, later_de
     result = up(shop, OPEN)
     assert (result.code, f"no longer guarded by {ALLOW}" in result.err) == (0, True), result
     assert "allow-list" not in shop.ok("route ls")
+
+
+@pytest.mark.slow
+def test_the_guard_of_another_service_does_not_count_as_set_by_the_files(shop, monkeypatch):
+    monkeypatch.setattr("swarmd.stacks.recording.KEPT", 2)
+    guarded = {"deploy": {"labels": {ROUTE: "b.test:80", ALLOW: "192.0.2.7"}}}
+    for number in range(3):
+        other = guarded | {"image": f"busybox:{number}"}
+        shop.deploy({"admin": {"deploy": {"labels": OPEN}}, "other": other})
+    do(shop, "service update -d --route-allow 192.0.2.7 shop_admin")
+    assert "would lose a guard" in up(shop, OPEN).err
 
 
 @pytest.mark.slow
