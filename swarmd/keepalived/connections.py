@@ -14,6 +14,7 @@ from swarmd.ports.vrrp import RELAY_LIFETIME_S, VrrpConfig
 _DELETE_TABLE = "add table ip swarmd_handover\ndelete table ip swarmd_handover\n"
 #: Conntrack cannot replace `own`: it may remember an earlier connection with the same ports.
 #: A SYN that does not fit into that set ends the relay, which would break its connection.
+#: `dup` lowers the TTL but never checks it, and two hosts relay to each other if their drains overlap.
 _RELAY_TABLE = """\
 table ip swarmd_handover {{
     set moving {{
@@ -26,6 +27,7 @@ table ip swarmd_handover {{
     chain relay {{
         tcp flags & syn == syn add @own {{ ip saddr . tcp sport . tcp dport }} accept
         tcp flags & syn == syn delete @moving {{ ip daddr }} accept
+        ip ttl <= 1 accept
         ip saddr . tcp sport . tcp dport != @own dup to {old_holder} device "{interface}" drop
     }}
     chain prerouting {{
