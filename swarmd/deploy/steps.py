@@ -122,6 +122,7 @@ def _execute_with_replan(
 
 
 def _is_for_service(operation: compose.Operation) -> bool:
+    """Whether it creates or updates a service; a removal does not count."""
     return isinstance(operation, compose.CreateService | compose.UpdateService)
 
 

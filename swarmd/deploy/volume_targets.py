@@ -25,6 +25,7 @@ from swarmd.model.storage.writers import is_system_path
 def resolve_target(client: Client, project: Project, asked: Target, source: str = "") -> Target:
     """Translate a target that names a project's service or volume; return any other unchanged.
 
+    Without a Compose file, every target counts as one of the project's services.
     Of several mounts, the one of the folder `source` is meant.  Raises SwarmError.
     """
     if not project.texts:

@@ -391,7 +391,10 @@ class Guard:
         return piece.index <= self.syncobj.commit or self._log.term_at(piece.index) == piece.term
 
     def _on_ack(self, peer: RaftID, message: m.Ack) -> None:
-        """Deliver an acknowledgement to pysyncobj, unless it is stale or out of range."""
+        """Deliver an acknowledgement to pysyncobj, unless it is stale or out of range.
+
+        One from a later term only makes this member adopt that term.
+        """
         syncobj = self.syncobj
         if message.term > syncobj.term:
             self._adopt_term(peer, message.term)

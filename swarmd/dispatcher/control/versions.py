@@ -40,7 +40,10 @@ def previous(view: View, service: Service) -> StoredSpec | None:
 
 
 def way_back(view: View, service: Service) -> StoredSpec | None:
-    """The rollback target of a failed update: the last good version, or else the previous one."""
+    """The rollback target of a failed update: the last good version, or else the previous one.
+
+    A later release that may have migrated the good version's data takes its place.
+    """
     good = last_good(view, service)
     if good is None or good.version == service.spec_version:
         return previous(view, service)
