@@ -44,7 +44,7 @@ _WORD = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 #: Names of variables that hold what is nobody's business, and passwords in addresses.
 _CONFIDENTIAL = re.compile(
     r"passw|passphrase|secret|token|credential|(basic|digest)_?auth|(api|private|access)_?key|pwd?$"
-    r"|(?<![a-z])(keys?|pass)(?![a-z])",
+    r"|(?<![a-z])(keys?|pass)(?![a-z])|customrequestheaders\.",
     re.IGNORECASE,
 )
 #: What comes before the password in a URL: `://USER:`, or `://` before a token.

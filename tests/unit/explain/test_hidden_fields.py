@@ -29,6 +29,7 @@ def mounted(**options: str) -> dict[str, object]:
         {"Env": ["DB=User=ada;Password=hunter2"]},
         {"Healthcheck": {"Test": ["CMD-SHELL", "PGPASSWORD=hunter2 psql -U ada"]}},
         {"Labels": {"traefik.http.middlewares.ada.basicauth.users": "me:hunter2"}},
+        {"Labels": {"traefik.http.middlewares.ada.headers.customRequestHeaders.A": "hunter2"}},
         mounted(o="username=ada,password=hunter2"),
         mounted(password="hunter2", user="ada"),
     ],
