@@ -108,7 +108,7 @@ def _check_installed(name: str) -> None:
         raise AcmeError(f"this swarmd has no DNS provider {name}: {remedy}")
     if not has_libraries[name]:
         remedy = by_cname
-        if not getattr(sys, "frozen", False):
+        if sys.prefix != sys.base_prefix:  # a virtual environment; the packages have no pip
             remedy = (
                 f"install dns-lexicon[{name}] into swarmd's Python on each manager, or {remedy}"
             )

@@ -99,7 +99,7 @@ async def test_a_provider_is_found_without_credentials_or_a_request(api):
 @pytest.mark.parametrize("name", ["route53", "oci", "qcloud", "softlayer", "gransy", "localzone"])
 @pytest.mark.parametrize(("is_packaged", "remedy"), [(True, "lead .* CNAME"), (False, "install")])
 def test_a_provider_without_its_library_is_refused(monkeypatch, name, is_packaged, remedy):
-    monkeypatch.setattr(sys, "frozen", is_packaged, raising=False)
+    monkeypatch.setattr(sys, "prefix", sys.base_prefix if is_packaged else "/opt/venv")
     with pytest.raises(AcmeError, match=f"{name} needs a library that this swarmd lacks: {remedy}"):
         dns_provider._run(dns_zones.ProviderCall("find", DnsProvider(name, {}), RECORD))
 
