@@ -5,6 +5,8 @@ Each package's `__init__.py` lists its modules.
 
     cli         the command line: commands, flags, and all that they print
     console     the web console
+    deploy      the steps of a deployment, for both of them
+    client      their client of the daemon's API
     daemon      the daemon's process; `swarm init`, `join` and `leave`
     node        what runs on every host, such as the renewal of its certificate
     manager     what a manager adds: the store, the CA's server, the leader's loops
@@ -20,7 +22,8 @@ Each package's `__init__.py` lists its modules.
     autoscale   chooses the number of replicas, and wakes services at zero
     usage       measures what tasks and nodes use
     images      pulls, copies and prunes images
-    volumes     lists the volumes of all nodes, and who uses them
+    volumes     lists, moves, mirrors, backs up and restores volumes
+    artifacts   backs up built images and uploaded folders
     kept_logs   keeps the logs of ended tasks, and searches logs
     routes      HTTP routes and their certificates, for each node's proxy
     entrance    the floating address, and the health path for load balancers

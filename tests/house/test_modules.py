@@ -36,6 +36,12 @@ def test_every_package_maps_its_modules() -> None:
     assert unmapped == []
 
 
+def test_the_map_of_the_source_has_every_package() -> None:
+    docstring = ast.get_docstring(parsed(PRODUCT / "__init__.py")) or ""
+    mapped = " ".join(re.findall(r"(?m)^    (.+?)  ", docstring)).split()
+    assert sorted(mapped) == sorted(file.parent.name for file in PRODUCT.glob("*/__init__.py"))
+
+
 def test_no_module_is_dead() -> None:
     """Imported by another module of the product, or named in a lazy table (`swarmd.cli.x:y`)."""
     used: set[str] = set()

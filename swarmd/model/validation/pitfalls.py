@@ -41,7 +41,7 @@ def _labels(spec: ServiceSpec) -> Iterator[str]:
     for label in spec.labels:
         if label.startswith(_PREFIX) and (name := label.removeprefix(_PREFIX)) not in _KNOWN:
             close = difflib.get_close_matches(name, _KNOWN, n=1)
-            advice = f"did you mean {_PREFIX}{close[0]}?" if close else "see docs/settings.md"
+            advice = f"did you mean {_PREFIX}{close[0]}?" if close else "correct or remove it"
             yield f"label {label} is unknown and has no effect: {advice}"
     container = spec.task_template.container_spec
     # People put them under `labels` in a Compose file.
@@ -64,7 +64,7 @@ def _backups(spec: ServiceSpec) -> Iterator[str]:
     if labels.get(settings.BACKUP_COMMAND) and not labels.get(settings.RESTORE_COMMAND):
         yield (
             f"swarmd can neither restore nor try the dumps of {settings.BACKUP_COMMAND} yet: add "
-            f"{settings.RESTORE_COMMAND}, as docs/backups.md shows"
+            f"{settings.RESTORE_COMMAND}, a command that loads a dump from its standard input"
         )
     targets = sorted(mount.target for mount in list_data_mounts(spec))
     if labels.get(settings.BACKUP_COMMAND) and targets and not labels.get(DUMP_COVERS):
