@@ -304,12 +304,9 @@ def test_a_rate_outlasts_a_new_process(proxy, monkeypatch):  # noqa: F811
     table = ProxyTable(routes=(replace(WEB, rate=RateLimit(3600 * 10**6, 2)),))
 
     async def story():
-        try:
-            for digest, status in (("1", 200), ("2", 200), ("3", 429)):
-                await proxy.start(table, Serving(digest, (80,)), SERVERS)
-                assert curl("http://a.test/").status == status
-        finally:
-            await proxy.stop()
+        for digest, status in (("1", 200), ("2", 200), ("3", 429)):
+            await proxy.start(table, Serving(digest, (80,)), SERVERS)
+            assert curl("http://a.test/").status == status
 
     asyncio.run(story())
 

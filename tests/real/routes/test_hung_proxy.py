@@ -62,7 +62,7 @@ def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(process, "apart", lambda *_: asyncio.sleep(0, ()))
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     yield tmp_path / "p"
-    for generation in (1, 2):
+    for generation in (1, 2, 3):
         watchdog.kill_processes(f"{tmp_path}/p/{generation}/{config.CONFIG}")
     subprocess.run(["umount", "--lazy", tmp_path / "p"], check=True)
 
