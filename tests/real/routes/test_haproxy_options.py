@@ -71,6 +71,21 @@ def send_raw(data: bytes, source: str = "127.0.0.1") -> socket.socket:
     return connection
 
 
+def begin_http2_upload(chunk_count: int) -> int:
+    """Return the status for a POST that never ends.  curl may drop an answer during its upload."""
+
+    def frame(kind: int, flags: int, stream: int, data: bytes) -> bytes:
+        return len(data).to_bytes(3, "big") + bytes((kind, flags, 0, 0, 0, stream)) + data
+
+    preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"")
+    post = frame(1, 4, 1, b"\x83\x86\x84\x01\x06a.test")
+    body = frame(0, 0, 1, bytes(10_000)) * chunk_count
+    with send_raw(preface + post + body) as connection, connection.makefile("rb") as frames:
+        while (head := frames.read(9))[3] != 1:
+            frames.read(int.from_bytes(head[:3], "big"))
+        return int(frames.read(5)[2:])
+
+
 def attach(folder) -> _Generation:
     return _Generation(str(folder), Serving("", ()))
 
@@ -240,7 +255,7 @@ def test_a_wrong_auth_path_counts_as_the_routes_error(serve):
 def test_a_route_is_closed_while_its_auth_service_does_not_answer(serve, received):
     with serve(GUARDED, replace(SSO, timeout_s=1)) as folder:
         for verdict in ("hang", "drop", "reset"):
-            assert curl("/", "-dx", f"-HVerdict: {verdict}").status == 503
+            assert curl("/", "--http1.1", "-dx", f"-HVerdict: {verdict}").status == 503
         asyncio.run(attach(folder).follow(SERVERS | {"sso": {}}, {}))
         assert curl("/").status == 503
         assert {request.port for request in received} == {AUTH_PORT}
@@ -269,7 +284,10 @@ def test_all_options_together_serve_parallel_and_large_requests(serve, received,
         large = (f"-HCookie: a={'x' * 32_000}", "-HVerdict: ann", "-HExpect:", "--compressed")
         assert curl("/", version, "-T-", "-XPOST", *large, upload=bytes(10**7)).body == b"ok"
         assert (received[-1].body_bytes, received[-1].headers["remote-user"]) == (10**7, "ann")
-        refusal = curl("/", version, "-dx", "-HVerdict: login")
+        # HAProxy 2.6 cancels a stream whose body comes after the answer, and curl then drops that.
+        refusal = curl(
+            "/", version, "-XPOST" if version == "--http2" else "-dx", "-HVerdict: login"
+        )
         assert (refusal.status, refusal.headers["x-a"]) == (302, "b")
         assert list_failures(folder) == []
         assert curl("/", version, "-dx", "-HAnswer: drop").status == 502
@@ -320,20 +338,8 @@ def test_a_client_that_asks_too_often_still_gets_its_rate(serve, received):
 
 @pytest.mark.parametrize("limit", [1, 100_000])
 def test_a_stream_gets_413_at_the_limit_and_is_no_failure(serve, received, limit: int):
-    """Without curl, which may drop an answer that comes during its upload."""
-
-    def frame(kind: int, flags: int, stream: int, data: bytes) -> bytes:
-        return len(data).to_bytes(3, "big") + bytes((kind, flags, 0, 0, 0, stream)) + data
-
-    preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"")
-    post = frame(1, 4, 1, b"\x83\x86\x84\x01\x06a.test") + frame(0, 0, 1, bytes(10_000)) * (
-        limit // 10_000 + 1
-    )
     with serve(replace(WEB, max_body_bytes=limit)) as folder:
-        with send_raw(preface + post) as connection, connection.makefile("rb") as frames:
-            while (head := frames.read(9))[3] != 1:
-                frames.read(int.from_bytes(head[:3], "big"))
-            assert frames.read(5).endswith(b"413")
+        assert begin_http2_upload(limit // 10_000 + 1) == 413
         chunked = b"POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%b\r\n0\r\n\r\n"
         with send_raw(chunked % (limit + 1, bytes(limit + 1))) as connection:
             assert connection.recv(12) == b"HTTP/1.1 413"
@@ -344,7 +350,7 @@ def test_without_filters_only_a_body_that_lacks_its_length_gets_411(serve):
     with serve(replace(WEB, max_body_bytes=9), lua=Lua.NONE):
         assert [curl("/", version, "-XPOST").status for version in VERSIONS] == [200, 200]
         assert curl("/", "--http1.1", "-T-", upload=b"x").status == 411
-        assert curl("/", "--http2", "-dx", "-HContent-Length:").status == 411
+        assert begin_http2_upload(1) == 411
 
 
 def test_a_redirect_keeps_the_path_and_reaches_https_in_one_step(serve, received):
