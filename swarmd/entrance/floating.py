@@ -61,6 +61,7 @@ class FloatingLoop:
         self._held: VrrpConfig | None = None
         #: it becomes `DRAINING` only when the hand-over has ended
         self._fitness: Fitness | None = None
+        self._is_retaining = False
         #: when each peer that the plan no longer has is dropped
         self._former_peers: dict[str, Seconds] = {}
         self._router_problem = self._claim_problem = ""
@@ -120,8 +121,8 @@ class FloatingLoop:
             raise PreconditionError("only candidates hand the floating address to each other")
         try:
             config, links = await self._vrrp.read_config(), await self._kernel.list_links()
-            # A holder would give away its own connections.
-            if config and not _has_address(links, config):
+            # A host that answers for the address would give away its own connections.
+            if config and not (self._is_retaining or _has_address(links, config)):
                 await self._vrrp.relay_connections(config, source)
         except OSError as error:
             raise ProgramError(str(error)) from error
@@ -161,10 +162,13 @@ class FloatingLoop:
         wanted = self._keep_former_peers(current, wanted)
         if wanted != current:
             await self._vrrp.reload(wanted)
+        was_holder = self.is_holder
         self._set_held(wanted if _has_address(links, wanted) else None)
         await self._vrrp.end_retention(wanted)  # swarmd may have been killed in a hand-over
         fitness = self._judge_fitness()
-        if fitness is Fitness.DRAINING and fitness != self._fitness and self._held and wanted.peers:
+        # The address may arrive just after the drain has begun.
+        has_changed = fitness != self._fitness or not was_holder
+        if fitness is Fitness.DRAINING and has_changed and self._held and wanted.peers:
             try:
                 await self._hand_over(wanted)
             except OSError as error:  # the address must move all the same
@@ -210,6 +214,7 @@ class FloatingLoop:
             async with asyncio.TaskGroup() as group:
                 for node_id in peers:
                     group.create_task(self._request_relay(node_id))
+        self._is_retaining = True
         try:
             await self._vrrp.retain_address(config)
             await self._vrrp.set_fitness(Fitness.DRAINING)
@@ -219,6 +224,7 @@ class FloatingLoop:
                 if not has_returned:
                     await self._vrrp.reset_connections(config.address)
         finally:
+            self._is_retaining = False
             await self._vrrp.end_retention(config)
 
     async def _request_relay(self, node_id: NodeID) -> None:

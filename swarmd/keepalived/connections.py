@@ -2,6 +2,7 @@
 
 The old holder retains the address as a local route, which it hides from ARP.  The new holder relays
 to it the packets of each connection whose SYN it has not seen.  Answers go straight to the client.
+If the address moves again meanwhile, the relays form a chain.
 """
 
 from collections.abc import Mapping
@@ -11,12 +12,13 @@ from pathlib import Path
 from swarmd.ports import Kernel
 from swarmd.ports.vrrp import RELAY_LIFETIME_S, VrrpConfig
 
-_DELETE_TABLE = "add table ip swarmd_handover\ndelete table ip swarmd_handover\n"
+_DELETE_TABLE = "add table netdev swarmd_handover\ndelete table netdev swarmd_handover\n"
 #: Conntrack cannot replace `own`: it may remember an earlier connection with the same ports.
 #: A SYN that does not fit into that set ends the relay, which would break its connection.
-#: `dup` lowers the TTL but never checks it, and two hosts relay to each other if their drains overlap.
+#: The family `netdev` sends past the host's firewall, which may deny outgoing traffic.
+#: `fwd` lowers the TTL, so a packet that no host knows does not circle for ever.
 _RELAY_TABLE = """\
-table ip swarmd_handover {{
+table netdev swarmd_handover {{
     set moving {{
         type ipv4_addr; flags dynamic, timeout; elements = {{ {address} timeout {lifetime_s}s }};
     }}
@@ -27,12 +29,11 @@ table ip swarmd_handover {{
     chain relay {{
         tcp flags & syn == syn add @own {{ ip saddr . tcp sport . tcp dport }} accept
         tcp flags & syn == syn delete @moving {{ ip daddr }} accept
-        ip ttl <= 1 accept
-        ip saddr . tcp sport . tcp dport != @own dup to {old_holder} device "{interface}" drop
+        ip saddr . tcp sport . tcp dport != @own fwd ip to {old_holder} device "{interface}"
     }}
-    chain prerouting {{
-        type filter hook prerouting priority raw;
-        ip daddr @moving iifname "{interface}" fib daddr type local jump relay
+    chain ingress {{
+        type filter hook ingress device "{interface}" priority filter;
+        meta pkttype host ip daddr @moving fib daddr type local jump relay
     }}
 }}
 """
@@ -73,7 +74,6 @@ def read_arp_settings(interface: str) -> dict[str, int]:
 
 async def retain(kernel: Kernel, config: VrrpConfig, saved: Mapping[str, int]) -> None:
     """As `Vrrp.retain_address`.  `saved` is from `read_arp_settings`."""
-    await stop_relay(kernel)  # two relays would pass packets back and forth
     for name in saved:
         _, value = _ARP_SETTINGS[name]
         await kernel.sysctl(_locate_setting(config.interface, name), str(value))

@@ -61,6 +61,20 @@ def test_node_drain_returns_after_the_hand_over_and_warns_on_the_last_node(shop,
         assert is_last or routers[holder(world).name].relays_to == old.config.source
 
 
+def test_overlapping_drains_relay_in_a_chain(shop, world):
+    do(shop, f"{SET} {ADDRESS}", wait_s=20)
+    chain = [world.segment.routers[holder(world).name]]
+    for _ in range(2):
+        do(shop, f"node update --availability drain {chain[-1].host.name}", wait_s=3.5)
+        chain.append(world.segment.routers[holder(world).name])
+    first, second, _ = chain
+    assert [(router.is_retaining, router.relays_to) for router in chain] == [
+        (True, ""),
+        (True, first.config.source),
+        (False, second.config.source),
+    ]
+
+
 @pytest.mark.parametrize("step", ["relay_connections", "retain_address"])
 def test_it_moves_even_if_the_connections_cannot_be_kept(shop, world, monkeypatch, caplog, step):
     async def fail(*_):
