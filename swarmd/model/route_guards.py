@@ -2,7 +2,7 @@
 
 import difflib
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from functools import cache, partial
 
 from swarmd.errors import InvalidArgumentError
@@ -60,25 +60,28 @@ def list_lost_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
 def describe_openings(old: ServiceSpec, new: ServiceSpec) -> list[str]:
     """Warnings about the routes and ports that an update or a rollback opens to more clients."""
     lost = list_lost_guards(old, new)
-    lost += sorted(
-        {f"the middleware {name:.80}" for name in _find_lost_middlewares(old, new, lost)}
-    )
+    reported = {local_name(name) for label in lost for name in listed(old.labels[label])}
+    middlewares = (name for name in list_lost_middlewares(old, new) if name not in reported)
+    lost += (f"the middleware {name:.80}" for name in middlewares)
     return [
         *(f"the routes of {new.name} are no longer guarded by {guard}" for guard in lost),
         *opened(old, new),
     ]
 
 
-def _find_lost_middlewares(
-    old: ServiceSpec, new: ServiceSpec, lost_labels: Sequence[str]
-) -> Iterator[str]:
-    """Yield the middlewares that no longer guard a host, apart from those in `lost_labels`.
+def list_guarding_middlewares(spec: ServiceSpec) -> set[str]:
+    """Return the names of the middlewares that guard any route of the service."""
+    return {name for guards in _map_middlewares(spec).values() for name in guards.values()}
+
+
+def list_lost_middlewares(old: ServiceSpec, new: ServiceSpec) -> list[str]:
+    """Return the names of the middlewares that guard a route of `old`, but not its successor.
 
     Their router may have a new name or fewer middlewares, or `swarmd.route` may have replaced it.
     """
     if not old.reads_traefik:
-        return
-    reported = {local_name(name) for label in lost_labels for name in listed(old.labels[label])}
+        return []
+    lost = set[str]()
     before, after = _map_middlewares(old), _map_middlewares(new)
     for (host, path), guards in before.items():
         # The route with the longest path gets these requests now.
@@ -87,9 +90,9 @@ def _find_lost_middlewares(
             continue
         kept = after[max(successors, key=lambda key: len(path_key(key[1])))]
         for kind, name in guards.items():
-            is_kept = kind in kept or name in kept.values() or new.labels.get(kind)
-            if not (is_kept or name in reported):
-                yield name
+            if not (kind in kept or name in kept.values() or new.labels.get(kind)):
+                lost.add(name)
+    return sorted(lost)
 
 
 def _map_middlewares(spec: ServiceSpec) -> dict[tuple[str, str], dict[str, str]]:

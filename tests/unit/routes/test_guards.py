@@ -132,8 +132,7 @@ def test_files_do_not_remove_a_guard_that_was_set_by_hand(shop):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("later_deployments", [0, 3])
-def test_files_remove_their_own_guard_with_a_warning(shop, monkeypatch, later_deployments: int):
-    monkeypatch.setattr("swarmd.stacks.recording.KEPT", 2)
+def test_files_remove_their_own_guard_with_a_warning(shop, later_deployments: int):
     guarded = {"deploy": {"labels": OPEN | {ALLOW: "192.0.2.7"}}}
     for number in range(later_deployments + 1):
         shop.deploy({"admin": guarded, "other": {"image": f"busybox:{number}"}})
@@ -144,13 +143,11 @@ def test_files_remove_their_own_guard_with_a_warning(shop, monkeypatch, later_de
 
 
 @pytest.mark.slow
-def test_the_guard_of_another_service_does_not_count_as_set_by_the_files(shop, monkeypatch):
+def test_a_guard_that_is_older_than_the_history_counts_as_set_by_hand(shop, monkeypatch):
     monkeypatch.setattr("swarmd.stacks.recording.KEPT", 2)
-    guarded = {"deploy": {"labels": {ROUTE: "b.test:80", ALLOW: "192.0.2.7"}}}
+    guarded = {"deploy": {"labels": OPEN | {ALLOW: "192.0.2.7"}}}
     for number in range(3):
-        other = guarded | {"image": f"busybox:{number}"}
-        shop.deploy({"admin": {"deploy": {"labels": OPEN}}, "other": other})
-    do(shop, "service update -d --route-allow 192.0.2.7 shop_admin")
+        shop.deploy({"admin": guarded, "other": {"image": f"busybox:{number}"}})
     assert "would lose a guard" in up(shop, OPEN).err
 
 
@@ -170,6 +167,19 @@ def test_a_middleware_of_traefik_is_a_guard_too(shop):
     do(shop, f"service update -d --label-add {label}=m shop_admin")
     assert "would lose a guard" in up(shop, labels).err
     assert routes(shop)["a.test"].allowed
+
+
+@pytest.mark.slow
+def test_files_remove_only_their_own_middlewares_however_the_router_changes(shop):
+    do(shop, "swarm update --traefik-labels")
+    assert up(shop, router("office")).code == 0
+    update = "service update -d --label-add traefik.http.routers.r.middlewares={} shop_admin"
+    do(shop, update.format("office,sso"))
+    for labels in (router("office"), router(""), router("office", name="renamed"), OPEN):
+        assert "add the middleware sso" in up(shop, labels).err
+    do(shop, update.format("office"))
+    result = up(shop, router("", name="renamed"))
+    assert (result.code, "guarded by the middleware office" in result.err) == (0, True), result
 
 
 @pytest.mark.slow
