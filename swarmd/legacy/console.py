@@ -31,6 +31,8 @@ def init_console(self: Console, client: Client, access: Authenticator, feed: Fee
         yield
         task.cancel()
         await asyncio.wait([task])
+        if not task.cancelled():
+            task.result()
 
     def make_application() -> web.Application:
         application = type(self).application(self)
