@@ -243,7 +243,8 @@ def _warn_of_trust(client: Client, values: Sequence[str]) -> None:
         elif network.num_addresses == 1 and str(network[0]) in nodes:
             click.echo(
                 f"WARNING: {network[0]} is a node's address, from which its tasks reach the other "
-                "nodes. So only that node trusts it: let your proxy connect to its own node",
+                "nodes. So only that node trusts it: let your proxy connect to its own node. "
+                "Any program there can forge addresses, also a task in the host's network",
                 err=True,
             )
 
