@@ -41,6 +41,13 @@ def describe_unsupported(routes: Iterable[ProxyRoute], lua: Lua) -> str:
     return ""
 
 
+def choose_flags(text: str) -> list[str]:
+    """Return the flags that suit the build with this output of `haproxy -vv`."""
+    # Before 2.8 a thread's cache of free memory cannot grow, and a few of our large buffers fill it.
+    # The shared cache saves a tenth of a request's instructions.  Before 2.6, -dM means something else.
+    return ["-dMglobal"] if re.match(r"HAProxy version 2\.[67]\b", text) else []
+
+
 def parse_build(text: str) -> Lua:
     """Parse the output of `haproxy -vv`.  Raises ProgramError if the version is too old."""
     match = re.search(r"version (\d+)\.(\d+)", text)

@@ -34,7 +34,13 @@ from swarmd.ports.proxy import (
 )
 from swarmd.ports.traffic import Traffic
 from swarmd.routes.haproxy import config, health, rates, streams
-from swarmd.routes.haproxy.build import WARNINGS, Lua, describe_unsupported, parse_build
+from swarmd.routes.haproxy.build import (
+    WARNINGS,
+    Lua,
+    choose_flags,
+    describe_unsupported,
+    parse_build,
+)
 from swarmd.routes.haproxy.clients import TRUSTED_FILE
 from swarmd.routes.haproxy.program import find_program, parse_alert
 from swarmd.routes.haproxy.slots import Slots, counts_in
@@ -231,8 +237,8 @@ class HAProxy:
         self._is_draining: bool | None = None
         self._has_health_checks = False
         self._trusted: tuple[str, ...] | None = None
-        #: of the program as it was last found
-        self._lua: Lua | None = None
+        #: the output of `haproxy -vv`, of the program as it was last found
+        self._build = ""
 
     def close(self) -> None:
         """Leave the proxy running.  Blocks."""
@@ -289,11 +295,11 @@ class HAProxy:
     async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
         """See `Proxy`."""
         self._servers = servers
-        program, known = await self._program(), await self._generations()
+        command, known = await self._find_command(), await self._generations()
         name = str(max(map(int, known), default=0) + 1)
         about = MemoryFile(name=_SERVING, data=msgspec.json.encode(serving))
         folder = await self._write(name, table, servers, serving.ports, about)
-        argv = [program, "-W", "-D", "-f", f"{folder}/{config.CONFIG}"]
+        argv = [*command, "-W", "-D", "-f", f"{folder}/{config.CONFIG}"]
         argv += ["-S", f"{folder}/{_MASTER_SOCKET},mode,600"]
         if last := self._newest():
             argv += ["-x", f"{last.folder}/{config.WORKER_SOCKET}"]
@@ -330,13 +336,13 @@ class HAProxy:
 
     async def refusal(self, table: ProxyTable) -> str:
         """See `Proxy`."""
-        program = await self._program()
+        command = await self._find_command()
         if reason := describe_unsupported(table.routes, await self._find_lua()):
             return reason
         folder = await self._write(_TRIAL, table, {}, (443,) if table.certificates else (80,))
         try:
             async with asyncio.timeout(_START_TIMEOUT_S):
-                ended = await programs.run([program, "-c", "-f", f"{folder}/{config.CONFIG}"])
+                ended = await programs.run([*command, "-c", "-f", f"{folder}/{config.CONFIG}"])
         except TimeoutError:
             return (
                 f"it takes over {_START_TIMEOUT_S:g} seconds to load: use fewer users, or cheaper "
@@ -480,13 +486,12 @@ class HAProxy:
         await self._files.run(lambda: Path(folder, "empty").chmod(0o755))
         return folder
 
-    async def _program(self) -> str:
-        """It may have been replaced since the last start."""
-        self._lua = None
+    async def _find_command(self) -> list[str]:
+        """Return the program and its flags.  It may have been replaced since the last start."""
+        self._build = ""
         await self._find_lua()
-        return find_program()
+        return [find_program(), *choose_flags(self._build)]
 
     async def _find_lua(self) -> Lua:
-        if self._lua is None:
-            self._lua = parse_build(await self._kernel.output(find_program(), "-vv"))
-        return self._lua
+        self._build = self._build or await self._kernel.output(find_program(), "-vv")
+        return parse_build(self._build)

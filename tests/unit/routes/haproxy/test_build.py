@@ -5,7 +5,7 @@ import pytest
 from swarmd.errors import ProgramError
 from swarmd.ports.proxy import ProxyRoute, ProxyTable
 from swarmd.routes.haproxy import config
-from swarmd.routes.haproxy.build import WARNINGS, Lua, parse_build
+from swarmd.routes.haproxy.build import WARNINGS, Lua, choose_flags, parse_build
 
 
 @pytest.mark.parametrize(
@@ -26,6 +26,13 @@ def test_the_configuration_uses_only_what_the_build_has(
     assert ("lua" in files[config.CONFIG]) == (lua is not Lua.NONE)
     assert ("filter" in files[config.CONFIG]) == (lua is Lua.FILTERS) == (lua not in WARNINGS)
     assert ("register_filter" in files["swarmd.lua"]) == (lua is Lua.FILTERS)
+
+
+@pytest.mark.parametrize(
+    ("version", "flags"), [("2.4.24", []), ("2.6.12-1", ["-dMglobal"]), ("2.8.5", [])]
+)
+def test_only_a_build_whose_own_cache_cannot_grow_gets_the_shared_one(version, flags):
+    assert choose_flags(f"HAProxy version {version}\nBuilt with a library version 2.6") == flags
 
 
 def test_a_version_before_2_4_is_refused() -> None:
