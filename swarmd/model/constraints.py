@@ -150,7 +150,7 @@ def _too_many(terms: int) -> str:
 
 def topology_terms(spec: ServiceSpec) -> list[Term]:
     """The spec's topology constraints; none if an older version stored too many to evaluate."""
-    if placement_excess(spec.constraints):
+    if not spec.constraints or placement_excess(spec.constraints):
         return []
     return [term for one in spec.constraints for term in parse(one).terms if term.is_topology]
 

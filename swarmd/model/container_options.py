@@ -5,6 +5,7 @@ change of them has to replace the tasks.
 """
 
 import contextlib
+import functools
 import json
 import posixpath
 import re
@@ -199,10 +200,17 @@ def options_of(spec: "ServiceSpec") -> ContainerOptions:
     """The options of a stored spec.  An invalid label predates its meaning and is skipped."""
     container = spec.task_template.container_spec
     labels = container.labels if container else {}
+    if PARSERS.keys().isdisjoint(labels):
+        return NO_OPTIONS
+    return _parse_options(tuple(pair for pair in labels.items() if pair[0] in PARSERS))
+
+
+@functools.lru_cache(maxsize=256)
+def _parse_options(labels: tuple[tuple[str, str], ...]) -> ContainerOptions:
     options = NO_OPTIONS
-    for label in labels.keys() & PARSERS.keys():
+    for label, text in labels:
         with contextlib.suppress(InvalidArgumentError):
-            options = with_label(options, label, labels[label])
+            options = with_label(options, label, text)
     return options
 
 

@@ -390,7 +390,7 @@ def option(labels: Mapping[str, str], label: str) -> Any:
     """
     setting = SETTINGS[label]
     text = labels.get(label) or setting.default
-    return setting.type.parse(label, text) if text else None
+    return setting.parse(text) if text else None
 
 
 def reads_traefik(cluster: "Cluster | None") -> bool:
@@ -430,6 +430,8 @@ def routes_of(spec: "ServiceSpec") -> tuple[Route, ...]:
     try:
         own: tuple[Route, ...] = option(spec.labels, ROUTE) or ()
     except InvalidArgumentError:
+        return ()
+    if not own:
         return ()
     return own + _preview_routes(own, preview_of(spec.labels)) + _redirects(own, spec.labels)
 

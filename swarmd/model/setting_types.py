@@ -1,6 +1,7 @@
 """What a row in the table of settings is, and the types of their values."""
 
 import contextlib
+import functools
 import ipaddress
 import re
 from collections.abc import Callable
@@ -51,6 +52,10 @@ class Setting(NamedTuple):
     of: Literal["service", "container", "node", "swarm"] = "service"
     has_flag: bool = True
 
+    def parse(self, text: str) -> Any:
+        """Return the value of a text, which all readers share.  Raises InvalidArgumentError."""
+        return _parse_cached(self.type.parse, self.label, text)
+
     @property
     def flag(self) -> str:
         """`--min-running`, for `swarmd.min-running`."""
@@ -61,6 +66,11 @@ class Setting(NamedTuple):
         """Whether its type or its default says that the value is a duration."""
         has_unit = self.default[:-1].isdecimal() and self.default[-1] in "smh"
         return has_unit or self.type.pattern == DURATION_PATTERN
+
+
+@functools.lru_cache(maxsize=1024)
+def _parse_cached(parse: Callable[[str, str], Any], label: str, text: str) -> Any:
+    return parse(label, text)
 
 
 def _refusal(label: str, text: str, advice: str) -> InvalidArgumentError:

@@ -364,16 +364,16 @@ def value(labels: Mapping[str, str], label: str) -> Any:
     setting = SETTINGS[label]
     if text := labels.get(label):
         try:
-            return setting.type.parse(label, text)
+            return setting.parse(text)
         except InvalidArgumentError:
             pass
-    return setting.type.parse(label, setting.default) if setting.default else None
+    return setting.parse(setting.default) if setting.default else None
 
 
 def check_settings(labels: Mapping[str, str], of: str = "service") -> None:
     """Raise InvalidArgumentError if a setting of a service, a node or the swarm is invalid."""
     for setting in _given(labels, of):
-        setting.type.parse(setting.label, labels[setting.label])
+        setting.parse(labels[setting.label])
     needs_home = (MOVE_AFTER, BACKUP, volumes.MIRROR)
     for label in needs_home if of == "service" and not is_sticky(labels) else ():
         if labels.get(label):

@@ -416,6 +416,13 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
         return container.image if container else ""
 
     @property
+    def has_settings(self) -> bool:
+        """Whether the service or its container has a label that begins with `swarmd.`."""
+        container = self.task_template.container_spec
+        labels = (*self.labels, *(container.labels if container else ()))
+        return any(label.startswith("swarmd.") for label in labels)
+
+    @property
     def constraints(self) -> tuple[str, ...]:
         """The placement constraints, as written."""
         placement = self.task_template.placement

@@ -20,6 +20,8 @@ _KINDS = (Kind.SECRET, Kind.CONFIG)
 def check_form(spec: ServiceSpec) -> None:
     """Validate the references without the cluster's state, and raise for the first problem."""
     container = spec.task_template.container_spec or ContainerSpec()
+    if not (container.secrets or container.configs):
+        return
     for config in container.configs:
         if config.file is None and config.runtime is None:
             raise BadRequestError("invalid Config: either File or Runtime should be set")

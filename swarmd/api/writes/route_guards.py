@@ -16,8 +16,9 @@ from swarmd.store.view import View
 
 def check_guards_take_effect(old: ServiceSpec | None, new: ServiceSpec) -> None:
     """Raises InvalidArgumentError.  A slip that is stored already must not hold up other changes."""
-    known = set(describe_ineffective_guards(old)) if old else set()
-    for problem in describe_ineffective_guards(new):
+    problems = list(describe_ineffective_guards(new))
+    known = set(describe_ineffective_guards(old)) if old and problems else set()
+    for problem in problems:
         if problem not in known:
             raise InvalidArgumentError(
                 f"the routes of {new.name} would lack a guard, because {problem}"

@@ -213,6 +213,8 @@ def _good_scaled(view: View, service: Service, spec: ServiceSpec) -> list[Change
 
 
 def _check_label_levels(view: View, spec: ServiceSpec) -> None:
+    if not spec.has_settings:
+        return
     if overlaps_runs(spec.labels):
         check_level(view, RUNS_LEVEL, "overlapping runs")
     if policy := policy_of(spec):
@@ -357,15 +359,16 @@ def _check_placement_level(view: View, spec: ServiceSpec) -> None:
 
 
 def _check_relations(view: View, spec: ServiceSpec) -> None:
-    if options_of(spec) != NO_OPTIONS:
+    options = options_of(spec)
+    if options != NO_OPTIONS:
         check_level(view, CONTAINER_OPTIONS_LEVEL, "swarmd.* container labels")
-    if options_of(spec).changes_isolation:
+    if options.changes_isolation:
         check_level(view, ISOLATION_LEVEL, "pid, ipc and runtime")
-    if options_of(spec).hooks:
+    if options.hooks:
         check_level(view, HOOKS_LEVEL, "hooks")
-    if options_of(spec).api:
+    if options.api:
         check_level(view, TASK_API_LEVEL, "--api discover")
-    if options_of(spec).ready or options_of(spec).live:
+    if options.ready or options.live:
         check_level(view, PROBES_LEVEL, "probes")
     if has_secret_variables(spec):
         check_level(view, SECRET_VARIABLES_LEVEL, "secrets in variables")

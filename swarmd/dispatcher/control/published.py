@@ -62,6 +62,8 @@ def own_port(view: View, before: Collection[PortConfig], spec: ServiceSpec) -> s
 
     Ports that the service had `before` are allowed, so that it can still be updated.
     """
+    if not spec.ports:
+        return ""
     reserved, previous = own_ports(view), {(port.protocol, port.published_port) for port in before}
     for port in spec.ports:
         wanted = (port.protocol, port.published_port)

@@ -323,6 +323,8 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
     network_ids = list(aliases)
     if is_in_mesh(spec):
         network_ids += [network.id for network in view.networks().values() if network.is_ingress]
+    if not network_ids:
+        return
     policy = policy_of(spec)
     bindings = port_addresses(spec, is_ingress=True)
     ports = tuple(

@@ -97,7 +97,9 @@ def place(
     pending = TaskState.PENDING
     tasks = view.tasks_of(service.id).values()
     waiting = [task for task in tasks if task.status.state is pending and task.is_wanted]
-    if waiting and any(dependencies(stored.spec) for stored in view.specs_of(service.id).values()):
+    if not waiting:
+        return
+    if any(dependencies(stored.spec) for stored in view.specs_of(service.id).values()):
         errors = _dependency_errors(view, service, waiting, now)
         changes = _take_new(view, errors.values(), most)
         yield from changes

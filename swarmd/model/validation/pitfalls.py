@@ -26,15 +26,13 @@ _FEW_BYTES = 1 << 16
 
 def pitfalls(spec: ServiceSpec) -> list[str]:
     """The warnings for a spec that has passed validation."""
-    writers = two_writers(msgspec.to_builtins(spec))
-    return [
-        *_labels(spec),
-        *_autoscaling(spec),
-        *_constraints(spec),
-        *_ports(spec),
-        *_backups(spec),
-        *writers,
-    ]
+    warnings = list(_constraints(spec))
+    if spec.has_settings:
+        warnings = [*_labels(spec), *_autoscaling(spec), *warnings, *_ports(spec), *_backups(spec)]
+    container = spec.task_template.container_spec
+    if container and container.mounts:
+        warnings += two_writers(msgspec.to_builtins(spec))
+    return warnings
 
 
 def _labels(spec: ServiceSpec) -> Iterator[str]:

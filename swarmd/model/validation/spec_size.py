@@ -50,6 +50,8 @@ def size_problem(spec: ServiceSpec, stored: ServiceSpec | None = None) -> str:
         )
     if ports > max(MAX_PORTS, len(stored.ports) if stored else 0):
         return f"the spec has {ports} ports; the limit is {MAX_PORTS}: use the host's network"
+    if not (spec.task_template.placement or spec.has_settings):
+        return ""
     terms = _expressions(spec)
     return (
         placement_excess(terms, spread_keys(spec))

@@ -174,7 +174,8 @@ def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     _check_mode(spec.mode)
     _check_words(spec)
     _check_name(spec.name)
-    _check_labels(spec, stored)
+    if spec.has_settings:
+        _check_labels(spec, stored)
     check_addresses(spec, stored)
     _check_task(spec.task_template)
     if spec.mode.kind.is_job and spec.update_config is not None:

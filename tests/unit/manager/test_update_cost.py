@@ -1,0 +1,69 @@
+"""An update pays only for the features that its spec uses."""
+
+import asyncio
+import cProfile
+import json
+from collections import Counter
+from pathlib import Path
+
+import swarmd
+from swarmd.api.message import Request
+from tests.unit.daemon.scene import INIT
+from tests.unit.daemon.swarm import API
+from tests.unit.manager.test_write_cost import create
+
+SOURCE = Path(swarmd.__file__).parent
+#: Calls of swarmd's own functions.  Before you raise it, skip the new work for specs that do not need it.
+MAX_CALLS = 1600
+
+
+async def update(daemon, number):
+    """Read the service and write it back with another label, as `benchmarks.api_rate` does."""
+
+    async def ask(route, method, query, body):
+        request = Request(
+            method=method,
+            target="/services/web",
+            params={"id": "web"},
+            query=query,
+            version=API,
+            headers={"content-type": "application/json"},
+            body=body,
+        )
+        response = await handlers[route](request)
+        assert response.status == 200, response
+        return json.loads(response.body)
+
+    handlers = daemon.nouns.handlers()
+    with cProfile.Profile() as profile:
+        service = await ask("service_inspect", "GET", {}, b"")
+        spec = json.dumps(service["Spec"] | {"Labels": {"number": str(number)}}).encode()
+        await ask("service_update", "POST", {"version": str(service["Version"]["Index"])}, spec)
+        await asyncio.sleep(0.01)
+    return profile
+
+
+def count_own_calls(profile):
+    """Comprehensions do not count, because Python 3.12 inlines them."""
+    calls = Counter()
+    for entry in profile.getstats():
+        code = entry.code
+        if not isinstance(code, str) and not code.co_name.endswith("comp>"):
+            file = Path(code.co_filename)
+            if file.is_relative_to(SOURCE) and not file.is_relative_to(SOURCE / "sim"):
+                calls[f"{file.relative_to(SOURCE)}:{code.co_name}"] += entry.callcount
+    return calls
+
+
+def test_a_plain_update_stays_within_its_budget_of_calls(scene):
+    async def story():
+        daemon = await scene.up()
+        await daemon.init(INIT)
+        await create(daemon, "web")
+        await asyncio.sleep(5)
+        # The cheapest leaves out periodic work.  The first ones have no old spec to delete.
+        counts = [count_own_calls(await update(daemon, number)) for number in range(9)]
+        calls = min(counts[3:], key=Counter.total)
+        assert 0 < calls.total() <= MAX_CALLS, calls.most_common(20)
+
+    scene.run(story())
