@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
@@ -26,6 +27,9 @@ RETRY_S = 0.2
 #: How long collected usage figures serve for placement.
 USAGE_LIFETIME = 5 * SECOND
 PRINCIPAL = "control"
+#: Once this many rounds in a row have changed nothing within the window, the loop pauses after each.
+_MAX_IDLE_ROUNDS, _IDLE_WINDOW = 16, 2 * SECOND
+_DEBOUNCE_S = 0.05
 
 
 class ControlLoop:
@@ -39,6 +43,8 @@ class ControlLoop:
         self._needs_usage = asyncio.Event()
         self._usage: Usage = {}
         self._usage_until: Timestamp = 0
+        #: when the latest rounds ended, as far back as they changed nothing
+        self._idle_rounds = deque[Timestamp](maxlen=_MAX_IDLE_ROUNDS)
 
     async def run(self) -> None:
         """Run control rounds whenever there is work, until cancelled."""
@@ -87,6 +93,7 @@ class ControlLoop:
 
     async def _run_round(self) -> None:
         dirty_set = self._work_queue.take(self._store.glance(), self._store.now())
+        has_backlog = self._work_queue.is_due(self._store.now())
         usage = self._usage if self._store.now() < self._usage_until else None
         dirty_set = msgspec.structs.replace(dirty_set, usage=usage, contact=self._contact)
         plans: list[Plan] = []
@@ -112,3 +119,14 @@ class ControlLoop:
         self._work_queue.planned(plans[-1])
         if plans[-1].needs_usage:
             self._needs_usage.set()
+        if plans[-1].changes or has_backlog:
+            self._idle_rounds.clear()
+        else:
+            await self._debounce()
+
+    async def _debounce(self) -> None:
+        """Let one round cover many writes, while a stream of them needs no decision."""
+        rounds = self._idle_rounds
+        rounds.append(self._store.now())
+        if len(rounds) == _MAX_IDLE_ROUNDS and rounds[-1] - rounds[0] < _IDLE_WINDOW:
+            await asyncio.sleep(_DEBOUNCE_S)

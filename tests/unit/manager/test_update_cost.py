@@ -39,7 +39,7 @@ async def update(daemon, number):
         service = await ask("service_inspect", "GET", {}, b"")
         spec = json.dumps(service["Spec"] | {"Labels": {"number": str(number)}}).encode()
         await ask("service_update", "POST", {"version": str(service["Version"]["Index"])}, spec)
-        await asyncio.sleep(0.01)
+        await asyncio.sleep(0.002)
     return profile
 
 
@@ -65,5 +65,22 @@ def test_a_plain_update_stays_within_its_budget_of_calls(scene):
         counts = [count_own_calls(await update(daemon, number)) for number in range(9)]
         calls = min(counts[3:], key=Counter.total)
         assert 0 < calls.total() <= MAX_CALLS, calls.most_common(20)
+
+    scene.run(story())
+
+
+def test_only_a_stream_of_writes_without_effect_shares_its_control_rounds(scene):
+    async def count_rounds(daemon, updates):
+        counts = [count_own_calls(await update(daemon, number)) for number in range(updates)]
+        return sum(calls["dispatcher/control/passes.py:control"] for calls in counts)
+
+    async def story():
+        daemon = await scene.up()
+        await daemon.init(INIT)
+        await create(daemon, "web")
+        await count_rounds(daemon, 20)
+        assert 0 < await count_rounds(daemon, 30) < 15
+        await asyncio.sleep(5)
+        assert await count_rounds(daemon, 5) == 5
 
     scene.run(story())
