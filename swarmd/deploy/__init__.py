@@ -16,6 +16,7 @@
     take_over replaces a project's containers of Docker Compose, and keeps their data
     grants    names all grants that a caller lacks for a deployment
     messages  where progress and warnings go
+    git       fetches one commit of a repository
 
     image_volumes   keeps the volumes that images declare
     volume_copies   imports and exports a volume of any node

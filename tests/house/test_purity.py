@@ -60,7 +60,7 @@ IO = {
     "dataplane": "loop nameservers open_requests standalone stream withdrawal_delivery withdrawals",
     "dataplane.dns": "forward probe server sockets standby",
     "dataplane.overlay": "loop prober routing tunnel",
-    "deploy": "folder_scans folders up tar_streams volume_targets files project revision",
+    "deploy": "folder_scans folders git up tar_streams volume_targets files project revision",
     "deploy.ship": "archives docker steps",
     "deploy.take_over": "plan",
     "dispatcher": "down_checks host_watch logs server wakeups",
