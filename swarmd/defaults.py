@@ -33,6 +33,8 @@ UPDATE_MONITOR = 5 * 10**9
 UPDATE_PARALLELISM = 1
 #: By this header, a client of the socket asks with a user's rights instead of root's.
 AS_HEADER = "x-swarmd-as"
+#: Where the follower of a git branch finds the API, inside its sandbox.
+FOLLOWER_SOCKET = "/run/swarmd-follower.sock"
 #: Begins a warning in `docker info`, which `swarm update` looks for.
 API_PROBLEM = "the remote API does not follow its settings on this manager"
 #: The headers of a request or an answer on a route.

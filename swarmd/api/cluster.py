@@ -32,6 +32,7 @@ from swarmd.ports import CertificateFacts, Timestamp
 from swarmd.ports.dns_zones import DnsZones
 from swarmd.ports.notifier import Notifier
 from swarmd.ports.registries import Registries
+from swarmd.stacks.branches import add_suspensions
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change
 from swarmd.store.sequencer import Write
@@ -196,6 +197,7 @@ class Call:
                 check_level(view, ROLLOUT_LEVEL, "guarded deployments")
             changes = self.permitted(view, decide(view, now), now)
             check_quotas(view, changes, now)
+            changes = add_suspensions(view, changes, self.author, self.request.caller)
             return recorded(view, add_inherited_backups(view, changes, now), now, self.author)
 
         write = Write(

@@ -34,6 +34,8 @@ class Client(NamedTuple):
     is_beside: bool
     #: None unless it came by the remote API
     remote: RemoteConnection | None = None
+    #: of the token whose rights all its requests have, if it is the follower of a branch
+    token_digest: str = ""
 
 
 def _client(transport: asyncio.BaseTransport) -> Client:
@@ -58,12 +60,15 @@ def _principal(uid: int) -> str:
 class _Protocol(web.RequestHandler):
     """A connection.  What cannot be read as HTTP is answered in Docker's form, and is no event here."""
 
-    __slots__ = ("client", "remote")
+    __slots__ = ("client", "remote", "token_digest")
     remote: RemoteConnection | None
+    token_digest: str
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """The client stays the same for all requests."""
-        self.client = _client(transport)._replace(remote=self.remote)
+        self.client = _client(transport)._replace(
+            remote=self.remote, token_digest=self.token_digest
+        )
         super().connection_made(transport)
 
     def handle_error(
@@ -116,7 +121,13 @@ class Protocols(web.Server):
     def __call__(self, remote: RemoteConnection | None = None) -> web.RequestHandler:
         """`remote` is the TLS connection below it, if it has one."""
         protocol = _Protocol(self, loop=self._loop, **self._kwargs | (_REMOTE if remote else {}))
-        protocol.remote = remote
+        protocol.remote, protocol.token_digest = remote, ""
+        return protocol
+
+    def for_token(self, digest: str) -> web.RequestHandler:
+        """Make a connection that has the rights of this token, whatever its client sends."""
+        protocol = cast("_Protocol", self())
+        protocol.token_digest = digest
         return protocol
 
 

@@ -9,6 +9,7 @@ from swarmd.api.docker.networks import ForwardedNetworks
 from swarmd.api.docker.payloads import Payloads
 from swarmd.api.docker.swarm_settings import Settings
 from swarmd.api.extensions import (
+    branches,
     explain,
     history,
     job_runs,
@@ -52,6 +53,7 @@ _ROUTED: Mapping[str, CallHandler] = {
     **state_index.HANDLERS,
     **users.HANDLERS,
     **tokens.HANDLERS,
+    **branches.HANDLERS,
     **stacks.HANDLERS,
     **quotas.HANDLERS,
 }

@@ -159,6 +159,10 @@ _OURS = """
     POST   /swarmd/stacks/{id}/report              stack_report         deploy      stack
     POST   /swarmd/stacks/{id}/plan                stack_plan           deploy      stack
     POST   /swarmd/stacks/{id}/apply               stack_apply          deploy      stack
+    GET    /swarmd/stacks/{id}/branch              branch_inspect       operate     stack
+    POST   /swarmd/stacks/{id}/branch              branch_follow        administer  swarm
+    POST   /swarmd/stacks/{id}/branch/suspend      branch_suspend       administer  swarm
+    POST   /swarmd/stacks/{id}/branch/resume       branch_resume        administer  swarm
     GET    /swarmd/stacks/{id}/quota               stack_quota          read        stack
     POST   /swarmd/stacks/{id}/quota               stack_quota_update   administer  swarm
     GET    /swarmd/stacks/{id}/installations       stack_installations  deploy      stack

@@ -156,6 +156,8 @@ class Server:
     def _caller(self, request: web.BaseRequest) -> Caller | Response | None:
         """Who asks, or the refusal; None for the owner of a socket."""
         remote, gate = client_of(request).remote, self._guards.gate
+        if digest := client_of(request).token_digest:
+            return gate.find_caller(digest)
         if remote is None:
             return gate.user(request.headers[AS_HEADER]) if AS_HEADER in request.headers else None
         if AS_HEADER in request.headers:
@@ -413,7 +415,8 @@ def _request(
 def _principal(client: Client, caller: Caller | None) -> str:
     if caller is None:
         return client.principal
-    return caller.name if client.remote else f"{caller.name} via {client.principal}"
+    has_token = client.remote or client.token_digest
+    return caller.name if has_token else f"{caller.name} via {client.principal}"
 
 
 def _for(match: routes.Match, asked: ApiVersion | None, call: Request) -> Request:

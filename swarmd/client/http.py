@@ -14,7 +14,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from io import BufferedReader
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from swarmd.defaults import AS_HEADER, ERROR_CODE_HEADER, LEVEL_HEADER, MISSING_GRANTS_HEADER
+from swarmd.defaults import (
+    AS_HEADER,
+    ERROR_CODE_HEADER,
+    FOLLOWER_SOCKET,
+    LEVEL_HEADER,
+    MISSING_GRANTS_HEADER,
+)
 from swarmd.errors import (
     ErrorCode,
     InvalidArgumentError,
@@ -204,7 +210,8 @@ class Client:
 
     def is_limited(self) -> bool:
         """Whether this client has less than root's rights, and so cannot ask the engine."""
-        has_caller = self.host.startswith("https://") or AS_HEADER in self.own_headers
+        has_token = self.host.startswith(("https://", f"unix://{FOLLOWER_SOCKET}"))
+        has_caller = has_token or AS_HEADER in self.own_headers
         return has_caller and self.get("/swarmd/caller")["Role"] != "administer"
 
     def post(

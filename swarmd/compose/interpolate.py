@@ -29,6 +29,8 @@ _NAME = re.compile(r"[_a-zA-Z][_a-zA-Z0-9]*")
 _BRACED = re.compile(rf"(?P<name>{_NAME.pattern})(?:(?P<operator>:?[-?+])(?P<word>.*))?", re.DOTALL)
 _BRACE_OR_ESCAPE = re.compile(r"\$\$|\$\{|\}")
 _MAX_NESTING = 20
+#: Ends the note on a variable that has no value.
+UNSET_NOTE = "is not set: using an empty string"
 
 
 class Substituted(str):
@@ -101,7 +103,7 @@ def _interpolated(value: str, at: Place, environment: Mapping[str, str]) -> str:
     except TemplateError as error:
         raise _error(at, str(error)) from error
     for name in dict.fromkeys(template.unset):
-        at.note(Severity.DOUBTFUL, f"variable {name} is not set: using an empty string")
+        at.note(Severity.DOUBTFUL, f"variable {name} {UNSET_NOTE}")
     if template.dropped:
         at.note(Severity.DIFFERENT, "a $ that starts no variable name is dropped: write $$")
     return text

@@ -8,5 +8,6 @@ logs            the format of the log, and its copy on disk
 systemd         readiness and watchdog notifications
 metrics_server  serves `/metrics`
 task_api        serves the socket for tasks
+follower        starts the followers of git branches, and serves their sockets
 lifecycle/      entering and leaving a swarm
 """

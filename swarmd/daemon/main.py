@@ -42,6 +42,7 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.config import AgentConfig, DaemonConfig
 from swarmd.daemon import systemd
 from swarmd.daemon.daemon import Daemon
+from swarmd.daemon.follower import ProcessFollower
 from swarmd.daemon.logs import keeping, set_up
 from swarmd.daemon.metrics_server import exporting
 from swarmd.daemon.task_api import api_folder, serve_tasks
@@ -186,6 +187,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk) 
                 notifier=AppriseNotifier(),
                 proxy=proxy,
                 vrrp=vrrp,
+                follower=(follower := ProcessFollower()),
                 acme=AcmeClient(),
                 resolver_sockets=listen,
                 probe=is_answered,
@@ -196,7 +198,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk) 
             )
             if await _has_started(daemon, stop):
                 await upstream.refresh(_FIRST_LOOK_S)
-                await _serve(config, daemon, upstream, stop, held)
+                await _serve(config, daemon, upstream, stop, held, follower=follower)
     finally:
         await upstream.close()
         memory_files.close()
@@ -226,6 +228,8 @@ async def _serve(
     upstream: Upstream,
     stop: asyncio.Event,
     held: Sequence[Inherited],
+    *,
+    follower: ProcessFollower,
 ) -> None:
     info = SwarmInfo(daemon)
     merged = Merged(upstream, info, release=swarmd.__version__, limits=limits)
@@ -257,6 +261,7 @@ async def _serve(
     containers = CallerContainers(daemon, elsewhere, front, trace, X509Crypto())
     guards = Guards(trace, None if config.allow_secret_copies else copies, gate, containers)
     server = Server(config.hosts, front, upstream, elsewhere, guards, held=held)
+    follower.make_protocol = server.protocols.for_token
     remote = RemoteApi(daemon, gate, server.protocols, X509Crypto(), TLSNetwork().addresses)
     info.more_warnings = remote.warnings
     async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:

@@ -17,6 +17,8 @@
     grants    names all grants that a caller lacks for a deployment
     messages  where progress and warnings go
     git       fetches one commit of a repository
+    checkout  confines the project of such a commit
+    follower  the process that deploys a followed branch for the leader
 
     image_volumes   keeps the volumes that images declare
     volume_copies   imports and exports a volume of any node

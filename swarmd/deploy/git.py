@@ -11,7 +11,7 @@ from pathlib import Path
 
 from swarmd.errors import InvalidArgumentError, ProgramError
 
-_TIMEOUT_S = 300.0
+_TIMEOUT_S, _LOOKUP_TIMEOUT_S = 300.0, 30.0
 _MAX_ERROR_CHARS = 400
 _REF = re.compile(r"\w[\w./+@-]*")
 _HTTP_USER = re.compile(r"(https?://)[^/\s]*@", re.IGNORECASE)
@@ -57,6 +57,17 @@ def fetch(
         commit = run(offline, "rev-parse", "--verify", "FETCH_HEAD^{commit}")
         run(offline, f"--work-tree={folder}", "read-tree", "--reset", "-u", commit)
     return commit
+
+
+def find_head(url: str, branch: str, *, environ: Mapping[str, str] | None = None) -> str:
+    """Return a branch's newest commit without fetching it.  Raises as `fetch` does."""
+    _check(url, branch)
+    ref, source = f"refs/heads/{branch}", f"{branch} of {url}"
+    args = ("ls-remote", "--heads", "--", url, ref)
+    listed = _run(args, _make_environment(environ), source, _LOOKUP_TIMEOUT_S)
+    if found := re.search(rf"^([0-9a-f]{{40,64}})\t{re.escape(ref)}$", listed, re.MULTILINE):
+        return found[1]
+    raise ProgramError(f"{redact(url)} has no branch {branch}: push it, or name another")
 
 
 def _check(url: str, ref: str) -> None:

@@ -67,6 +67,8 @@ class Project:
     #: file → its text, in the order in which they override each other
     texts: Mapping[str, str] = field(repr=False)
     variables: Mapping[str, str] = field(repr=False)
+    #: the repository outside of which it may read no file; None for the user's own project
+    root: Path | None = None
 
     def load(
         self, profiles: Sequence[str] = (), named: Sequence[str] = ()
@@ -78,13 +80,27 @@ class Project:
             variables=self.variables,
             folder=self.folder,
             named=named,
-            read_text=lambda name: self.texts[name] if name in self.texts else text(name),
+            read_text=lambda name: (
+                self.texts[name] if name in self.texts else text(confine(self.root, name))
+            ),
             is_compose=True,
         )
 
 
+def confine(root: Path | None, path: str) -> str:
+    """Return the path.  Raises InvalidArgumentError if it leads out of `root`, also by a link."""
+    if root and (path == STDIN or not Path(os.path.realpath(path)).is_relative_to(root)):
+        raise InvalidArgumentError(f"{path} leads out of the repository: name a committed file")
+    return path
+
+
 def find(
-    asked: Asked, own: Mapping[str, str], warn: Callable[[str], None], *, needs_files: bool = True
+    asked: Asked,
+    own: Mapping[str, str],
+    warn: Callable[[str], None],
+    *,
+    needs_files: bool = True,
+    root: Path | None = None,
 ) -> Project:
     """Find the project that the options select, by default that of the current directory.
 
@@ -92,7 +108,7 @@ def find(
     Raises InvalidArgumentError, and OSError for a file that cannot be read.
     """
     start = _project_directory(asked, asked.files)
-    variables = _load_variables(asked, start, own, warn)
+    variables = _load_variables(asked, start, own, warn, root)
     separator = variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
     named = [entry for entry in variables.get("COMPOSE_FILE", "").split(separator) if entry]
     name = asked.name or variables.get(_NAME_VARIABLE, "")
@@ -103,13 +119,17 @@ def find(
         )
     folder = _project_directory(asked, files)
     if folder != start and not asked.env_files:
-        variables = _load_variables(asked, folder, variables, warn)
-    texts = {file: text(file) for file in files}
+        variables = _load_variables(asked, folder, variables, warn, root)
+    texts = {file: text(confine(root, file)) for file in files}
     name = _validate_name(asked.name or variables.get(_NAME_VARIABLE, "")) or _default_name(
         texts, variables, folder
     )
     return Project(
-        name=name, folder=folder, texts=texts, variables={**variables, _NAME_VARIABLE: name}
+        name=name,
+        folder=folder,
+        texts=texts,
+        variables={**variables, _NAME_VARIABLE: name},
+        root=root,
     )
 
 
@@ -131,7 +151,11 @@ def _find_compose_files(start: Path) -> list[str]:
 
 
 def _load_variables(
-    options: Asked, folder: Path, environ: Mapping[str, str], warn: Callable[[str], None]
+    options: Asked,
+    folder: Path,
+    environ: Mapping[str, str],
+    warn: Callable[[str], None],
+    root: Path | None,
 ) -> dict[str, str]:
     """Merge the env files and the environment.  The environment wins, then later files."""
     named = options.env_files or [
@@ -146,16 +170,18 @@ def _load_variables(
     )
     variables: dict[str, str] = {}
     for file in named or default:
-        variables |= parse_as_compose(text(file), {**variables, **environ}, name=file, warn=warn)
+        content = text(confine(root, file))
+        variables |= parse_as_compose(content, {**variables, **environ}, name=file, warn=warn)
     return {**variables, **environ}
 
 
-def _normalize_name(name: str) -> str:
+def normalize_name(name: str) -> str:
+    """Drop from a text what a project's name cannot have."""
     return re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
 
 
 def _validate_name(name: str) -> str:
-    if name != _normalize_name(name):
+    if name != normalize_name(name):
         raise InvalidArgumentError(
             f'invalid project name "{name}": use lowercase letters, digits, - and _, and begin with '
             "a letter or digit"
@@ -171,7 +197,7 @@ def _default_name(texts: Mapping[str, str], variables: Mapping[str, str], folder
         for document in parse(file, content, is_compose=True)
         if document.values.get("name")
     ]
-    if name := _normalize_name("".join(names[-1:])) or _normalize_name(folder.name):
+    if name := normalize_name("".join(names[-1:])) or normalize_name(folder.name):
         return name
     raise InvalidArgumentError(f"{folder} gives the project no name: add --project-name")
 

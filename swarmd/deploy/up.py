@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from http import HTTPStatus
+from pathlib import Path
 
 from swarmd import compose
 from swarmd.client import ssh
@@ -20,7 +21,7 @@ from swarmd.compose.project.image_volumes import Paths, add_mounts, label_adopte
 from swarmd.compose.project.mounts import Carried, LocalFile, carried, find_covered, find_uses
 from swarmd.compose.relations import awaited, name_in
 from swarmd.compose.selection import only
-from swarmd.deploy.project import Project, local_files
+from swarmd.deploy.project import Project, confine, local_files
 from swarmd.deploy.ship.docker import check_sources
 from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import recipes
@@ -100,6 +101,8 @@ class DataPlan:
     homes: Mapping[tuple[str, int], str] = field(default_factory=dict)
     #: the mount paths whose existing anonymous volume is adopted, now or earlier
     adopted: Paths = field(default_factory=dict)
+    #: see `Project.root`
+    root: Path | None = None
 
     @property
     def has_builds(self) -> bool:
@@ -110,7 +113,7 @@ class DataPlan:
         """The specs of `files.loaded`, or of that with other images.  Raises ComposeError."""
 
         def read(file: str, kind: str) -> bytes:
-            return self.files.data.get(file) or payload_data(file, kind)
+            return self.files.data.get(file) or payload_data(confine(self.root, file), kind)
 
         specs = add_mounts(compose.specs(loaded, self.stack, read_data=read), self.kept)
         return tied(label_adopted(specs, self.adopted), self.groups)
@@ -225,7 +228,7 @@ def plan_data(
     def make_plan(source: compose.Loaded) -> DataPlan:
         files = carried(source, project.name, read_mount, has_volume, folders)
         kept = keep_finder_files(files.loaded, project.name, swarm.services)
-        return DataPlan(project.name, swarm, replace(files, loaded=kept))
+        return DataPlan(project.name, swarm, replace(files, loaded=kept), root=project.root)
 
     plan, chosen = (
         make_plan(selected),

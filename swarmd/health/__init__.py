@@ -14,6 +14,7 @@ failovers    slots that could not fail over, or have left writes behind
 floating     a floating address without a holder, or with several
 mirrors      mirrors without a recent copy, and pools that fill
 deployments  failed updates and deployments
+branches     followed git branches that are suspended, unreachable or have a failed commit
 jobs         failed and missed runs
 upkeep       backups, certificates, logins and receivers
 tokens       tokens in use that expire

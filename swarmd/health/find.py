@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from swarmd.health import deployments, hosts, jobs, upkeep
 from swarmd.health.answers import find_failed_answers
+from swarmd.health.branches import find_branch_problems
 from swarmd.health.clocks import find_wrong_clocks
 from swarmd.health.failovers import find_failover_problems
 from swarmd.health.floating import find_floating_problems
@@ -116,6 +117,7 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
             yield of_service(view, service, finding) if isinstance(finding, Problem) else finding
     for stack in view.stacks():
         yield from deployments.of_stack(view, stack, now)
+    yield from find_branch_problems(view, now)  # a failed commit has the same key, and wins
     yield from upkeep.backups(view, now)
     yield from upkeep.routes(view, crypto, now)
     yield from find_expiring_tokens(view, now)

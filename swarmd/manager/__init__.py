@@ -22,5 +22,6 @@ Only on the leader:
     canary_verdicts     reads the proxies' figures while a canary awaits its verdict
     release_verdicts    judges ordinary updates by the answers of their routes
     atomic_deployments  watches them, and takes failed ones back
+    branch_following    has the new commits of git branches deployed
     stack_cleanup       deletes expired plans and the revisions of removed stacks
 """

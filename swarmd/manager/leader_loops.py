@@ -24,9 +24,30 @@ from swarmd.raft.member import RaftDriver
 from swarmd.routes.feed import RouteFeed
 from swarmd.routes.monitor import TrafficMonitor
 from swarmd.routes.ordering import Ordering
+from swarmd.stacks.branches import list_followed
 from swarmd.store.entry import Kind
 from swarmd.store.store import Store
 from swarmd.volumes.loop import Operations
+
+
+class _Branches:
+    """Imports the loop that follows git branches when the first stack needs it."""
+
+    def __init__(self, store: Store, ports: Ports, on_need: Bell) -> None:
+        self._store, self._ports, self._on_need = store, ports, on_need
+
+    @property
+    def is_needed(self) -> bool:
+        return any(list_followed(self._store.glance().cluster))
+
+    def check_need(self) -> None:
+        if self.is_needed:
+            self._on_need.ring()
+
+    async def run(self) -> None:
+        from swarmd.manager.branch_following import follow_branches  # noqa: PLC0415 - see above
+
+        await follow_branches(self._store, self._ports)
 
 
 class LeaderLoops:
@@ -57,6 +78,7 @@ class LeaderLoops:
         self.routes = RouteFeed(store, ports.crypto, self._need.ring)
         self.traffic = TrafficMonitor(store, self.routes, node.proxies)
         self._releases = ReleaseVerdicts(store, self.traffic.windows)
+        self._branches = _Branches(store, ports, self._need)
         self._ordering = Ordering(store, ports, self.routes.take_certificates, self._need.ring)
         self.survey = Survey(
             store,
@@ -74,7 +96,8 @@ class LeaderLoops:
         """Run the leader's loops until cancelled, restarting any that fails."""
         logins = self._store.ringing(Kind.LOGIN, self._need.ring)
         receivers = self._store.ringing(Kind.RECEIVER, self._need.ring)
-        with self.routes.watching(), self._ordering.watching(), logins, receivers:
+        branches = self._store.ringing(Kind.CLUSTER, self._branches.check_need)
+        with self.routes.watching(), self._ordering.watching(), logins, receivers, branches:
             await self._run()
 
     async def _run(self) -> None:
@@ -101,8 +124,9 @@ class LeaderLoops:
 
     async def _start_when_needed(self, group: asyncio.TaskGroup) -> None:
         """Most swarms never have work for these loops."""
-        idle: dict[str, Ordering | Renewal | Notifications | TrafficMonitor] = {
+        idle: dict[str, Ordering | Renewal | Notifications | TrafficMonitor | _Branches] = {
             "certificates": self._ordering,
+            "git branches": self._branches,
             "registry logins": self._renewal,
             "traffic of routes": self.traffic,
             "notifications": self._notifications,

@@ -19,6 +19,7 @@ from swarmd.model.node import Member, Node, NodeSpec, NodeStatus, Role
 from swarmd.model.spec import SECOND
 from swarmd.peers.identity import Identity
 from swarmd.ports import CertificateFacts, Timestamp
+from swarmd.stacks.branches import suspend_all
 from swarmd.store.entry import FEATURE_LEVEL, Change, PutCluster, PutNode
 from swarmd.store.view import View
 
@@ -112,6 +113,8 @@ def first_changes(view: View, identity: Identity, now: Timestamp) -> Sequence[Ch
         return ()
     # There is no other manager that would have to understand it.
     cluster = _replace(cluster, begun_at=identity.begun_at, feature_level=FEATURE_LEVEL)
+    # The records may lack a rollback or a failed commit, and volumes may not be back yet.
+    cluster = suspend_all(cluster, "the swarm was restored or recovered")
     ends = facts_of_node(identity.node_id, Role.MANAGER, cluster, now).not_after
     own = view.node(identity.node_id) or _new(identity, now)
     changes: list[Change] = [PutNode(record=_as_manager(own, identity, ends))]

@@ -45,6 +45,7 @@ The other packages share these types.
     payload            secrets and configs
     limits             their maximum sizes
     stack              revisions of stacks, and saved plans
+    branch             the git branch that a stack follows
     faults             what a node reports of its own faults
     assignment         messages between dispatcher and agent
 

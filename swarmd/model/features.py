@@ -149,6 +149,8 @@ FOLDERS_LEVEL = 9
 IMAGE_VOLUMES_LEVEL = 9
 #: A node shows what Docker Compose has made, and takes it over.
 TAKE_OVER_LEVEL = 9
+#: Adds to a token the git branch that it follows.
+BRANCHES_LEVEL = 9
 #: An operation of a schedule counts how often it was interrupted.
 OPERATION_RETRIES_LEVEL = 9
 #: Adds to a backup the former names of its service.  A node restores from their repositories.

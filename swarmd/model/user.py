@@ -4,6 +4,7 @@ import enum
 
 from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
+from swarmd.model.branch import FollowedBranch
 from swarmd.ports import Timestamp
 
 
@@ -106,6 +107,8 @@ class Token(Record, frozen=True, kw_only=True):
     expires_at: Timestamp
     #: 0: never
     used_at: Timestamp = 0
+    #: the branch whose commits it deploys; from `model.features.BRANCHES_LEVEL` on
+    follows: FollowedBranch | None = None
 
     def __repr__(self) -> str:
         return redacted(self, "digest")

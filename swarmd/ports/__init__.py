@@ -14,6 +14,7 @@ log_files    the kept logs of ended tasks, and grep
 task_probes  requests to the servers in tasks
 echo         the doctor's pings and test connections
 notifier     mail, chat and webhooks, for notifications
+follower     the process that deploys the commits of a git branch
 registries   logins at image registries, and credential programs
 proxy    the HTTP proxy of routes     acme     the CAs of their certificates
 dns_zones  the DNS providers and name servers that prove names to those CAs

@@ -21,6 +21,7 @@ from swarmd.ports import (
 )
 from swarmd.ports.acme import Acme
 from swarmd.ports.echo import Echo
+from swarmd.ports.follower import Follower
 from swarmd.ports.log_files import LogFiles
 from swarmd.ports.notifier import Notifier
 from swarmd.ports.pool import Pool
@@ -67,6 +68,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     vrrp: Vrrp | None = None
     #: None means that this daemon mirrors nothing
     pool: Pool | None = None
+    #: None means that this daemon follows no git branch
+    follower: Follower | None = None
 
     async def supervise(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
         """Run a loop, and start it again whenever it crashes (`lib.tasks`)."""

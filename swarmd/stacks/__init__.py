@@ -6,6 +6,8 @@ progress   how far each service of a deployment is
 convergence  when a command on a single service stops waiting
 stopped    tells a server that has stopped from a one-shot
 outcome    what came of a revision
+branches   the git branches that stacks follow, and what suspends that
+commits    what came of a followed commit
 compare    the differences between two revisions
 basis      what a saved plan depends on, and what has changed since
 uploads    the mounted files of `swarmd up` that nothing needs

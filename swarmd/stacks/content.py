@@ -24,6 +24,8 @@ KINDS = (Kind.NETWORK, Kind.SECRET, Kind.CONFIG, Kind.SERVICE)
 
 #: The actions of a revision that only removes objects, and of one that the leader took back.
 REMOVE, AUTOMATIC_ROLLBACK = "remove", "automatic rollback"
+#: How the action of a rollback by hand begins.
+ROLLBACK = "rollback"
 
 #: The kind and name of an object.
 Key: TypeAlias = tuple[str, str]

@@ -44,7 +44,7 @@ IO = {
     "cli.bundle": "archive gist",
     "cli.commands": (
         "background backup completion console_run docker_cli doctor front importing pipe project rebuild "
-        "status token user user_context"
+        "status token up_git user user_context"
     ),
     "cli.commands.daily": "attach execute forward overrides run target terminal",
     "cli.commands.hosts": "checkout installed remote rolling source",
@@ -55,12 +55,12 @@ IO = {
     "cli.plan": "backup_client run",
     "client": "duplex files http https managers operations planned polling progress remembered ssh",
     "console": "access assets client feed main planner server stacks terminal volumes",
-    "daemon": "daemon main metrics_server node_runner preflight systemd task_api",
+    "daemon": "daemon follower main metrics_server node_runner preflight systemd task_api",
     "daemon.lifecycle": "init join leave recover restore transfer_leadership",
     "dataplane": "loop nameservers open_requests standalone stream withdrawal_delivery withdrawals",
     "dataplane.dns": "forward probe server sockets standby",
     "dataplane.overlay": "loop prober routing tunnel",
-    "deploy": "folder_scans folders git up tar_streams volume_targets files project revision",
+    "deploy": "checkout folder_scans folders follower git up tar_streams volume_targets files project revision",
     "deploy.ship": "archives docker steps",
     "deploy.take_over": "plan",
     "dispatcher": "down_checks host_watch logs server wakeups",
@@ -83,11 +83,11 @@ IO = {
     "linux": (
         "trees background ca_roots clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
         "netlink nft_batch nft_sockets nftables patching port_users programs rtnetlink thread "
-        "arp exec_guard peer_socket pool pool_setup tar task_probes"
+        "arp exec_guard peer_socket pool pool_setup sandbox tar task_probes"
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "
-        "leader_loops manager raft_membership role_watcher secret_keys stack_cleanup timekeeper"
+        "branch_following leader_loops manager raft_membership role_watcher secret_keys stack_cleanup timekeeper"
     ),
     "net": "caller contexts datagrams https serve streams tls",
     "node": (

@@ -91,6 +91,10 @@ class Gate:
         """The user whose rights a client of the socket asks with.  Raises SwarmError."""
         return as_user(self._records.view().cluster, name)
 
+    def find_caller(self, digest: str) -> Caller:
+        """The caller that has the token with this digest.  Raises SwarmError."""
+        return self._credentials.find(self._records.view().cluster, digest, self._records.now())[1]
+
     def is_current(self, caller: Caller) -> bool:
         """Whether the caller's token is still valid, with the same rights.  Raises NotManagerError."""
         try:

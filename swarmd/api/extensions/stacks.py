@@ -23,6 +23,7 @@ from swarmd.ports import Timestamp
 from swarmd.stacks.compare import compared
 from swarmd.stacks.content import (
     AUTOMATIC_ROLLBACK,
+    ROLLBACK,
     changed_in,
     content_at,
     everything,
@@ -134,7 +135,7 @@ async def rollback(call: Call) -> Response:
         changes = decision.decide()
         call.author = call.author._replace(
             deployment=call.request_id,
-            action=f"rollback to {target.number}",
+            action=f"{ROLLBACK} to {target.number}",
             files=target.files,
             retired_networks=tuple(decision.retired_networks),
         )

@@ -143,6 +143,8 @@ async def update(call: Call) -> Response:
             old.stacks if body.stacks is None else body.stacks,
             old.grants if body.grants is None else body.grants,
         )
+        if token.follows and (rights.role, rights.stacks) != (old.role, old.stacks):
+            raise ConflictError(f"token {token.name} follows a branch: change only its grants")
         return _stored(view, [*others, replace(token, rights=rights)])
 
     await call.write(decide)

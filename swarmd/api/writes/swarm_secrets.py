@@ -2,6 +2,7 @@
 
 from swarmd.model.routes import ACME_BINDING, ACME_CA, ACME_DNS, ACME_DNS_SECRET, ACME_EMAIL
 from swarmd.model.settings import API_CERTIFICATE, API_LISTEN, BACKUP_SECRET, BACKUP_TO
+from swarmd.stacks.branches import list_followed
 from swarmd.store.view import View
 
 #: The setting that names a secret → the one that puts it to use, and what the secret does then.
@@ -27,4 +28,8 @@ def why_needed(view: View, secret: str) -> str:
         if labels.get(switch) and labels.get(label) == secret:
             command = f"swarmd swarm update --{label.partition('.')[2]}"
             return f"secret '{secret}' {use}: first name another one with `{command}`"
+    for _, branch in list_followed(view.cluster):
+        if secret in (branch.spec.git_secret, branch.spec.env_secret):
+            command = f"swarmd stack follow --stop {branch.stack}"
+            return f"secret '{secret}' is needed to follow a branch: first run `{command}`"
     return ""

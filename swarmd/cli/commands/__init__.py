@@ -6,6 +6,7 @@ daily/                           Compose's daily commands, such as ps, logs and 
 node network config secret user  the other groups
 node_logs                        the log of a node's daemon
 project                          up and down
+up_git                           `up --git`, and `--follow-branch`
 status notify                    what is wrong now; who is told of it
 registry                         the swarm's logins at registries
 token user_context               credentials of the remote API

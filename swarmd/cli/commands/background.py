@@ -37,6 +37,15 @@ def planner(session: Session, args: list[str]) -> None:
     process.main()
 
 
+@command("follower", "SOCKET", count=(1, 1))
+def follower(session: Session, args: list[str]) -> None:
+    """Look up or deploy a commit of a git branch for the leader."""
+    del session
+    from swarmd.deploy import follower as process  # noqa: PLC0415 - needs Linux
+
+    process.main(Path(args[0]))
+
+
 @command("dns-provider")
 def dns_provider(session: Session, args: list[str]) -> None:
     """Make one call to a DNS provider for the leader."""

@@ -11,10 +11,12 @@ import click
 
 from swarmd import compose
 from swarmd.cli.command import Parsed, Session, SeveralError, command, repeated, switch
+from swarmd.cli.commands.stack.follow import stop_following
 from swarmd.cli.commands.stack.manage import remove_stacks
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.commands.status import describe_missing_backups
+from swarmd.cli.commands.up_git import git_flags
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.flags.project import project_flags
 from swarmd.cli.plan.run import CHANGES, show
@@ -98,6 +100,7 @@ def _warn(text: str) -> None:
 @switch("--force-recreate", text="Replace the tasks even if nothing has changed")
 @switch("--quiet-build", text="Print no progress of builds")
 @switch("--quiet-pull", text="Has no effect: nodes pull without printing")
+@git_flags
 def up(session: Session, names: list[str], /, **flags: Any) -> int:
     """Deploy a Compose project as `docker compose up` would run it, and wait for it.
 
@@ -107,7 +110,7 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
     """
     request = _read_request(names, flags)
     terms = terms_of(flags["message"], is_atomic=False, timeout=0)
-    project, client = _project(flags), session.client
+    project, client = flags.get("checkout") or _project(flags), session.client
     plan = plan_project(client, project, request, _warn)
     is_for_run = flags.get("is_for_run", False)
     if not is_for_run or _changes_services(plan):
@@ -254,6 +257,7 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         raise SeveralError([str(error), other]) from error
     external = external_objects(loaded)
     if not flags["volumes"]:
+        stop_following(client, project.name)
         remove_stacks(session, [project.name], detach=False, purge=False, kept=external)
         return
     swarm = look_at(client, project.name)
@@ -262,6 +266,7 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     listed = swarm.volumes()
     volumes = [one for one in listed["Volumes"] if is_own(one["Name"])]
     check_may_remove(client, project.name, swarm, volumes)
+    stop_following(client, project.name)
     remove_stacks(session, [project.name], detach=False, purge=False, kept=external)
     kept, problems = remove_volumes(client, project.name, volumes, PRINTED)
     for node in listed["Missing"]:

@@ -14,6 +14,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "up": (
         "swarmd up",
         "swarmd up --dry-run",
+        "swarmd up --git https://example.com/shop.git --follow-branch main",
         'swarmd up -f compose.yaml -f prod.yaml -m "Release 1.4" web',
     ),
     "pull": ("swarmd pull web",),
@@ -77,6 +78,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "stack diff": ("swarmd stack diff shop 3 5",),
     "stack rollback": ("swarmd stack rollback --dry-run shop 3",),
     "stack limit": ("swarmd stack limit --cpus 4 --memory 8G shop",),
+    "stack follow": ("swarmd stack follow shop", "swarmd stack follow --resume shop"),
     "stack check": ("swarmd stack check stack.yml",),
     "stack config": ("swarmd stack config -c stack.yml -c prod.yml",),
     "stack schema": ("swarmd stack schema > swarmd.schema.json",),

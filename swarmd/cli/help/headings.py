@@ -80,6 +80,7 @@ OPTION_HEADINGS: Mapping[str, Mapping[str, str]] = {
         "Common options": "dry-run detach message remove-orphans force-recreate no-deps scale",
         "Project options": _PROJECT,
         "Images": "build no-build pull with-registry-auth quiet-*",
+        "Git": "git* follow-* env-secret grant",
         "Nodes and data": "node take-over keep-files overwrite-files ignore-node",
         "Waiting": "timeout wait*",
     },

@@ -1,0 +1,169 @@
+"""`/swarmd/stacks/{id}/branch`: starts, suspends and resumes following a git branch."""
+
+import re
+from collections.abc import Mapping, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.extensions.tokens import LONGEST_LIFE, MAX_TOKENS
+from swarmd.api.extensions.users import check_name, checked_rights
+from swarmd.api.message import Response
+from swarmd.api.read import read_json
+from swarmd.api.writes.levels import check_level
+from swarmd.errors import BadRequestError, ConflictError, NotFoundError
+from swarmd.lib.api_tokens import SECRET_BYTES
+from swarmd.model.branch import BranchSpec, FollowedBranch
+from swarmd.model.cluster import HOUR
+from swarmd.model.features import BRANCHES_LEVEL
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.spec import SECOND
+from swarmd.model.user import Token, UserRole
+from swarmd.ports import Timestamp
+from swarmd.routes.secrets import find_secret
+from swarmd.stacks.branches import list_followed, with_branch
+from swarmd.store.entry import Change, PutCluster
+from swarmd.store.view import View
+
+#: Every change of the cluster's record writes all of them.
+_MAX_BRANCHES, _MAX_SPEC_BYTES = 50, 2048
+#: A server's URL without a password, or ssh's `USER@HOST:PATH`.
+_URL = r"((https?|git)://|ssh://(\w[\w.-]*@)?)[\w\[][\w.:\]-]*/[^\s?#]*|\w[\w.-]*@\w[\w.-]*:[^\s#]+"
+
+
+class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+    spec: BranchSpec = BranchSpec(url="", branch="")
+    grants: tuple[str, ...] = ()
+
+
+async def inspect(call: Call) -> Response:
+    """The branch, its newest commit, and the name of its token."""
+    token, branch = _find(call.view, call.request.params["id"])
+    commit = branch.commit
+    return respond.json(
+        {
+            "Spec": branch.spec,
+            "Token": token.name,
+            "Commit": commit.id if commit else "",
+            "State": commit.state if commit else "",
+            "Failure": commit.failure if commit else "",
+            "Error": branch.error,
+            "Suspension": branch.suspension,
+        }
+    )
+
+
+async def follow(call: Call) -> Response:
+    """Follow a branch from its newest commit on.  The token keeps the grants that it has."""
+    body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
+    stack = call.request.params["id"]
+    name = f"git-{stack}"
+    check_name("token", name)
+    _check_spec(body.spec)
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        check_level(view, BRANCHES_LEVEL, "following a branch")
+        assert view.cluster is not None
+        _check_secrets(view, body.spec)
+        old = next((token for token in view.cluster.tokens if token.name == name), None)
+        if old is None:
+            _check_room(view.cluster.tokens)
+        elif old.follows is None:
+            raise ConflictError(f"following needs the name of token {name}: replace that token")
+        grants = (*(old.rights.grants if old and old.rights else ()), *body.grants)
+        token = Token(
+            name=name,
+            digest=_make_digest(call),
+            rights=checked_rights(UserRole.DEPLOY, [stack], grants),
+            created_at=now,
+            expires_at=now + LONGEST_LIFE,
+        )
+        return _store(view, token, FollowedBranch(stack=stack, spec=body.spec))
+
+    await call.write(decide)
+    return respond.empty()
+
+
+async def suspend(call: Call) -> Response:
+    """Deploy no further commit."""
+
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        token, branch = _find(view, call.request.params["id"])
+        reason = f"{call.author.principal} has asked for it"
+        return _store(view, token, replace(branch, suspension=reason))
+
+    await call.write(decide)
+    return respond.empty()
+
+
+async def resume(call: Call) -> Response:
+    """Deploy the newest commit now, even if it has failed or was rolled back, and go on."""
+
+    def decide(view: View, _now: Timestamp) -> Sequence[Change]:
+        token, branch = _find(view, call.request.params["id"])
+        renewed = replace(token, digest=_make_digest(call))
+        return _store(view, renewed, FollowedBranch(stack=branch.stack, spec=branch.spec))
+
+    await call.write(decide)
+    return respond.empty()
+
+
+def _make_digest(call: Call) -> str:
+    """Nobody knows a secret for it.  It revokes the follower that has the former digest."""
+    return call.cluster.token(SECRET_BYTES).hex()
+
+
+def _find(view: View, stack: str) -> tuple[Token, FollowedBranch]:
+    for token, branch in list_followed(view.cluster):
+        if branch.stack == stack:
+            return token, branch
+    hint = "follow one with `swarmd up --git URL --follow-branch BRANCH`"
+    raise NotFoundError("branch of stack", stack, hint=hint)
+
+
+def _store(view: View, token: Token, branch: FollowedBranch) -> Sequence[Change]:
+    assert view.cluster is not None
+    return [PutCluster(record=with_branch(view.cluster, token, branch))]
+
+
+def _check_spec(spec: BranchSpec) -> None:
+    if len(msgspec.json.encode(spec)) > _MAX_SPEC_BYTES:
+        raise BadRequestError(f"the URL and the options exceed {_MAX_SPEC_BYTES} bytes")
+    if not (re.fullmatch(_URL, spec.url) and spec.url.isprintable()):
+        raise BadRequestError(
+            "write the repository as https://HOST/PATH or USER@HOST:PATH, without #REF, and give "
+            "its credentials with --git-secret"
+        )
+    if not re.fullmatch(r"\w[\w./+@-]*", spec.branch):
+        raise BadRequestError(f"{spec.branch!r} is not the name of a branch")
+    if not SECOND <= spec.interval <= 24 * HOUR:
+        raise BadRequestError("choose an interval from 1s to 24h")
+
+
+def _check_secrets(view: View, spec: BranchSpec) -> None:
+    for name in filter(None, (spec.git_secret, spec.env_secret)):
+        if (secret := find_secret(view, "", name)) is None:
+            raise NotFoundError("secret", name, hint="make it with `swarmd secret create`")
+        if NAMESPACE_LABEL in secret.spec.labels:
+            raise ConflictError(
+                f"secret {name} belongs to a stack, whose deployments can read and replace it: "
+                "make another with `swarmd secret create`"
+            )
+
+
+def _check_room(tokens: Sequence[Token]) -> None:
+    if len(tokens) >= MAX_TOKENS or sum(bool(token.follows) for token in tokens) >= _MAX_BRANCHES:
+        raise ConflictError(
+            f"a swarm has at most {MAX_TOKENS} tokens, of which {_MAX_BRANCHES} follow branches: "
+            "remove one first"
+        )
+
+
+HANDLERS: Mapping[str, CallHandler] = {
+    "branch_inspect": inspect,
+    "branch_follow": follow,
+    "branch_suspend": suspend,
+    "branch_resume": resume,
+}

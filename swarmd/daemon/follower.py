@@ -1,0 +1,50 @@
+"""The Follower port: runs `swarmd follower`, and serves it the API with the rights of its token."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from swarmd.defaults import FOLLOWER_SOCKET
+from swarmd.errors import ProgramError
+from swarmd.linux import programs
+from swarmd.linux.background import own_command
+from swarmd.ports.follower import FollowerJob, FollowerResult
+
+#: In its own PID namespace it can signal no other process, and git ends with it.
+_UNSHARE = ("unshare", "--pid", "--fork", "--kill-child", "--")
+
+
+class ProcessFollower:
+    """See `Follower`.  The daemon sets `make_protocol` before its node runs."""
+
+    #: makes the HTTP protocol of a connection that has the token with this digest
+    make_protocol: Callable[[str], asyncio.Protocol]
+
+    async def run(self, job: FollowerJob, token_digest: str) -> FollowerResult:
+        """See `Follower`."""
+        import tempfile  # noqa: PLC0415 - most daemons never follow a branch
+
+        try:
+            with tempfile.TemporaryDirectory(prefix="swarmd-follower-", dir="/run") as folder:
+                path = Path(folder, Path(FOLLOWER_SOCKET).name)
+                server = await asyncio.get_running_loop().create_unix_server(
+                    partial(self.make_protocol, token_digest), str(path)
+                )
+                with contextlib.closing(server):
+                    return await _run_process(job, path)
+        except (OSError, msgspec.DecodeError) as error:
+            raise ProgramError(f"the follower could not run: {error}") from error
+
+
+async def _run_process(job: FollowerJob, socket_path: Path) -> FollowerResult:
+    output: list[bytes] = []
+    with programs.in_memory(msgspec.json.encode(job)) as stdin:
+        argv = (*_UNSHARE, *own_command("follower", str(socket_path)))
+        ended = await programs.run(argv, stdin=stdin.fileno(), stdout=output.append)
+    if ended.status:
+        raise ProgramError(ended.errors[-1] if ended.errors else f"the follower {ended.how}")
+    return msgspec.json.decode(b"".join(output), type=FollowerResult)

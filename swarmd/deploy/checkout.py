@@ -1,0 +1,94 @@
+"""A project in a fetched commit.  It gets no file, variable or engine of the fetching machine."""
+
+import contextlib
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from swarmd import compose
+from swarmd.client.files import text
+from swarmd.client.http import Json
+from swarmd.compose.interpolate import UNSET_NOTE
+from swarmd.compose.project.mounts import find_uses
+from swarmd.deploy.builds import replace_builds
+from swarmd.deploy.project import Asked, NoProjectError, Project, confine, find, normalize_name
+from swarmd.errors import InvalidArgumentError
+
+
+def name_project(url: str, given: str) -> str:
+    """Return the given name, or else the repository's.  A commit never chooses its stack."""
+    name = given or normalize_name(re.split("[/:]", url.rstrip("/"))[-1].removesuffix(".git"))
+    if not name or name != normalize_name(name):
+        raise InvalidArgumentError(
+            "name the project with --project-name, in lowercase letters, digits, - and _"
+        )
+    return name
+
+
+def open_checkout(root: Path, asked: Asked, variables: str, warn: Callable[[str], None]) -> Project:
+    """Find the project, by paths that are relative to `root`.  `variables` are added to its `.env`.
+
+    Raises InvalidArgumentError or OSError.
+    """
+    root = root.resolve()
+    with contextlib.chdir(root):
+        directory = asked.directory or (str(Path(asked.files[0]).parent) if asked.files else ".")
+        folder = Path(confine(root, directory)).resolve()
+        if variables:
+            dotenv = Path(confine(root, str(folder / ".env")))
+            tracked = text(str(dotenv)) if dotenv.exists() else ""
+            dotenv.write_text(f"{tracked}\n{variables}", encoding="utf-8")
+            dotenv.chmod(0o644)
+        try:
+            found = find(replace(asked, env_files=()), {"PWD": str(folder)}, warn, root=root)
+        except NoProjectError:
+            raise NoProjectError("the commit has no compose.yaml: name one with --file") from None
+    confine(root, str(found.folder))
+    return _Checkout(
+        name=found.name,
+        folder=found.folder,
+        texts=found.texts,
+        variables=found.variables,
+        root=root,
+    )
+
+
+class _Checkout(Project):
+    def load(
+        self, profiles: Sequence[str] = (), named: Sequence[str] = ()
+    ) -> tuple[compose.Loaded, list[Json]]:
+        """As `Project.load`, without builds.  Refuses unset variables and mounts from outside."""
+        loaded, files = super().load(profiles, named)
+        _check_variables(loaded)
+        for path, uses in find_uses(loaded).items():
+            try:
+                confine(self.root, path)
+            except InvalidArgumentError as error:
+                raise uses[0].at.refusal(str(error)) from error
+        return _drop_builds(loaded), files
+
+
+def _check_variables(loaded: compose.Loaded) -> None:
+    """Nobody reads a follower's warnings, and an empty password must not go live."""
+    for note in loaded.notes:
+        if note.text.endswith(UNSET_NOTE):
+            raise InvalidArgumentError(
+                f"{note.file}:{note.line}: {note.text.removesuffix(UNSET_NOTE)}is not set, and a "
+                "commit gets neither your variables nor an untracked .env. Give them with "
+                "--env-file, or with --env-secret if you follow a branch; or write ${NAME:-}"
+            )
+
+
+def _drop_builds(loaded: compose.Loaded) -> compose.Loaded:
+    images = {}
+    for name, service in loaded.written["services"].items():
+        if "build" not in service:
+            continue
+        if not service.get("image") or service.get("pull_policy") == "build":
+            raise loaded.place("services", name, "build").refusal(
+                "nothing is built from git: push the image to a registry, and name it in `image`, "
+                "without `pull_policy: build`"
+            )
+        images[name] = service["image"]
+    return replace_builds(loaded, images)

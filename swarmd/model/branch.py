@@ -1,0 +1,63 @@
+"""The git branch that a stack follows.  It is stored with the token that deploys its commits."""
+
+from enum import StrEnum
+
+from swarmd.model.base import Record
+from swarmd.model.spec import SECOND
+
+
+class BranchSpec(Record, frozen=True, kw_only=True):
+    """Where the project is, and how `swarmd up` deploys it."""
+
+    url: str
+    branch: str
+    #: nanoseconds between two checks
+    interval: int = 60 * SECOND
+    #: relative to the repository's root
+    files: tuple[str, ...] = ()
+    directory: str = ""
+    profiles: tuple[str, ...] = ()
+    remove_orphans: bool = False
+    #: the names of the secrets with the repository's credentials, and with the project's variables
+    git_secret: str = ""
+    env_secret: str = ""
+
+
+class CommitState(StrEnum):
+    """How far the deployment of a commit is."""
+
+    PENDING = "pending"
+    #: the leader has all changes, and watches the services
+    SENT = "sent"
+    DEPLOYED = "deployed"
+    FAILED = "failed"
+
+
+class Commit(Record, frozen=True, kw_only=True):
+    """A commit of a followed branch, and what came of it."""
+
+    id: str
+    state: CommitState = CommitState.PENDING
+    #: the stack's newest revision when the commit was found
+    base_revision: int = 0
+    #: the revision that it has made; 0 for none
+    revision: int = 0
+    failure: str = ""
+
+
+class FollowedBranch(Record, frozen=True, kw_only=True):
+    """A stack's branch, and the state of following it."""
+
+    stack: str
+    spec: BranchSpec
+    #: the newest that was found
+    commit: Commit | None = None
+    #: why the last check did not finish; the next one tries again
+    error: str = ""
+    #: why following is suspended; empty if it is not
+    suspension: str = ""
+
+
+def describe_commit(commit_id: str) -> str:
+    """Name a commit in messages and revisions."""
+    return f"commit {commit_id[:12]}"

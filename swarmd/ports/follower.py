@@ -1,0 +1,41 @@
+"""The process that reads a git repository for the leader, and deploys its commits."""
+
+from typing import Protocol
+
+import msgspec
+
+from swarmd.lib.redact import redacted
+
+
+class FollowerJob(msgspec.Struct, frozen=True, kw_only=True):
+    """The work of one process."""
+
+    stack: str
+    #: a `model.branch.BranchSpec`, as JSON
+    spec: bytes
+    #: the commit to deploy; empty to only look up the branch's newest
+    commit: str = ""
+    credentials: bytes = b""
+    variables: bytes = b""
+
+    def __repr__(self) -> str:
+        return redacted(self, "credentials", "variables")
+
+
+class FollowerResult(msgspec.Struct, frozen=True, kw_only=True):
+    """What a process that has finished its job reports."""
+
+    commit: str
+    #: why that commit cannot be deployed
+    refusal: str = ""
+
+
+class Follower(Protocol):
+    """Starts such processes."""
+
+    async def run(self, job: FollowerJob, token_digest: str) -> FollowerResult:
+        """Do a job with the rights of a token.  Cancelling the call ends the process.
+
+        Raises ProgramError for a failure that is not the commit's, such as an unreachable server.
+        """
+        ...

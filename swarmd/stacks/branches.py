@@ -1,0 +1,70 @@
+"""Finds the branches that stacks follow, and suspends following when a person steps in."""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.errors import ConflictError
+from swarmd.model.branch import FollowedBranch
+from swarmd.model.cluster import Cluster
+from swarmd.model.user import Caller, Token
+from swarmd.stacks.content import ROLLBACK
+from swarmd.stacks.recording import Author, touched_stacks
+from swarmd.store.entry import Change, Delete, PutCluster, PutService
+from swarmd.store.view import View
+
+
+def list_followed(cluster: Cluster | None) -> Iterator[tuple[Token, FollowedBranch]]:
+    """Yield each followed branch with its token."""
+    for token in cluster.tokens if cluster else ():
+        if token.follows:
+            yield token, token.follows
+
+
+def with_branch(cluster: Cluster, token: Token, branch: FollowedBranch) -> Cluster:
+    """Return the record in which this token, new or not, follows that branch."""
+    tokens = {known.name: known for known in (*cluster.tokens, replace(token, follows=branch))}
+    return replace(cluster, tokens=tuple(tokens[name] for name in sorted(tokens)))
+
+
+def suspend_all(cluster: Cluster, reason: str) -> Cluster:
+    """Return the record in which every followed branch is suspended."""
+    for token, branch in list_followed(cluster):
+        suspended = replace(branch, suspension=branch.suspension or reason)
+        cluster = with_branch(cluster, token, suspended)
+    return cluster
+
+
+def add_suspensions(
+    view: View, changes: Sequence[Change], author: Author, caller: Caller | None
+) -> Sequence[Change]:
+    """Let a client's rollback or removal of a stack suspend following, in the same write.
+
+    Raises ConflictError for a late write of a suspended follower.
+    """
+    if (cluster := view.cluster) is None:
+        return changes
+    for token, branch in list_followed(cluster):
+        if caller and caller.digest == token.digest:
+            if branch.suspension:
+                raise ConflictError(f"following is suspended: {branch.suspension}")
+        elif not branch.suspension and (
+            action := _find_action(view, changes, author, branch.stack)
+        ):
+            suspended = replace(branch, suspension=f"{author.principal} has {action}")
+            cluster = with_branch(cluster, token, suspended)
+    return changes if cluster is view.cluster else [*changes, PutCluster(record=cluster)]
+
+
+def _find_action(view: View, changes: Sequence[Change], author: Author, stack: str) -> str:
+    """Describe what a write does that the next commit must not undo; empty if nothing."""
+    if author.action.startswith(ROLLBACK) and stack in dict(touched_stacks(view, changes)):
+        return "rolled back the stack"
+    services = {service.id: service for service in view.services_in(stack)}
+    for change in changes:
+        if isinstance(change, PutService) and (old := services.get(change.record.id)):
+            version = change.record.spec_version
+            if version != old.spec_version and view.stored_spec(old.id, version):
+                return f"rolled back {old.name}"
+    removed = {change.id for change in changes if isinstance(change, Delete)}
+    return "removed the stack's services" if services and removed >= services.keys() else ""

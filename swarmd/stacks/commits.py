@@ -1,0 +1,82 @@
+"""Decides what has come of a followed branch's commit.
+
+The records alone tell, so a new leader neither repeats a failed commit nor drops a half-sent one.
+"""
+
+from msgspec.structs import replace
+
+from swarmd.model.branch import Commit, CommitState, FollowedBranch, describe_commit
+from swarmd.model.settings import is_one_off
+from swarmd.model.stack import AtomicState, StackRevision
+from swarmd.ports import Timestamp
+from swarmd.stacks.content import open_deployment, revisions
+from swarmd.stacks.progress import State, judged
+from swarmd.store.view import View
+
+#: Each interrupted deployment may restart tasks.
+_MAX_ATTEMPTS = 3
+
+
+def note_head(view: View, branch: FollowedBranch, head: str) -> FollowedBranch:
+    """Record the branch's newest commit.  An error stands until a pending commit is sent."""
+    if branch.commit and branch.commit.id == head:
+        return branch if branch.commit.state is CommitState.PENDING else replace(branch, error="")
+    newest = max((revision.number for revision in revisions(view, branch.stack)), default=0)
+    return replace(branch, commit=Commit(id=head, base_revision=newest), error="")
+
+
+def note_sent(branch: FollowedBranch, refusal: str) -> FollowedBranch:
+    """Record that the follower has sent the pending commit, or why it cannot be deployed."""
+    assert branch.commit is not None
+    state = CommitState.FAILED if refusal else CommitState.SENT
+    return replace(branch, commit=replace(branch.commit, state=state, failure=refusal), error="")
+
+
+def is_due(view: View, branch: FollowedBranch) -> bool:
+    """Whether a commit is to be sent now.  It waits while a deployment is sent or taken back."""
+    current = open_deployment(view, branch.stack)
+    if current and current.atomic and current.atomic.state is not AtomicState.WATCHED:
+        return False
+    return branch.commit is not None and branch.commit.state is CommitState.PENDING
+
+
+def judge_commit(view: View, branch: FollowedBranch, now: Timestamp) -> FollowedBranch:
+    """Advance the commit's state as far as the stack's revisions and services show."""
+    if (commit := branch.commit) is None:
+        return branch
+    attempts = [
+        revision
+        for revision in revisions(view, branch.stack)
+        if revision.number > commit.base_revision and revision.message == describe_commit(commit.id)
+    ]
+    last = attempts[-1] if attempts else None
+    if last:
+        commit = replace(commit, revision=last.number)
+    if last and commit.state is CommitState.PENDING:
+        if last.files:  # a client reports them after its last change
+            commit = replace(commit, state=CommitState.SENT)
+        elif len(attempts) >= _MAX_ATTEMPTS:
+            commit = _fail(commit, f"its deployment was interrupted {len(attempts)} times")
+    if commit.state is CommitState.SENT and not open_deployment(view, branch.stack):
+        commit = _conclude(view, branch.stack, commit, last, now)
+    return replace(branch, commit=commit)
+
+
+def _conclude(
+    view: View, stack: str, commit: Commit, revision: StackRevision | None, now: Timestamp
+) -> Commit:
+    if revision and revision.outcome.startswith("failed: "):
+        return _fail(commit, revision.outcome.removeprefix("failed: "))
+    services = [
+        service for service in view.services_in(stack) if not is_one_off(view.spec(service).labels)
+    ]
+    progress = judged(view, services, now)
+    if failed := next((service for service in progress if service.has_failed), None):
+        return _fail(commit, f"{failed.name}: {failed.cause}")
+    if any(service.state is State.WORKING for service in progress):
+        return commit
+    return replace(commit, state=CommitState.DEPLOYED)
+
+
+def _fail(commit: Commit, cause: str) -> Commit:
+    return replace(commit, state=CommitState.FAILED, failure=cause)

@@ -1,0 +1,78 @@
+"""`swarmd up --git` deploys a commit, which gets nothing of the machine that fetches it."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from swarmd.stacks.content import revisions
+from tests.repository import commit
+from tests.unit.stacks.simulated import Shop
+from tests.unit.stacks.test_bad_up import list_running
+
+pytestmark = pytest.mark.slow
+
+OUTSIDE = "leads out of the repository"
+
+
+def project(top: dict | None = None, **keys: object) -> dict[str, str]:
+    services = {"web": {"image": "app:1", **keys}}
+    return {"compose.yaml": json.dumps({"services": services, **(top or {})})}
+
+
+def test_a_revision_names_its_commit_and_an_unchanged_project_restarts_nothing(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("OWN", "of the laptop")
+    repository, variables = shop.folder / "shop.git", shop.folder / "variables"
+    variables.write_text("B=given")
+    files = project(
+        {"name": "bank"},
+        build=".",
+        env_file=".env",
+        environment={"C": "${OWN:-$B}"},
+        volumes=["../conf:/conf:ro"],
+    )
+    files = {f"ops/{name}": text for name, text in (files | {".env": "A=1\nB=2"}).items()}
+    first = commit(repository, files | {"conf": "text"})
+    line = f"up --git {repository}#main -f ops/compose.yaml --env-file {variables} -m note"
+    ran = shop(line)
+    assert (ran.code, "Nothing is built from git" in ran.out) == (0, True), ran
+    assert shop.specs()["shop_web"].task_template.container_spec.env == (
+        "A=1",
+        "B=given",
+        "C=given",
+    )
+    before = list_running(shop)
+    commit(repository, {"README": "news"})
+    assert "Nothing had to change" in shop(line).out
+    assert list_running(shop) == before
+    assert [item.message for item in revisions(shop.view, "shop")] == [f"commit {first[:12]}: note"]
+
+
+def test_a_commit_reads_no_other_file_and_builds_nothing(shop: Shop) -> None:
+    own = str(shop.folder / "own")
+    Path(own).write_text("{}")
+    cases = [
+        (project(env_file=own), OUTSIDE),
+        (project(label_file=own), OUTSIDE),
+        (project(extends={"file": own, "service": "web"}), OUTSIDE),
+        (project({"include": [own]}), OUTSIDE),
+        (project({"secrets": {"key": {"file": own}}}, secrets=["key"]), OUTSIDE),
+        (project({"configs": {"c": {"file": "c"}}}, configs=["c"]) | {"c": Path(own)}, OUTSIDE),
+        (project(security_opt=[f"seccomp={own}"]), OUTSIDE),
+        (project(volumes=[f"{'../' * 20}{own}:/own:ro"]), OUTSIDE),
+        (project(volumes=["./link:/own:ro"]) | {"link": Path(own)}, OUTSIDE),
+        (project() | {".env": Path(own)}, OUTSIDE),
+        (project() | {".env": f"COMPOSE_FILE={own}"}, OUTSIDE),
+        (project(volumes=["~/own:/own:ro"]) | {".env": f"HOME={shop.folder}"}, OUTSIDE),
+        ({"compose.yaml": Path(own)}, OUTSIDE),
+        (project(command="$PATH"), "compose.yaml:1: variable PATH is not set"),
+        ({"compose.yaml": "services: {web: {build: .}}"}, "nothing is built from git"),
+        ({"README": ""}, "the commit has no compose.yaml"),
+    ]
+    for number, (files, message) in enumerate(cases):
+        commit(repository := shop.folder / f"case{number}", files)
+        ran = shop(f"up --git {repository}")
+        assert (ran.code, message in ran.err) == (1, True), (files, ran)
+    assert not shop.view.stacks()
