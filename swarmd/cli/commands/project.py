@@ -48,7 +48,8 @@ from swarmd.model.spec import SECOND
 
 
 def _project(flags: Mapping[str, Any], *, needs_files: bool = True) -> Project:
-    return find(Asked.from_flags(flags), os.environ, _warn, needs_files=needs_files)
+    checkout: Project | None = flags.get("checkout")  # of --git
+    return checkout or find(Asked.from_flags(flags), os.environ, _warn, needs_files=needs_files)
 
 
 def _warn(text: str) -> None:
@@ -110,7 +111,7 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
     """
     request = _read_request(names, flags)
     terms = terms_of(flags["message"], is_atomic=False, timeout=0)
-    project, client = flags.get("checkout") or _project(flags), session.client
+    project, client = _project(flags), session.client
     plan = plan_project(client, project, request, _warn)
     is_for_run = flags.get("is_for_run", False)
     if not is_for_run or _changes_services(plan):

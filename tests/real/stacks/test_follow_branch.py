@@ -23,7 +23,7 @@ services:
     command: sh /start
     stop_signal: SIGKILL
     ports: ["8475:80"]
-    volumes: ["./start:/start:ro"]
+    volumes: ["./start:/start:ro", "./pages:/pages:rw"]
     deploy:
       update_config: {monitor: 2s}
       placement: {constraints: [node.hostname==$NODE]}
@@ -99,7 +99,7 @@ class Site:
 def test_a_stack_follows_its_branch(swarm: RealSwarm, tmp_path: Path) -> None:
     site = Site(swarm, tmp_path)
     follow = "up --follow-branch main --follow-interval 2s --env-secret env --git"
-    site.push({"compose.yaml": PROJECT, "start": START.format("one")})
+    site.push({"compose.yaml": PROJECT, "start": START.format("one"), "pages/about": "text"})
     with outside_registry(swarm, tmp_path) as registry:
         site.publish_image(registry)
         site.run("secret create login -", stdin=repository.LOGIN)
@@ -119,18 +119,23 @@ def test_a_stack_follows_its_branch(swarm: RealSwarm, tmp_path: Path) -> None:
         assert "following branch main is suspended" in site.run("status", None)
         site.push({"start": START.format("three")})
         site.expect("one")
-        with sshd(swarm, OUTSIDE, tmp_path, {"git": "0:0"}):
+        with sshd(swarm, site.node, tmp_path, {"git": "0:0"}):
             key = (tmp_path / "user").read_text() + (tmp_path / "known").read_text()
             site.run("secret create key -", stdin=key)
-            site.run(f"{follow} git@{swarm.ip(OUTSIDE)}:{tmp_path}/site --git-secret key")
+            site.run(f"{follow} git@{swarm.ip(site.node)}:{tmp_path}/site --git-secret key")
             site.expect("three")
             swarm.lab.poweroff(swarm.host(site.leader))
             site.push({"start": START.format("four")}, "deployed")
             site.expect("four")
         swarm.lab.poweron(swarm.host(site.leader))
         swarm.start(site.leader)
-        assert "no longer follows" in site.run("down -p site")
+        swarm.awaited(
+            "all nodes answer",
+            lambda: not swarm.daemons[site.node].get("/swarmd/volumes")["Missing"] or None,
+        )
+        assert "no longer follows" in site.run("down --volumes -p site")
         assert swarm.get(site.node, "/swarmd/tokens") == []
+        site.run("volume rm --force site_dir.pages")
         site.run(f"registry logout {registry}")
 
 

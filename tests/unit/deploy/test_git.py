@@ -30,8 +30,9 @@ def test_options_and_refspecs_are_refused(tmp_path: Path, url: str, ref: str) ->
         git.fetch(url, ref, tmp_path)
 
 
+@pytest.mark.slow
 def test_a_silent_server_is_given_up_without_showing_the_password(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"http://user:hidden@127.0.0.1:{server.getsockname()[1]}/shop"
-        with pytest.raises(ProgramError, match=r"main of http://127.0.0.1:\d+/shop within 0.3 sec"):
-            git.fetch(url, "main", tmp_path, environ={"PATH": os.environ["PATH"]}, timeout_s=0.3)
+        with pytest.raises(ProgramError, match=r"main of http://127.0.0.1:\d+/shop within 1 sec"):
+            git.fetch(url, "main", tmp_path, environ={"PATH": os.environ["PATH"]}, timeout_s=1)

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.stacks.content import revisions
+from tests.advice import terminal
 from tests.repository import commit
 from tests.unit.stacks.simulated import Shop
 from tests.unit.stacks.test_bad_up import list_running
@@ -76,3 +77,11 @@ def test_a_commit_reads_no_other_file_and_builds_nothing(shop: Shop) -> None:
         ran = shop(f"up --git {repository}")
         assert (ran.code, message in ran.err) == (1, True), (files, ran)
     assert not shop.view.stacks()
+
+
+def test_a_fresh_checkout_of_a_writable_folder_is_no_change(shop: Shop) -> None:
+    repository = shop.folder / "shop"
+    commit(repository, project(volumes=["./pages:/pages:rw"]) | {"pages/about": "text"})
+    with terminal(shop.swarm) as user:
+        user.ok(shop.swarm.first, command := f"swarmd up --git {repository}")
+        assert "Nothing had to change" in user.ok(shop.swarm.first, command)

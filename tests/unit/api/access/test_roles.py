@@ -22,7 +22,7 @@ OPEN = {
         service_runs service_timeline
         stack_history stack_list quota_list stack_quota swarm_volumes task_explain task_logs usage*""",
     "operate": """node_update* plan rebalance* service_rollback service_run service_update
-        service_abort service_pause service_promote service_resume
+        service_abort service_pause service_promote service_resume branch_inspect
         service_progress service_restart service_start service_stop
         stack_progress state_index* whatif*""",
     "deploy": """backup_list config_create config_inspect config_list config_remove config_update
@@ -98,7 +98,7 @@ async def test_no_answer_to_a_limited_caller_has_a_word_of_another_stack(root: C
     told = ""
     for line, query in _reads(root, "shop"):
         answer = await root.of().ask(line, **query)
-        assert answer.status == 200 or "rollback" in line, (line, answer.text)
+        assert answer.status == 200 or line.endswith(("/rollback", "/branch")), (line, answer.text)
         assert "bank" not in answer.text, line
         told += answer.text
     assert "shop-hidden" in told
