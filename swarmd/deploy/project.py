@@ -89,7 +89,11 @@ class Project:
 
 def confine(root: Path | None, path: str) -> str:
     """Return the path.  Raises InvalidArgumentError if it leads out of `root`, also by a link."""
-    if root and (path == STDIN or not Path(os.path.realpath(path)).is_relative_to(root)):
+    if root is None:
+        return path
+    # Unless it is strict, realpath skips the links of an overlong path, which the kernel follows.
+    real = Path(os.path.realpath(path, strict=Path(path).exists()))
+    if path == STDIN or not real.is_relative_to(root):
         raise InvalidArgumentError(f"{path} leads out of the repository: name a committed file")
     return path
 

@@ -5,7 +5,7 @@ import math
 import click
 
 from swarmd.cli.command import Session, command, switch
-from swarmd.client.http import Client, Json, path
+from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.client.polling import poll
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import in_lines
@@ -53,8 +53,12 @@ def branch_path(stack: str) -> str:
 
 def stop_following(client: Client, stack: str) -> None:
     """End following before a stack is removed.  A limited caller's removal only suspends it."""
-    if not client.is_limited() and (branch := client.find(branch_path(stack))):
-        _revoke(client, stack, branch)
+    try:
+        if not client.is_limited() and (branch := client.find(branch_path(stack))):
+            _revoke(client, stack, branch)
+    except ApiError as error:
+        if not error.is_too_old:  # an older leader follows nothing
+            raise
 
 
 def wait_for_commit(client: Client, stack: str, timeout: int = 0) -> None:
