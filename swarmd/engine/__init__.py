@@ -7,5 +7,5 @@ manifests that `content` reads from the engine's files.  `built` does so for the
 an image that a client has built.
 `compose` reads what Docker Compose has made.
 `log_settings` reads the engine's own settings for logs.
-`registries` verifies logins, and runs credential programs.
+`registries` verifies logins, and runs credential programs.  `tags` asks a registry for a digest.
 """

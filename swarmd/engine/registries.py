@@ -46,6 +46,12 @@ class EngineRegistries:
         finally:
             await calls.close()
 
+    async def fetch_digest(self, image: str, auth: str) -> str:
+        """As `Registries.fetch_digest`."""
+        from swarmd.engine import tags  # noqa: PLC0415 - most swarms follow no tag
+
+        return await tags.fetch_digest(self._path, image, auth)
+
     async def ask_program(self, name: str, server: str) -> Account:
         """As `Registries.ask_program`."""
         program, lines = f"docker-credential-{name}", list[bytes]()

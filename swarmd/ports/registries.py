@@ -1,9 +1,10 @@
-"""Image registries, as far as a login concerns them, and the programs that hand out their tokens."""
+"""Image registries, as far as logins and tags concern them, and the programs that hand out their tokens."""
 
 from typing import Protocol
 
 import msgspec
 
+from swarmd.errors import UnavailableError
 from swarmd.lib.redact import redacted
 
 
@@ -19,11 +20,30 @@ class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return redacted(self, "password", "identitytoken")
 
 
+class RegistryError(UnavailableError):
+    """A registry gave no digest.
+
+    Attributes:
+        retry_after_s: how long it wants no request; None if it has set no limit.
+    """
+
+    def __init__(self, message: str, retry_after_s: float | None = None) -> None:
+        super().__init__(message)
+        self.retry_after_s = retry_after_s
+
+
 class Registries(Protocol):
-    """Neither call has a time limit: the caller sets one."""
+    """No call has a time limit: the caller sets one."""
 
     async def verify(self, account: Account) -> None:
         """Log in, as `docker login` does.  Raises EngineError with the registry's message."""
+        ...
+
+    async def fetch_digest(self, image: str, auth: str) -> str:
+        """The digest of `HOST/REPOSITORY:TAG`, with `auth` as in X-Registry-Auth.
+
+        Raises RegistryError.
+        """
         ...
 
     async def ask_program(self, name: str, server: str) -> Account:

@@ -5,8 +5,10 @@ calls and lose containers.
 """
 
 import asyncio
+import base64
 import hashlib
 import io
+import json
 import tarfile
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
@@ -15,6 +17,7 @@ import msgspec
 
 from swarmd.engine.archive import digest_of
 from swarmd.errors import EngineError, ProgramError
+from swarmd.model.names import familiar_image, registry_of
 from swarmd.model.storage.pool import POOL_NAME
 from swarmd.ports import (
     Container,
@@ -24,7 +27,7 @@ from swarmd.ports import (
 )
 from swarmd.ports.compose import ComposeContainer
 from swarmd.ports.engine import Exec
-from swarmd.ports.registries import Account
+from swarmd.ports.registries import Account, RegistryError
 from swarmd.sim.fakes.chance import SimClock
 from swarmd.sim.fakes.kernel import KernelState
 from swarmd.sim.fakes.memory_files import MemoryState
@@ -40,6 +43,8 @@ BROKEN = "broken"
 SCRIPT = "script"
 #: The image of containers that never pass their health check, and fail after a while.
 SICK = "sick"
+#: An image whose digest begins so behaves like `BROKEN`.
+BROKEN_DIGEST = "sha256:badbadbadbad"
 
 
 def archive_of(*blobs: bytes) -> bytes:
@@ -55,6 +60,8 @@ def archive_of(*blobs: bytes) -> bytes:
 
 def fate_of(container: Container) -> str:
     """Its image without tag and digest, which decides how it behaves."""
+    if BROKEN_DIGEST in container.image:
+        return BROKEN
     return container.image.partition("@")[0].partition(":")[0]
 
 
@@ -77,6 +84,30 @@ class Registry:
         self.passwords: dict[str, str] = {}
         #: credential programs answer with that password, unless they are broken
         self.has_broken_programs = False
+        #: the tags that `push` has set, with their digests
+        self.tags: dict[str, str] = {}
+        #: the images that `fetch_digest` was asked for, and what it raises
+        self.lookups: list[str] = []
+        self.lookup_error: RegistryError | None = None
+
+    def push(self, tag: str, *, is_broken: bool = False) -> str:
+        """Point one tag to a new image, and return its digest."""
+        digest, prefix = digest_of(self.digest(tag).encode()), BROKEN_DIGEST * is_broken
+        self.tags[tag] = prefix + digest[len(prefix) :]
+        return self.tags[tag]
+
+    async def fetch_digest(self, image: str, auth: str) -> str:
+        """As `Registries.fetch_digest`."""
+        self.lookups.append(image)
+        await asyncio.sleep(0.2)
+        if self.lookup_error:
+            raise self.lookup_error
+        login = json.loads(base64.urlsafe_b64decode(auth) or "{}")
+        try:
+            self.admit(registry_of(image), login.get("password", ""))
+        except EngineError as error:
+            raise RegistryError(error.message) from error
+        return self.digest(familiar_image(image))
 
     def admit(self, host: str, password: str) -> None:
         """Raises EngineError if the registry wants another password."""
@@ -99,7 +130,9 @@ class Registry:
         """The digest that `reference` resolves to now."""
         name, _, digest = reference.partition("@")
         text = f"{name} {self.pushes}"
-        return digest or f"sha256:{hashlib.sha256(text.encode()).hexdigest()}"
+        return (
+            digest or self.tags.get(name) or f"sha256:{hashlib.sha256(text.encode()).hexdigest()}"
+        )
 
 
 class EngineState:

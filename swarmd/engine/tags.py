@@ -1,0 +1,189 @@
+"""Asks a registry for the digest of a tag.
+
+The engine can do that too, but it downloads the manifest, which Docker Hub counts as a pull, and it
+drops `Retry-After`.  So swarmd sends a HEAD request itself.  It leaves to the engine what needs the
+engine's settings or more of the protocol: proxies, insecure registries, client certificates,
+identity tokens and redirects.
+
+No error quotes the body of an answer to swarmd's own requests: whoever deploys chooses the host.
+"""
+
+import asyncio
+import base64
+import contextlib
+import re
+import ssl
+from collections.abc import Mapping
+from email.utils import parsedate_to_datetime
+from http import HTTPStatus
+from pathlib import Path
+from urllib.parse import quote
+
+import aiohttp
+import msgspec
+from yarl import URL
+
+from swarmd.engine.calls import EngineCalls
+from swarmd.errors import EngineError
+from swarmd.lib.decoding import UNREADABLE
+from swarmd.lib.printable import one_line
+from swarmd.lib.reading import up_to
+from swarmd.ports import Seconds
+from swarmd.ports.registries import RegistryError
+
+_ACCEPT = (
+    "application/vnd.oci.image.index.v1+json, "
+    "application/vnd.oci.image.manifest.v1+json, "
+    "application/vnd.docker.distribution.manifest.list.v2+json, "
+    "application/vnd.docker.distribution.manifest.v2+json"
+)
+_DIGEST = re.compile("sha256:[0-9a-f]{64}")
+_LOOPBACK = re.compile(r"(localhost|127(\.[0-9]{1,3}){3}|\[::1\])(:[0-9]+)?")
+_CERTIFICATES = Path("/etc/docker/certs.d")
+_REQUEST_TIMEOUT_S: Seconds = 10.0
+#: After a 429 without a usable `Retry-After`.
+_DEFAULT_PAUSE_S: Seconds = 1800.0
+_MAX_BODY_BYTES = 256 << 10
+_MAX_ERROR_CHARS = 300
+_REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
+
+
+async def fetch_digest(socket_path: str, image: str, auth: str) -> str:
+    """As `Registries.fetch_digest`."""
+    return await _ask_registry(image, auth) or await _ask_engine(socket_path, image, auth)
+
+
+async def _ask_registry(image: str, auth: str) -> str:
+    """The digest; empty if the engine has to ask.  Raises RegistryError."""
+    host, _, name = image.partition("/")
+    repository, _, tag = name.rpartition(":")
+    if (login := _read_login(auth)) is None:
+        return ""
+    server = "registry-1.docker.io" if host == "docker.io" else host
+    # Like the engine, trust the loopback without TLS.
+    for scheme in ("https", "http") if _LOOPBACK.fullmatch(host) else ("https",):
+        with contextlib.suppress(aiohttp.ClientError, OSError, ValueError):
+            connector = aiohttp.TCPConnector(ssl=await asyncio.to_thread(_load_roots, host))
+            timeout = aiohttp.ClientTimeout(total=_REQUEST_TIMEOUT_S)
+            async with aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
+                url = URL(f"{scheme}://{server}/v2/{repository}/manifests/{tag}")
+                return await _Lookup(session, host, repository, login).head(url)
+    return ""
+
+
+def _read_login(auth: str) -> dict[str, str] | None:
+    """The header for Basic authentication, if any; None for another kind of login."""
+    try:
+        text = base64.urlsafe_b64decode(f"{auth}==") or b"{}"
+        fields = msgspec.json.decode(text, type=dict[str, str])
+    except (*UNREADABLE, ValueError):
+        return None
+    fields = {key.lower(): field for key, field in fields.items() if field}
+    if "password" not in fields or "identitytoken" in fields:
+        return None if fields.keys() - {"serveraddress"} else {}
+    pair = f"{fields.get('username', '')}:{fields['password']}"
+    return {"Authorization": f"Basic {base64.b64encode(pair.encode()).decode()}"}
+
+
+def _load_roots(host: str) -> ssl.SSLContext:
+    context = ssl.create_default_context()
+    for certificate in (_CERTIFICATES / host).glob("*.crt"):
+        context.load_verify_locations(certificate)
+    return context
+
+
+class _Lookup:
+    """The requests for one tag."""
+
+    def __init__(
+        self, session: aiohttp.ClientSession, host: str, repository: str, login: dict[str, str]
+    ) -> None:
+        self._session, self._host, self._repository, self._login = session, host, repository, login
+
+    async def head(self, url: URL) -> str:
+        answer = await self._send_head(url, {})
+        if answer.status == HTTPStatus.UNAUTHORIZED:
+            headers = await self._authorize(url, answer.headers.get("WWW-Authenticate", ""))
+            if headers is None:
+                return ""
+            answer = await self._send_head(url, headers)
+        self._check(answer)
+        digest = answer.headers.get("Docker-Content-Digest", "")
+        return digest if answer.status == HTTPStatus.OK and _DIGEST.fullmatch(digest) else ""
+
+    async def _send_head(self, url: URL, headers: Mapping[str, str]) -> aiohttp.ClientResponse:
+        headers = {"Accept": _ACCEPT, **headers}
+        async with self._session.head(url, headers=headers, allow_redirects=False) as answer:
+            return answer
+
+    async def _authorize(self, url: URL, challenge: str) -> dict[str, str] | None:
+        """The header that answers a challenge; None if the engine has to."""
+        if not challenge.lower().startswith("bearer "):
+            return self._login
+        fields = dict(re.findall(r'\b(realm|service)="([^"]*)"', challenge))
+        realm = URL(fields.pop("realm", ""))
+        if realm.scheme != "https" and (realm.scheme, realm.host) != (url.scheme, url.host):
+            return None
+        realm = realm.update_query(fields | {"scope": f"repository:{self._repository}:pull"})
+        async with self._session.get(realm, headers=self._login, allow_redirects=False) as answer:
+            self._check(answer)
+            grant = await _read_object(answer)
+        token = grant.get("token") or grant.get("access_token")
+        return {"Authorization": f"Bearer {token}"} if token else None
+
+    def _check(self, answer: aiohttp.ClientResponse) -> None:
+        status = answer.status
+        if status == HTTPStatus.TOO_MANY_REQUESTS:
+            raise _build_limit_error(self._host, _read_pause(answer.headers))
+        if status in _REFUSALS:
+            raise RegistryError(
+                f"{self._host} answered {status}: check that the tag exists, or run "
+                "`swarmd registry login`"
+            )
+        if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            pause_s = _read_pause(answer.headers) if "Retry-After" in answer.headers else None
+            raise RegistryError(f"{self._host} answered {status}", pause_s)
+
+
+async def _read_object(answer: aiohttp.ClientResponse) -> dict[str, object]:
+    body = await up_to(_MAX_BODY_BYTES, answer.content.iter_any())
+    try:
+        return msgspec.json.decode(body, type=dict[str, object])
+    except UNREADABLE:
+        return {}
+
+
+def _read_pause(headers: Mapping[str, str]) -> Seconds:
+    """`Retry-After` holds seconds, or a date by the registry's own clock."""
+    text = headers.get("Retry-After", "")
+    if re.fullmatch("[0-9]{1,12}", text):
+        return int(text)
+    try:
+        end, now = map(parsedate_to_datetime, (text, headers.get("Date", "")))
+        return end.timestamp() - now.timestamp()
+    except (ValueError, OverflowError):
+        return _DEFAULT_PAUSE_S
+
+
+def _build_limit_error(host: str, pause_s: Seconds) -> RegistryError:
+    advice = "check less often, or run `swarmd registry login` for a higher limit"
+    return RegistryError(f"{host} has had too many requests: {advice}", pause_s)
+
+
+async def _ask_engine(socket_path: str, image: str, auth: str) -> str:
+    host, path = image.partition("/")[0], f"/distribution/{quote(image, '/:')}/json"
+    calls = EngineCalls(socket_path)
+    await calls.open()
+    try:
+        async with calls.stream("GET", path, {}, headers={"X-Registry-Auth": auth}) as answer:
+            found = await _read_object(answer)
+    except EngineError as error:
+        if error.status == HTTPStatus.TOO_MANY_REQUESTS or "toomanyrequests" in error.message:
+            raise _build_limit_error(host, _DEFAULT_PAUSE_S) from error
+        raise RegistryError(one_line(error.message)[:_MAX_ERROR_CHARS]) from error
+    finally:
+        await calls.close()
+    match found:
+        case {"Descriptor": {"digest": str(digest)}} if _DIGEST.fullmatch(digest):
+            return digest
+    raise RegistryError(f"{host} named no SHA-256 digest")

@@ -1,0 +1,103 @@
+"""Lookups of a tag, at a registry on the loopback interface and an engine on a temporary socket."""
+
+import base64
+import json
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+
+from swarmd.engine.registries import EngineRegistries
+from swarmd.ports.registries import RegistryError
+
+DIGEST, ENGINE_DIGEST = "sha256:" + "a" * 64, "sha256:" + "b" * 64
+FOUND = {"Docker-Content-Digest": DIGEST}
+BASIC = "Basic dTpw"
+DATE = "Thu, 01 Jan 2026 00:0{}:00 GMT"
+
+
+@pytest.fixture
+async def look_up(tmp_path_factory):
+    async def engine(_request):
+        body = {"Descriptor": {"digest": ENGINE_DIGEST}}
+        return web.json_response(body, headers={"Api-Version": "1.45"})
+
+    async def look_up(handler, **login):
+        auth = base64.urlsafe_b64encode(json.dumps(login).encode()).decode() if login else ""
+        async with RawTestServer(handler) as server:
+            image = f"127.0.0.1:{server.port}/team/app:1"
+            return await EngineRegistries(socket, ()).fetch_digest(image, auth)
+
+    socket, runner = str(tmp_path_factory.mktemp("e") / "s"), web.ServerRunner(web.Server(engine))
+    await runner.setup()
+    await web.UnixSite(runner, socket).start()
+    yield look_up
+    await runner.cleanup()
+
+
+def answering(status, headers):
+    async def handler(_request):
+        return web.Response(status=status, headers=headers)
+
+    return handler
+
+
+async def test_a_token_is_fetched_with_the_login_and_no_manifest_is_downloaded(look_up):
+    requests = []
+
+    async def registry(request):
+        requests.append((request.method, request.path, request.headers.get("Authorization")))
+        if request.path == "/token":
+            assert dict(request.query) == {"service": "hub", "scope": "repository:team/app:pull"}
+            return web.json_response({"token": "t"})
+        assert "image.index" in request.headers["Accept"]
+        if "Authorization" in request.headers:
+            return web.Response(headers=FOUND)
+        challenge = f'Bearer realm="http://{request.host}/token",service="hub"'
+        return web.Response(status=401, headers={"WWW-Authenticate": challenge})
+
+    assert await look_up(registry, username="u", password="p") == DIGEST
+    manifest = ("HEAD", "/v2/team/app/manifests/1")
+    assert requests == [(*manifest, None), ("GET", "/token", BASIC), (*manifest, "Bearer t")]
+
+
+async def test_basic_authentication(look_up):
+    async def registry(request):
+        if request.headers.get("Authorization") == BASIC:
+            return web.Response(headers=FOUND)
+        return web.Response(status=401, headers={"WWW-Authenticate": 'Basic realm="lab"'})
+
+    assert await look_up(registry, username="u", password="p") == DIGEST
+    with pytest.raises(RegistryError, match=r"answered 401.*registry login"):
+        await look_up(registry)
+
+
+@pytest.mark.parametrize(
+    ("status", "headers", "pause_s"),
+    [
+        (429, {"Retry-After": "120"}, 120),
+        (429, {"Retry-After": DATE.format(5), "Date": DATE.format(0)}, 300),
+        (429, {"Retry-After": "soon"}, 1800),
+        (429, {}, 1800),
+        (503, {"Retry-After": "7"}, 7),
+        (503, {}, None),
+        (404, {}, None),
+    ],
+)
+async def test_a_refusal_says_how_long_to_wait(look_up, status, headers, pause_s):
+    with pytest.raises(RegistryError) as raised:
+        await look_up(answering(status, headers))
+    assert raised.value.retry_after_s == pause_s
+
+
+@pytest.mark.parametrize(
+    ("status", "headers", "login"),
+    [
+        (200, {"Docker-Content-Digest": "sha256:nonsense"}, {}),
+        (307, {"Location": "/elsewhere", **FOUND}, {}),
+        (401, {"WWW-Authenticate": 'Bearer service="no realm"'}, {}),
+        (200, FOUND, {"identitytoken": "t"}),
+    ],
+)
+async def test_the_engine_asks_where_a_head_request_cannot(look_up, status, headers, login):
+    assert await look_up(answering(status, headers), **login) == ENGINE_DIGEST
