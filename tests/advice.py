@@ -164,6 +164,16 @@ async def _serve(machine: Machine, route: str, request: Request) -> bytes:
     return f"HTTP/1.1 {response.status} -\r\n{headers}\r\n".encode() + body
 
 
+def _describe_image(machine: Machine, image: str) -> dict[str, object]:
+    registry = machine.engine.registry
+    if registry.lookup_error:
+        raise registry.lookup_error
+    return {
+        "Descriptor": {"digest": registry.tags.get(image, "sha256:" + "0" * 64)},
+        "Platforms": [],
+    }
+
+
 async def _handle(machine: Machine, route: str, request: Request) -> Response:
     """The daemon's answer.  Routes that it shares with the engine get only the daemon's part."""
     daemon = machine.daemon
@@ -171,7 +181,7 @@ async def _handle(machine: Machine, route: str, request: Request) -> Response:
     documents = {
         "info": lambda: {"Name": machine.name, "Swarm": SwarmInfo(daemon).section()},
         "version": lambda: {"Components": [{"Name": "swarmd"}]},
-        "distribution": lambda: {"Descriptor": {"digest": "sha256:" + "0" * 64}, "Platforms": []},
+        "distribution": lambda: _describe_image(machine, request.params["id"]),
         "": dict,  # the lookup of an image
     }
     if route in documents:

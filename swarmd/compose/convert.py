@@ -26,12 +26,18 @@ from swarmd.compose.single_host import privileges
 from swarmd.defaults import UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nano_cpus, nanoseconds
-from swarmd.model.names import MAX_DNS_NAME, NAMESPACE_LABEL, dns_name_problem, is_image
+from swarmd.model.names import (
+    MAX_DNS_NAME,
+    NAMESPACE_LABEL,
+    STACK_IMAGE_LABEL,
+    dns_name_problem,
+    is_image,
+)
 from swarmd.model.networking.port_addresses import HOST_IP, to_label
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.storage.per_slot import expand_per_slot
 
-IMAGE_LABEL = "com.docker.stack.image"
+IMAGE_LABEL = STACK_IMAGE_LABEL
 
 _RESTART = re.compile(r"(no|always|unless-stopped|on-failure)(?::([0-9]{1,9}))?")
 

@@ -16,7 +16,7 @@ from swarmd.compose.networks import creation_of
 from swarmd.compose.payloads import Kind, StackPayloads
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS
-from swarmd.model.settings import ONE_OFF
+from swarmd.model.settings import FOLLOW_IMAGE, ONE_OFF
 
 RESOLVE_IMAGE = ("always", "changed", "never")
 
@@ -67,6 +67,8 @@ class UpdateService:
     name: str
     spec: Mapping[str, Json]
     resolves_image: bool
+    #: the deployed service follows its tag
+    is_followed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,6 +232,7 @@ def _deployment(
         name=name,
         spec={**spec, "TaskTemplate": template},
         resolves_image=resolves_image,
+        is_followed=bool(_text(existing, "Spec", "Labels", FOLLOW_IMAGE)),
     )
 
 

@@ -9,6 +9,7 @@
     up down   what `swarmd up` and `down` add to a deployment and a removal
     rollout   the safeguards of `swarmd up`
     pulls     which image a tag stands for; fetches images before anything changes
+    followed  keeps the image of a service that follows its tag
     builds    which services with `build` are not built
     ship      builds images on the client, and uploads them
     tasks     how `swarmd up` runs tasks, and which stopped servers it starts

@@ -15,13 +15,14 @@ from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.relations import name_in
 from swarmd.deploy.long_calls import post_with_retry
 from swarmd.deploy.messages import Messages
+from swarmd.deploy.take_over.images import fetch_last_specs
 from swarmd.deploy.up import DataPlan
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import BUILT, is_mutable
 from swarmd.model.project import TAKEN_FROM_LABEL
 from swarmd.model.rollout import PullPolicy
-from swarmd.model.settings import prune_threshold, shares_image
+from swarmd.model.settings import prune_threshold, shares_image, updates_image
 from swarmd.model.storage.volumes import Spec
 
 #: image → the headers with the login for its registry
@@ -82,6 +83,9 @@ class ProjectImages:
                 self.lookups[name] = image
             elif name in self._plan.swarm.former:
                 lines.append(f"{self._short_name(name)} {self._choose_by_id(name, image)}")
+            elif policy is PullPolicy.MISSING and (followed := self._find_followed_image(name)):
+                self.lookups[name] = followed
+                lines.append(f"{self._short_name(name)} runs the {image} that it ran last")
             elif policy is PullPolicy.MISSING:
                 choose = (
                     self._choose_new_image
@@ -94,6 +98,16 @@ class ProjectImages:
                 if line := choose(name, image, [node for node in answers if "ImageID" in node]):
                     lines.append(f"{self._short_name(name)} {line}")
         return lines
+
+    def _find_followed_image(self, name: str) -> str:
+        """The last image of a removed service that follows its tag.  The nodes' tag may be older."""
+        labels = self._specs[name]["Labels"]
+        if name in self._plan.swarm.services or not updates_image(labels):
+            return ""
+        last = fetch_last_specs(self._client, self._plan.stack, {name}).get(name)
+        if last is None or last["Labels"].get(IMAGE_LABEL) != labels[IMAGE_LABEL]:
+            return ""
+        return _get_image(last) if "@" in _get_image(last) else ""
 
     def _has_new_image(self, name: str) -> bool:
         deployed = self._plan.swarm.services.get(name, {}).get("Labels", {})
@@ -131,6 +145,8 @@ class ProjectImages:
         Only the registry's current image counts: any other may be older than the deployed one.
         """
         deployed = self._plan.swarm.services[name]
+        if updates_image(deployed["Labels"]):
+            return ""  # the leader chooses, and what a node has pulled may have failed
         adopted_id = _get_image(deployed) if _get_image(deployed).startswith("sha256:") else ""
         for node in holders if adopted_id else ():
             is_origin = node["Hostname"] == deployed["Labels"].get(TAKEN_FROM_LABEL)

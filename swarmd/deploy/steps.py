@@ -17,6 +17,7 @@ from swarmd.client.services import is_scheduled, warnings_of
 from swarmd.compose.data_notes import placement_notes
 from swarmd.compose.payloads import ReadData
 from swarmd.compose.unstartable import start_notes
+from swarmd.deploy.followed import keep_followed_image
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.remove import remove_all
 from swarmd.deploy.revision import has_progress
@@ -326,7 +327,10 @@ class _Deployer:
             spec["TaskTemplate"]["ContainerSpec"]["Image"] = self._lookups[operation.name]
         elif not operation.resolves_image:
             return tagged(spec), ""
-        return self._digests.pinned(spec, headers)
+        spec, warning = self._digests.pinned(spec, headers)
+        if isinstance(operation, compose.UpdateService) and operation.is_followed:
+            return keep_followed_image(self._client, operation.id, spec) or (spec, warning)
+        return spec, warning
 
     def _with_payloads(self, spec: Json) -> Json:
         """The spec with the ids of the newest secrets and configs."""

@@ -95,6 +95,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.TIME_RESET: "a client set the swarm's time {0}",
     Cause.CERTIFICATE: "{0}",
     Cause.LOGIN: "{0}",
+    Cause.IMAGE: "{0}",
     Cause.RECEIVER: "{0}",
 }
 #: The texts of events that change nothing, with the object's name and its node's.
@@ -106,6 +107,7 @@ _ACCESSES = {
     Cause.TIME_RESET: "time set {0}",
     Cause.CERTIFICATE: "{0}",
     Cause.LOGIN: "{0}",
+    Cause.IMAGE: "{0}",
     Cause.RECEIVER: "{0}",
 }
 

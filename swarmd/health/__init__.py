@@ -15,6 +15,7 @@ floating     a floating address without a holder, or with several
 mirrors      mirrors without a recent copy, and pools that fill
 deployments  failed updates and deployments
 branches     followed git branches that are suspended, unreachable or have a failed commit
+images       followed tags that cannot be checked, and new images that wait
 jobs         failed and missed runs
 upkeep       backups, certificates, logins and receivers
 tokens       tokens in use that expire

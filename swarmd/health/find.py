@@ -31,6 +31,7 @@ from swarmd.health.tokens import find_expiring_tokens
 from swarmd.health.writers import find_foreign_writers, find_unchecked_nodes
 from swarmd.model.dependencies import awaited_names
 from swarmd.model.receiver import Severity
+from swarmd.model.service import Service
 from swarmd.model.settings import is_one_off
 from swarmd.ports import Crypto, Timestamp
 from swarmd.stacks.progress import Judge
@@ -112,6 +113,7 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
             *own,
             *find_stalled_update(view, service, now),  # a failure has the same key, and wins
             *deployments.of_update(service, judge),
+            *_find_image_problems(view, service),
             *find_foreign_writers(view, service, facts),
         ):
             yield of_service(view, service, finding) if isinstance(finding, Problem) else finding
@@ -124,6 +126,13 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
     yield from upkeep.find_leftover_txt_records(view)
     yield from upkeep.logins(view)
     yield from upkeep.receivers(view)
+
+
+def _find_image_problems(view: View, service: Service) -> Iterator[Problem]:
+    if service.following:
+        from swarmd.health import images  # noqa: PLC0415 - most swarms follow no tag
+
+        yield from images.find_image_problems(view, service, service.following)
 
 
 def _cause_of(view: View, problem: Problem, known: Mapping[str, Problem]) -> str:

@@ -48,6 +48,7 @@ class Topic(StrEnum):
     CERTIFICATE = "certificate"
     ROUTE = "route"
     LOGIN = "login"
+    IMAGE = "image"
     RECEIVER = "receiver"
     WRITER = "writer"
     PROXY = "proxy"

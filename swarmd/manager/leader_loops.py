@@ -1,6 +1,7 @@
 """The loops that only the leader runs."""
 
 import asyncio
+from typing import Protocol
 
 from swarmd.autoscale.loop import Autoscaler
 from swarmd.dispatcher.control.loop import ControlLoop
@@ -13,6 +14,7 @@ from swarmd.lib.bell import Bell
 from swarmd.manager.announce_leader import LeaderAnnouncer
 from swarmd.manager.atomic_deployments import AtomicDeployments
 from swarmd.manager.canary_verdicts import CanaryVerdicts
+from swarmd.manager.follower_start import LazyFollower
 from swarmd.manager.gossip_keys import GossipKeys
 from swarmd.manager.hooks import RoleWatcherHooks
 from swarmd.manager.raft_membership import Membership
@@ -28,6 +30,15 @@ from swarmd.stacks.branches import list_followed
 from swarmd.store.entry import Kind
 from swarmd.store.store import Store
 from swarmd.volumes.loop import Operations
+
+
+class _OnDemand(Protocol):
+    """A loop that starts only once the swarm uses its feature."""
+
+    @property
+    def is_needed(self) -> bool: ...
+
+    async def run(self) -> None: ...
 
 
 class _Branches:
@@ -72,6 +83,7 @@ class LeaderLoops:
         self.autoscaling = Autoscaler(store, node.usage, ports.prometheus)
         self.pre_pulls = PrePulls(store, node.pull_on, ports.crypto)
         self._renewal = Renewal(store, ports)
+        self._follower = LazyFollower(store, ports, self.dispatcher.is_silent)
         self.operations = Operations(store, ports.crypto)
         #: rung when a loop that has not started may have work
         self._need = Bell()
@@ -97,7 +109,8 @@ class LeaderLoops:
         logins = self._store.ringing(Kind.LOGIN, self._need.ring)
         receivers = self._store.ringing(Kind.RECEIVER, self._need.ring)
         branches = self._store.ringing(Kind.CLUSTER, self._branches.check_need)
-        with self.routes.watching(), self._ordering.watching(), logins, receivers, branches:
+        tags = self._follower.watching(self._need.ring)
+        with self.routes.watching(), self._ordering.watching(), logins, receivers, branches, tags:
             await self._run()
 
     async def _run(self) -> None:
@@ -124,10 +137,11 @@ class LeaderLoops:
 
     async def _start_when_needed(self, group: asyncio.TaskGroup) -> None:
         """Most swarms never have work for these loops."""
-        idle: dict[str, Ordering | Renewal | Notifications | TrafficMonitor | _Branches] = {
+        idle: dict[str, _OnDemand] = {
             "certificates": self._ordering,
             "git branches": self._branches,
             "registry logins": self._renewal,
+            "followed images": self._follower,
             "traffic of routes": self.traffic,
             "notifications": self._notifications,
         }

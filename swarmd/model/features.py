@@ -135,6 +135,8 @@ RELEASE_VOLUME_LEVEL = 9
 ARCHIVES_LEVEL = 9
 #: Adds guarded deployments, the wait for a task's port, and pull policies.
 ROLLOUT_LEVEL = 9
+#: Adds to a service what the leader knows of the tag that it follows.
+FOLLOW_IMAGE_LEVEL = 9
 #: Adds tasks that behave like containers of Compose, and the deadline of a slow start.
 COMPOSE_LEVEL = 9
 #: Adds the orders to stop, start and restart a service.

@@ -5,6 +5,8 @@ from typing import NamedTuple
 
 #: Names the stack of whatever `stack deploy` makes.
 NAMESPACE_LABEL = "com.docker.stack.namespace"
+#: The image as the stack's file names it.
+STACK_IMAGE_LABEL = "com.docker.stack.image"
 #: Networks that every engine has.  A container in one gets no address from the swarm, and no alias.
 PREDEFINED_NETWORKS = ("bridge", "host", "none", "default")
 #: The protocols of published ports.
@@ -102,6 +104,16 @@ def familiar_image(text: str) -> str:
 def is_mutable(image: str) -> bool:
     """Whether the reference is a tag, which can later point to another image."""
     return "@" not in image and not image.startswith(("sha256:", BUILT))
+
+
+def tag_of(image: str) -> str:
+    """The reference by tag alone, as `app:1` for `app:1@sha256:…`; empty if it names no tag."""
+    name, _, digest = image.partition("@")
+    if not is_mutable(name):
+        return ""
+    if ":" in name.rpartition("/")[2]:
+        return name
+    return "" if digest else f"{name}:latest"
 
 
 def built_prefix(stack: str) -> str:

@@ -81,6 +81,7 @@ class Cause(StrEnum):
     REFUSAL = "refusal"
     CERTIFICATE = "certificate"
     LOGIN = "login"
+    IMAGE = "image"
     RECEIVER = "receiver"
     TIME_RESET = "time-reset"
 
@@ -88,7 +89,7 @@ class Cause(StrEnum):
     def is_access(self) -> bool:
         """Whether somebody reached for an object or its data, and changed no record of it."""
         reached = (Cause.TERMINAL, Cause.EXEC, Cause.BACKUP, Cause.VOLUME, Cause.REFUSAL)
-        news = (Cause.CERTIFICATE, Cause.LOGIN, Cause.RECEIVER, Cause.TIME_RESET)
+        news = (Cause.CERTIFICATE, Cause.LOGIN, Cause.IMAGE, Cause.RECEIVER, Cause.TIME_RESET)
         return self in reached or self in news
 
 

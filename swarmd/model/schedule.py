@@ -18,6 +18,7 @@ from swarmd.model.settings import (
     BACKUP_TRIAL,
     CATCH_UP,
     CONCURRENCY,
+    FOLLOW_IMAGE,
     SCHEDULE,
     TIME_ZONE,
     TIMETABLE,
@@ -202,7 +203,7 @@ def schedule_of(labels: Mapping[str, str]) -> Schedule | None:
 
 
 def backup_schedule(labels: Mapping[str, str], label: str) -> Schedule | None:
-    """The schedule of a service's backups or trial restores; None if it has none.
+    """The schedule of a service's backups, trial restores or image checks; None if it has none.
 
     It counts in UTC on a host that lacks the time zone: a backup at the wrong hour beats none.
     """
@@ -244,11 +245,13 @@ def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
                 "a schedule is for jobs: add --mode replicated-job or global-job"
             )
         check_comes_due(read_schedule(labels[SCHEDULE], labels.get(TIME_ZONE, "")))
-    _check_backups(labels)
-    if labels.get(SCHEDULE) or labels.get(TIMETABLE) or labels.get(BACKUP):
+    _check_upkeep(labels)
+    if any(map(labels.get, (SCHEDULE, TIMETABLE, BACKUP, FOLLOW_IMAGE))):
         check_zone(labels.get(TIME_ZONE, ""))
     for name in (TIME_ZONE, CONCURRENCY, CATCH_UP):
-        if name == TIME_ZONE and (TIMETABLE in labels or BACKUP in labels):
+        if name == TIME_ZONE and (
+            TIMETABLE in labels or BACKUP in labels or FOLLOW_IMAGE in labels
+        ):
             continue
         if labels.get(name) and not labels.get(SCHEDULE):
             raise InvalidArgumentError(
@@ -256,8 +259,8 @@ def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
             )
 
 
-def _check_backups(labels: Mapping[str, str]) -> None:
-    for name in (BACKUP, BACKUP_TRIAL):
+def _check_upkeep(labels: Mapping[str, str]) -> None:
+    for name in (BACKUP, BACKUP_TRIAL, FOLLOW_IMAGE):
         if labels.get(name) in ("no", "off", "false", "none"):
             advice = "write never" if name == BACKUP_TRIAL else "remove the label"
             raise InvalidArgumentError(f"label {name}: to turn it off, {advice}")

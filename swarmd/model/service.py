@@ -204,6 +204,38 @@ class Scaling(Record, frozen=True, kw_only=True):
     bound: str = ""
 
 
+class Following(Record, frozen=True, kw_only=True):
+    """What the leader knows of the tag that a service follows."""
+
+    #: such as `nginx:1`; empty if the spec names its image by id
+    tag: str
+    schedule: str
+    #: when the service got this tag and schedule; earlier times are not due
+    since: Timestamp
+    #: the tag's digest at the last check that got one
+    latest: str = ""
+    #: why the last check got none
+    problem: str = ""
+    #: the registry wants no request before this time
+    retry_at: Timestamp = 0
+    #: `latest` is neither deployed nor rejected
+    is_offered: bool = False
+    #: since when an update to it is being prepared; earlier backups do not count for that
+    pending_since: Timestamp = 0
+    #: why that update was given up
+    obstacle: str = ""
+    #: the leader has deployed the current image, and takes it back if it fails
+    is_watched: bool = False
+    #: the digests that the service has had, the current one last; "" for an image without one
+    deployed: tuple[str, ...] = ()
+    #: the digests that were taken back
+    rejected: tuple[str, ...] = ()
+
+    def without_offer(self) -> "Following":
+        """The state once no new image is waiting."""
+        return msgspec.structs.replace(self, is_offered=False, pending_since=0, obstacle="")
+
+
 class VirtualIP(Record, frozen=True, kw_only=True):
     """A service's address in one network, without prefix length."""
 
@@ -258,6 +290,8 @@ class Service(Record, frozen=True, kw_only=True, weakref=True):
     other_logins: Mapping[str, str] = {}
     #: from `model.features.ORDERS_LEVEL` on
     order: Order | None = None
+    #: from `model.features.FOLLOW_IMAGE_LEVEL` on
+    following: Following | None = None
 
     def __repr__(self) -> str:
         return redacted(self, "registry_auth", "previous_registry_auth", "other_logins")
@@ -310,6 +344,11 @@ class StoredSpec(Record, frozen=True, kw_only=True):
     migrated_by: str = ""
     #: of an untried version whose routes have traffic; from `features.ANSWER_CHECK_LEVEL` on
     answers: AnswerCheck | None = None
+
+    @property
+    def image_digest(self) -> str:
+        """The digest that its spec names, or else that a node has reported; empty without either."""
+        return self.spec.image.partition("@")[2] or self.digest
 
     @property
     def check_state(self) -> CheckState:

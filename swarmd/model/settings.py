@@ -231,6 +231,18 @@ SCALE_TOLERANCE = _row(
 PROMETHEUS = _row("swarmd.prometheus", TEXT, "URL of the server for --autoscale prometheus=QUERY")
 
 # ---- images
+FOLLOW_IMAGE = _row(
+    "swarmd.follow-image",
+    TEXT,
+    'When to check the image\'s tag for a new image: cron\'s five fields, or "@daily" ("": off)',
+    level=features.FOLLOW_IMAGE_LEVEL,
+)
+FOLLOW_IMAGE_ACTION = _row(
+    "swarmd.follow-image-action",
+    one_of("update", "notify"),
+    'What to do when the followed tag has a new image ("update", "notify")',
+    default="update",
+)
 PRE_PULL = _row(
     "swarmd.pre-pull",
     DURATION,
@@ -482,6 +494,11 @@ def time_limit(labels: Mapping[str, str]) -> int:
 def pre_pull_timeout(labels: Mapping[str, str]) -> int:
     """Nanoseconds that an update may wait for its image; 0 if the label is absent or invalid."""
     return value(labels, PRE_PULL) or 0
+
+
+def updates_image(labels: Mapping[str, str]) -> bool:
+    """Whether the leader updates the service when its tag has a new image."""
+    return bool(labels.get(FOLLOW_IMAGE)) and value(labels, FOLLOW_IMAGE_ACTION) == "update"
 
 
 def shares_image(labels: Mapping[str, str]) -> bool:

@@ -36,6 +36,8 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
     ledger: bool = False
     #: its clients know only a floating address
     floating: bool = False
+    #: the workload of `followers` instead of the usual one
+    followers: bool = False
 
     def command(self, seed: int) -> str:
         """The command line that runs `seed` with these settings."""

@@ -23,6 +23,7 @@ from swarmd.sim.outcome import MIX, Mix, Outcome
 from swarmd.sim.workloads.application import APPLICATION_S, Application
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.fleet import FLEET_S, Fleet
+from swarmd.sim.workloads.followers import FOLLOWERS_S, FollowerChecks, Followers
 from swarmd.sim.workloads.operators import Operator
 from swarmd.sim.workloads.outages import Outages
 from swarmd.sim.workloads.releases import Canaries, CanaryChecks
@@ -83,14 +84,19 @@ class _Run:
         self._world, self._mix = world, mix
         self._client = Client(world)
         self._wishes = Wishes()
-        self._workload: Application | Canaries | Fleet | Tenant | Workload
-        checks: type[ApplicationChecks | CanaryChecks | FleetChecks | TenantChecks] | None = None
+        self._workload: Application | Canaries | Fleet | Followers | Tenant | Workload
+        checks: (
+            type[ApplicationChecks | CanaryChecks | FleetChecks | FollowerChecks | TenantChecks]
+            | None
+        ) = None
         if mix.application:
             self._workload, checks = Application(world, self._client), ApplicationChecks
         elif mix.fleet:
             self._workload, checks = Fleet(world, self._client), FleetChecks
         elif mix.canaries:
             self._workload, checks = Canaries(world, self._client, mix.routes), CanaryChecks
+        elif mix.followers:
+            self._workload, checks = Followers(world, self._client), FollowerChecks
         elif mix.tenant:
             self._workload, checks = Tenant(world, self._client, mix.logins), TenantChecks
         else:
@@ -159,10 +165,9 @@ class _Run:
 
     async def _break(self) -> None:
         mix = self._mix
-        is_usual = not (mix.fleet or mix.application or mix.tenant or mix.canaries)
-        end = self._world.loop.now + (
-            SAFETY_S if is_usual else FLEET_S if mix.fleet else APPLICATION_S
-        )
+        is_usual = not (mix.fleet or mix.application or mix.tenant or mix.canaries or mix.followers)
+        special_s = FLEET_S if mix.fleet else FOLLOWERS_S if mix.followers else APPLICATION_S
+        end = self._world.loop.now + (SAFETY_S if is_usual else special_s)
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(self._fault_until(end)) for _ in range(FAULTS)]
             if is_usual:
@@ -194,7 +199,7 @@ class _Run:
         async with asyncio.TaskGroup() as group:
             mending = group.create_task(self._operator.mend())
             # An abandoned deployment takes a minute to fail, and its rollback may take another.
-            within_s = LIVENESS_S * (1.5 if self._mix.application else 1)
+            within_s = LIVENESS_S * (1.5 if self._mix.application or self._mix.followers else 1)
             is_well = await world.until(lambda: not self._unwell(), within_s)
             if not is_well and not world.violations:
                 problem = self._unwell()

@@ -20,7 +20,7 @@ from swarmd.model.meta import Meta
 from swarmd.model.node import NodeStatus
 from swarmd.model.payload import Config, Secret
 from swarmd.model.receiver import Incident, Receiver
-from swarmd.model.service import AnswerCheck, JobStatus, StoredSpec, Trial, UpdateStatus
+from swarmd.model.service import AnswerCheck, Following, JobStatus, StoredSpec, Trial, UpdateStatus
 from swarmd.model.stack import Atomic, SavedPlan, StackRevision
 from swarmd.model.storage.failover import LostWrites
 from swarmd.model.storage.mirror import MirrorCopy
@@ -43,6 +43,7 @@ _EVENTS: Mapping[type, str] = {
     AnswerCheck: "failed_at",
     UpdateStatus: "started_at completed_at resumed_at",
     Trial: "began_at",
+    Following: "since pending_since",
     JobStatus: "started_at rescheduled_at",
     Secret: "ahead_since",
     Config: "ahead_since",
@@ -59,6 +60,7 @@ _EVENTS: Mapping[type, str] = {
 _DERIVED: Mapping[type, str] = {
     Cluster: "gossip_keys_since",
     Task: "not_before",
+    Following: "retry_at",
     Atomic: "deadline",
     SavedPlan: "expires_at",
     Certificate: "retry_at",

@@ -66,7 +66,7 @@ IO = {
     "dispatcher": "down_checks host_watch logs server wakeups",
     "dispatcher.control": "loop",
     "dispatcher.feed": "digest_loop",
-    "engine": "calls content log_settings registries",
+    "engine": "calls content log_settings registries tags",
     "entrance": "draining floating",
     "gossip": "loop",
     "health": "survey",
@@ -89,6 +89,7 @@ IO = {
         "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "
         "branch_following leader_loops manager raft_membership role_watcher secret_keys stack_cleanup timekeeper"
     ),
+    "manager.following": "loop",
     "net": "caller contexts datagrams https serve streams tls",
     "node": (
         "address_watch certificate_renewal container_inventory faults gossip_verdicts identity_writer liveness_probe "
@@ -102,7 +103,7 @@ IO = {
     "sim": "faults host loop many run world",
     "sim.fakes": "chance disk dns_zones engine engine_state kernel memory_files net notifier probes proxy signers task_probes volumes vrrp",
     "sim.managers": "council members sitting writers",
-    "sim.workloads": "application bad_releases client data fleet jobs operators outages payloads releases rivals tenant visitors workload",
+    "sim.workloads": "application bad_releases client data fleet followers jobs operators outages payloads releases rivals tenant visitors workload",
     "store": "store",
     "usage": "collector",
     "volumes": "archives catalog images local loop report runner transfer restic volume_files",

@@ -36,6 +36,7 @@ RUNS = {
     "logins 0": partial(run, 0, mix=Mix(tenant=True, logins=True)),
     **{f"canaries {seed}": partial(run, seed, mix=Mix(canaries=True)) for seed in range(2)},
     **{f"verdicts {n}": partial(run, n, mix=Mix(canaries=True, routes=True)) for n in range(2)},
+    **{f"followers {n}": partial(run, n, mix=Mix(followers=True, workers=0)) for n in (1, 2)},
     **{f"ledger {seed}": partial(run, seed, mix=SITE) for seed in range(2)},
     "floating 1": partial(run, 1, mix=Mix(ledger=True, floating=True, managers=1)),
     **{f"as if large {seed}": partial(as_if_large, seed, Mix()) for seed in range(2)},

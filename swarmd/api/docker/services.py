@@ -16,6 +16,7 @@ from swarmd.api.message import Request, Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
 from swarmd.api.writes import payload_refs as decide_payload_refs
 from swarmd.api.writes import service as decide_service
+from swarmd.api.writes.following import check_followable, describe_retry, show_following
 from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.quota import with_default_limits
 from swarmd.api.writes.route_guards import check_guards_are_kept
@@ -272,6 +273,7 @@ async def update(call: Call) -> Response:
         if request.flag("keepGuards"):
             check_guards_are_kept(view, stored, new)
         warnings += describe_openings(stored, new)
+        warnings += describe_retry(service, new)
         warnings += _describe_copies(view, stored, new)
         warnings += lock_out_warnings(view, stored, new)
         warnings += _sockets(call, stored, new)
@@ -332,7 +334,8 @@ async def versions(call: Call) -> Response:
         "Previous": previous(view, service),
         "LastGood": last_good(view, service),
     }
-    return respond.json({name: one and _version(one) for name, one in found.items()})
+    shown_versions = {name: stored and _version(stored) for name, stored in found.items()}
+    return respond.json(shown_versions | show_following(service))
 
 
 def _version(stored: StoredSpec) -> Mapping[str, object]:
@@ -406,6 +409,7 @@ def _read_spec(request: Request) -> ServiceSpec:
 def _check(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     check_service(spec, stored)
     decide_payload_refs.check_form(spec)
+    check_followable(spec)
     check_templates(spec)
 
 

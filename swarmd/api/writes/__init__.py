@@ -8,6 +8,7 @@ backups                     lets backups follow a renamed service
 subnet_checks               checks the subnets of a new network
 quota                       sets a stack's quota, and holds writes to it
 steering                    pauses, resumes, promotes and aborts an update
+following                   refuses to follow an image that cannot change; warns of one that was taken back
 route_options               refuses options of routes that lack another, or that a node is too old for
 route_guards                refuses what would leave a route open by mistake
 traefik                     updates services when the swarm begins or ceases to read Traefik's labels

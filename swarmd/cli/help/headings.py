@@ -59,7 +59,7 @@ _SERVICE = {
     "Backups": "backup* restore-command dump-covers",
     "Jobs": "schedule time-zone concurrency catch-up time-limit max-concurrent one-shot",
     "Autoscaling": "autoscale min max timetable scale-* prometheus",
-    "Images": "with-registry-auth no-resolve-image pull-policy pre-pull share-image prune-images",
+    "Images": "with-registry-auth no-resolve-image pull-policy pre-pull share-image prune-images follow-image follow-image-action",
     "Container": "entrypoint workdir hostname init tty container-label* log-*",
     "Privileges": "user group* read-only cap-* sysctl* api",
     "Networking": "endpoint-mode port-map ipv6 early-names host* dns*",

@@ -33,14 +33,15 @@ def fetch_former_specs(
         return {}
     return {
         name: spec
-        for name, spec in _fetch_last_specs(client, stack, missing).items()
+        for name, spec in fetch_last_specs(client, stack, missing).items()
         if TAKEN_FROM_LABEL in spec["Labels"] and spec["Labels"].get(IMAGE_LABEL) == tags[name]
         if spec["TaskTemplate"]["ContainerSpec"]["Image"].startswith("sha256:")
         if not is_published(tags[name])
     }
 
 
-def _fetch_last_specs(client: Client, stack: str, names: set[str]) -> dict[str, Spec]:
+def fetch_last_specs(client: Client, stack: str, names: set[str]) -> dict[str, Spec]:
+    """Fetch the last spec of each of these services from the stack's revisions."""
     target = path("swarmd", "stacks", stack, "revisions")
     try:
         revisions = client.list(target)

@@ -17,7 +17,7 @@ from swarmd.model.rollout import ANSWER_CHECK, AUTO_ROLLBACK, PULL_POLICY, Check
 from swarmd.model.routes import routes_of
 from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.service import AnswerCheck, Service, StoredSpec
-from swarmd.model.settings import CANARY, value
+from swarmd.model.settings import CANARY, updates_image, value
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.migration import find_written_data, is_same_image
 from swarmd.model.task import Task
@@ -153,7 +153,8 @@ def _may_have_migrated(newer: StoredSpec, older: StoredSpec) -> bool:
 
 def _is_guarded_upgrade(newer: StoredSpec, older: StoredSpec) -> bool:
     """Whether `newer` changes the image, and has automatic rollback or failed answers."""
-    is_guarded = value(newer.spec.labels, AUTO_ROLLBACK) or newer.answers_failed_at
+    labels = newer.spec.labels
+    is_guarded = value(labels, AUTO_ROLLBACK) or updates_image(labels) or newer.answers_failed_at
     return bool(is_guarded) and not is_same_image(newer, older)
 
 

@@ -10,15 +10,11 @@ from swarmd.model.storage.writers import find_shared_source
 
 def is_same_image(first: StoredSpec, second: StoredSpec) -> bool:
     """Whether two versions are known to run the same image."""
-    if _get_digest(first) or _get_digest(second):
-        return _get_digest(first) == _get_digest(second)
+    if first.image_digest or second.image_digest:
+        return first.image_digest == second.image_digest
     nodes = first.local_images.keys() & second.local_images.keys()
     is_rebuilt = any(first.local_images[node] != second.local_images[node] for node in nodes)
     return first.spec.image == second.spec.image and not is_rebuilt
-
-
-def _get_digest(stored: StoredSpec) -> str:
-    return stored.spec.image.partition("@")[2] or stored.digest
 
 
 def find_adopted_path(new: StoredSpec, old: StoredSpec) -> str:

@@ -14,6 +14,7 @@ Modules:
     rivals       clients that compete for one service
     releases     deploys versions, some of them broken; steers canaries, and sends them requests
     bad_releases updates a routed service under load; invariants of the verdicts
+    followers    pushes good and broken images to a tag that services follow; its invariants
     jobs         clients and invariants of jobs
     payloads     clients and invariants of secrets and configs
     wishes       records acknowledged requests

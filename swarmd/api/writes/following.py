@@ -1,0 +1,47 @@
+"""What the API refuses, warns of and shows for a service that follows its tag.  Pure."""
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.names import BUILT, STACK_IMAGE_LABEL, short_image, tag_of
+from swarmd.model.service import Service
+from swarmd.model.settings import FOLLOW_IMAGE, updates_image
+from swarmd.model.spec import ServiceSpec
+
+
+def check_followable(spec: ServiceSpec) -> None:
+    """Raise InvalidArgumentError if the spec follows an image that cannot change.
+
+    An id passes, because a take-over puts one in place of the file's tag.
+    """
+    if not spec.labels.get(FOLLOW_IMAGE):
+        return
+    if spec.image.startswith(BUILT):
+        problem = "no registry has an image that swarmd builds: remove the label"
+    elif not (tag_of(spec.image) or spec.image.startswith("sha256:")):
+        problem = "the image has a digest but no tag: name the tag, or remove the label"
+    elif updates_image(spec.labels) and "@" in spec.labels.get(STACK_IMAGE_LABEL, ""):
+        problem = (
+            "each deployment would return to the digest in the stack's file: remove the digest "
+            f"there, or set {FOLLOW_IMAGE}-action to notify"
+        )
+    else:
+        return
+    raise InvalidArgumentError(
+        f"{spec.name} cannot have the label {FOLLOW_IMAGE}, because {problem}"
+    )
+
+
+def describe_retry(service: Service | None, spec: ServiceSpec) -> list[str]:
+    """A warning for a client that deploys an image which was taken back."""
+    digest = spec.image.partition("@")[2]
+    if not (service and service.following and digest in service.following.rejected):
+        return []
+    return [
+        f"{service.name} gets the image {short_image(digest)} again, which was taken back before"
+    ]
+
+
+def show_following(service: Service) -> dict[str, object]:
+    """The field `Following` of a service's versions, if it follows its tag."""
+    if (state := service.following) is None:
+        return {}
+    return {"Following": {"Tag": state.tag, "Latest": state.latest, "Rejected": state.rejected}}

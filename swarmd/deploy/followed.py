@@ -1,0 +1,33 @@
+"""Keeps a deployment from undoing what the leader has learned by following a tag."""
+
+from swarmd.client.http import Client, Json, path
+from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.model.names import short_image, tag_of
+
+
+def keep_followed_image(client: Client, service_id: str, spec: Json) -> tuple[Json, str] | None:
+    """The spec with the service's present image, and a warning; None if its own image is fine.
+
+    It is not if it was taken back.  Nor is a bare tag: nodes may have an old image under it.
+    """
+    template, name = spec["TaskTemplate"], spec["Name"]
+    image = template["ContainerSpec"]["Image"]
+    versions = client.get(path("swarmd", "services", service_id, "versions"))
+    state, digest = versions.get("Following"), image.partition("@")[2]
+    if not state or state["Tag"] != tag_of(image) or "@" in spec["Labels"][IMAGE_LABEL]:
+        return None
+    if digest in state["Rejected"]:
+        reason = (
+            f"{short_image(digest)} was taken back. To try that again: "
+            f"swarmd service update --image {image} {name}"
+        )
+    elif not digest:
+        reason = f"the registry gave no digest for {image}"
+    else:
+        return None
+    deployed = client.get(path("services", service_id))["Spec"]["TaskTemplate"]
+    container = {**template["ContainerSpec"], "Image": deployed["ContainerSpec"]["Image"]}
+    platforms = deployed.get("Placement", {}).get("Platforms", [])
+    placement = {**template.get("Placement", {}), "Platforms": platforms}
+    kept = {**template, "ContainerSpec": container, "Placement": placement}
+    return {**spec, "TaskTemplate": kept}, f"{name} keeps its image, because {reason}"

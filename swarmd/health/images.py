@@ -1,0 +1,42 @@
+"""Followed tags that cannot be checked, and new images that wait for a user.  Pure."""
+
+import zlib
+from collections.abc import Iterator
+
+from swarmd.health.problem import CERTAIN, PLANNED, Problem, Topic
+from swarmd.model.names import short_image
+from swarmd.model.service import Awaited, Following, Service
+from swarmd.model.settings import updates_image
+from swarmd.store.view import View
+
+
+def find_image_problems(view: View, service: Service, state: Following) -> Iterator[Problem]:
+    """A failed update is not among them: `deployments` reports that."""
+    name, status = service.name, service.update_status
+    if state.problem or not state.tag:
+        yield Problem(
+            key=f"registry/{service.id}",
+            topic=Topic.IMAGE,
+            title=f"{name} cannot check for a new image",
+            cause=state.problem or "it names its image by id: deploy a tag from a registry",
+            command=f"swarmd history {name}",
+            grace=PLANNED,
+        )
+    if state.is_watched and status and status.awaits is Awaited.PROMOTION:
+        cause, command = "it runs as a canary, until you promote or abort it", "service ps"
+    elif state.is_offered and not updates_image(view.spec(service).labels):
+        cause = f"{state.tag} is now {short_image(state.latest)}"
+        command = f"service update --image {state.tag}@{state.latest}"
+    elif state.is_offered and state.obstacle:
+        cause, command = f"it was not updated, because {state.obstacle}", "history"
+    else:
+        return
+    yield Problem(
+        key=f"image/{service.id}",
+        topic=Topic.IMAGE,
+        title=f"there is a new image for {name}",
+        cause=cause,
+        command=f"swarmd {command} {name}",
+        grace=CERTAIN,
+        occasion=zlib.crc32(state.latest.encode()),
+    )

@@ -1,0 +1,135 @@
+"""When a registry is asked about a followed tag, and what its answer changes.  Pure.
+
+A check that finds nothing new writes nothing.  So a new leader cannot know whether the last check
+was made, and repeats it if its window is still open.
+"""
+
+from msgspec.structs import replace
+
+from swarmd.model.cluster import HOUR
+from swarmd.model.features import FOLLOW_IMAGE_LEVEL
+from swarmd.model.names import short_image, tag_of
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.schedule import backup_schedule
+from swarmd.model.service import Following, Service
+from swarmd.model.settings import FOLLOW_IMAGE, updates_image
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+from swarmd.ports.registries import RegistryError
+from swarmd.store.entry import Change, PutService, level_of
+from swarmd.store.view import View
+
+MINUTE = 60 * SECOND
+#: An update is taken up only this soon after its scheduled time, which may be a maintenance window.
+WINDOW = HOUR
+_RETRY_INTERVAL = 10 * MINUTE
+#: Bounds for a registry's `Retry-After`.
+_MIN_PAUSE, _MAX_PAUSE = MINUTE, 24 * HOUR
+_MAX_DIGESTS = 20
+
+
+def is_followed(view: View, service: Service) -> bool:
+    """Whether the service follows its tag.  None does while a manager is too old for that."""
+    has_schedule = bool(view.spec(service).labels.get(FOLLOW_IMAGE))
+    return has_schedule and level_of(view.cluster) >= FOLLOW_IMAGE_LEVEL
+
+
+def put_state(service: Service, state: Following | None, news: str = "") -> list[Change]:
+    """The change that stores the state, if that differs.  `news` goes into the history."""
+    if state == service.following:
+        return []
+    reason = Reason(Cause.IMAGE, news) if news else None
+    return [PutService(record=replace(service, following=state), reason=reason)]
+
+
+def append_digests(digests: tuple[str, ...], *added: str) -> tuple[str, ...]:
+    """Put digests at the end of a bounded list."""
+    return (*(digest for digest in digests if digest not in added), *added)[-_MAX_DIGESTS:]
+
+
+def track_spec(view: View, service: Service, now: Timestamp) -> list[Change]:
+    """Bring the state in line with the spec, whoever has changed that.
+
+    A return to an earlier image rejects the later ones.  That one rule covers failed updates,
+    aborted canaries, and rollbacks of the service or its stack.
+    """
+    if not is_followed(view, service):
+        return put_state(service, None)
+    current = view.current(service)
+    tag, schedule = tag_of(current.spec.image), current.spec.labels[FOLLOW_IMAGE]
+    fresh = Following(tag=tag, schedule=schedule, since=now)
+    state, digest = service.following or fresh, current.image_digest
+    if (state.tag, state.schedule) != (tag, schedule):
+        kept = replace(fresh, deployed=state.deployed, rejected=state.rejected)
+        state = replace(kept, is_watched=state.is_watched)
+    is_resolved = digest or not current.is_untried
+    if state.deployed[-1:] == (digest,) or not is_resolved:
+        return put_state(service, state)
+    position = state.deployed.index(digest) if digest in state.deployed else len(state.deployed)
+    undone = tuple(filter(None, state.deployed[position + 1 :]))
+    state = replace(
+        state.without_offer(),
+        deployed=append_digests(state.deployed[:position], digest),
+        rejected=append_digests(tuple(old for old in state.rejected if old != digest), *undone),
+        is_watched=False,
+    )
+    return put_state(service, state, _describe_rejection(undone[-1]) if undone else "")
+
+
+def _describe_rejection(digest: str) -> str:
+    return f"image {short_image(digest)} was taken back, and is not tried again"
+
+
+def _find_open_window(view: View, service: Service, state: Following, now: Timestamp) -> Timestamp:
+    """The scheduled time whose window is open; 0 if there is none."""
+    schedule = backup_schedule(view.spec(service).labels, FOLLOW_IMAGE)
+    due_at = schedule.last_due(now) if schedule else 0
+    return due_at if due_at > max(state.since, now - WINDOW) else 0
+
+
+def is_due(view: View, service: Service, checked_at: Timestamp, now: Timestamp) -> bool:
+    """Whether to ask the registry.  `checked_at` is when this leader last did, or 0.
+
+    A new setting is checked at once, so that a missing login shows before the first night.
+    """
+    state = service.following
+    if state is None or not state.tag or service.is_stopped or now < state.retry_at:
+        return False
+    if state.retry_at or not (state.latest or state.problem):
+        return True
+    if state.problem and now - checked_at >= _RETRY_INTERVAL:
+        return True
+    return _find_open_window(view, service, state, now) > checked_at
+
+
+def record_digest(view: View, service: Service, digest: str, now: Timestamp) -> list[Change]:
+    """Store the digest that the tag points to.  Within a window, a new one becomes an update."""
+    old = service.following
+    assert old is not None
+    state = replace(old, latest=digest, problem="", retry_at=0)
+    news = f"{old.tag} can be checked again" if old.problem else ""
+    if digest == view.current(service).image_digest or digest in old.rejected:
+        return put_state(service, state.without_offer(), news)
+    if digest == old.latest and digest in old.deployed and not old.is_offered:
+        # The tag has not moved, so a user has left this image for an older one.
+        state = replace(state, rejected=append_digests(old.rejected, digest))
+        return put_state(service, state, _describe_rejection(digest))
+    if digest != old.latest:
+        news = f"{old.tag} has the new image {short_image(digest)}"
+    due_at = _find_open_window(view, service, old, now)
+    if due_at and updates_image(view.spec(service).labels) and not old.pending_since:
+        # A backup that the same minute's schedule has queued need not be made twice.
+        state = replace(state, pending_since=max(due_at, now - MINUTE))
+    return put_state(service, replace(state, is_offered=True), news)
+
+
+def record_error(service: Service, error: RegistryError, now: Timestamp) -> list[Change]:
+    """Store why the registry gave no digest, and how long it wants to be left alone."""
+    old, retry_at = service.following, 0
+    assert old is not None
+    if error.retry_after_s is not None:
+        retry_at = now + min(max(int(error.retry_after_s * SECOND), _MIN_PAUSE), _MAX_PAUSE)
+    news = "" if old.problem else f"{old.tag} could not be checked: {error}"
+    return put_state(
+        service, replace(old, problem=str(error) or "no answer", retry_at=retry_at), news
+    )

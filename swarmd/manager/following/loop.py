@@ -1,0 +1,186 @@
+"""The leader's loop that asks registries about followed tags, and writes what follows."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.images import credentials
+from swarmd.dispatcher.swarm_logins import header, login_of, repository_of
+from swarmd.errors import SwarmError
+from swarmd.lib.bell import Bell
+from swarmd.lib.tasks import convert_bugs
+from swarmd.manager.following import checks, updates
+from swarmd.model.ids import RequestID, ServiceID
+from swarmd.model.names import registry_of
+from swarmd.model.service import Following, Service
+from swarmd.model.spec import SECOND
+from swarmd.ports import Seconds, Timestamp
+from swarmd.ports.bundle import Ports
+from swarmd.ports.registries import RegistryError
+from swarmd.store.entry import Change, Kind
+from swarmd.store.sequencer import Write
+from swarmd.store.store import Store
+from swarmd.store.tables import Tables
+from swarmd.store.view import Contact, View
+
+log = logging.getLogger(__name__)
+
+_POLL_INTERVAL_S: Seconds = 1.0
+_LOOKUP_TIMEOUT_S: Seconds = 60.0
+
+_Decide = Callable[[View, Service, Timestamp], Sequence[Change]]
+
+
+class _Source(NamedTuple):
+    """A registry as one account sees it.  Neither answers nor limits carry over to another."""
+
+    host: str
+    #: values of X-Registry-Auth, in the order in which a node tries them
+    logins: tuple[str, ...]
+
+    def __repr__(self) -> str:
+        return f"_Source({self.host})"
+
+
+class ImageFollower:
+    """Runs during one leadership term."""
+
+    def __init__(self, store: Store, ports: Ports, contact: Contact) -> None:
+        self._store, self._ports, self._contact = store, ports, contact
+        self._checked_at: dict[ServiceID, Timestamp] = {}
+        #: each is asked one question at a time, and a slow one delays no other
+        self._busy: set[_Source] = set()
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        bell = Bell()
+        with self._store.ringing(Kind.SERVICE, bell.ring):
+            async with asyncio.TaskGroup() as group:
+                while True:
+                    for service in self._list_services():
+                        await self._write(service.id, updates.advance)
+                    now = self._store.now()
+                    for source, images in self._collect_due(now).items():
+                        self._busy.add(source)
+                        group.create_task(self._check(source, images))
+                    await asyncio.sleep(_POLL_INTERVAL_S)
+                    if self._is_idle():
+                        # Schedules name whole minutes.
+                        next_minute = now - now % checks.MINUTE + checks.MINUTE
+                        delay = min(next_minute - self._store.now(), checks.MINUTE)
+                        await bell.wait(max(0, delay) / SECOND)
+
+    def _list_services(self) -> list[Service]:
+        view = self._store.glance()
+        services = view.services().values()
+        return [s for s in services if s.following or checks.is_followed(view, s)]
+
+    def _is_idle(self) -> bool:
+        is_in_progress = partial(updates.is_in_progress, self._store.glance())
+        return not (self._busy or any(map(is_in_progress, self._list_services())))
+
+    def _collect_due(self, now: Timestamp) -> dict[_Source, dict[str, list[Service]]]:
+        """The services whose check is due, by source and by the full name of their image."""
+        view = self._store.glance()
+        # A time in the future is from before a reset of the clock.
+        self._checked_at = {
+            key: at for key, at in self._checked_at.items() if at <= now and view.service(key)
+        }
+        due: dict[_Source, dict[str, list[Service]]] = {}
+        for service in self._list_services():
+            if checks.is_due(view, service, self._checked_at.get(service.id, 0), now):
+                assert service.following is not None
+                tag = service.following.tag
+                image = f"{repository_of(tag)}:{tag.rpartition(':')[2]}"
+                if not checks.track_spec(view, service, now):  # else the login may be another tag's
+                    images = due.setdefault(self._find_source(service), {})
+                    images.setdefault(image, []).append(service)
+        return {source: images for source, images in due.items() if source not in self._busy}
+
+    def _find_source(self, service: Service) -> _Source:
+        view = self._store.glance()
+        image = view.spec(service).image
+        logins = (header(self._ports.crypto, login_of(view, image)), credentials(view, service))
+        return _Source(registry_of(image), tuple(filter(None, logins)) or ("",))
+
+    def _find_limited(self, source: _Source) -> Following | None:
+        """The state of a service for which this source has asked for a pause that still lasts."""
+        for service in self._list_services():
+            state = service.following
+            if (
+                state
+                and state.retry_at > self._store.now()
+                and self._find_source(service) == source
+            ):
+                return state
+        return None
+
+    async def _check(self, source: _Source, images: Mapping[str, Sequence[Service]]) -> None:
+        try:
+            for image, services in images.items():
+                asked_at = self._store.now()
+                answer = self._find_limited(source) or await self._look_up(source, image)
+                for service in services:
+                    if await self._write(service.id, partial(_record_answer, service, answer)):
+                        self._checked_at[service.id] = asked_at
+        finally:
+            self._busy.discard(source)
+
+    async def _look_up(self, source: _Source, image: str) -> str | RegistryError:
+        for login in source.logins:
+            try:
+                async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
+                    lookup = self._ports.registries.fetch_digest(image, login)
+                    return await convert_bugs(lookup, RegistryError, RegistryError)
+            except TimeoutError:
+                return RegistryError(f"{source.host} did not answer in time")
+            except RegistryError as error:
+                failure = error
+                if error.retry_after_s is not None:
+                    break
+        return failure
+
+    async def _write(self, service_id: ServiceID, decide: _Decide) -> bool:
+        """Store a decision about a service; return False if that has to be tried again."""
+
+        def decide_on(view: View, now: Timestamp) -> Sequence[Change]:
+            fork, service = Tables.of(view), view.service(service_id)
+            fork.contact = self._contact
+            return decide(fork, service, now) if service else ()
+
+        try:
+            if decide_on(self._store.view(), self._store.now()):
+                await self._store.write(
+                    Write(request_id=RequestID(""), principal=updates.PRINCIPAL, decide=decide_on)
+                )
+        except SwarmError as error:
+            extra = {"service": service_id, "reason": str(error)}
+            log.warning("could not follow an image, trying again", extra=extra)
+            return False
+        return True
+
+
+def _record_answer(
+    asked: Service,
+    answer: str | RegistryError | Following,
+    view: View,
+    service: Service,
+    now: Timestamp,
+) -> Sequence[Change]:
+    """Store a digest, an error, or another service's pause.
+
+    The answer is dropped if the service has another image by now, which may be newer than it.
+    """
+    before, state = asked.following, service.following
+    if not (before and state) or (before.tag, before.deployed) != (state.tag, state.deployed):
+        return ()
+    if isinstance(answer, Following):
+        paused = replace(state, problem=answer.problem, retry_at=answer.retry_at)
+        return checks.put_state(service, paused)
+    if isinstance(answer, RegistryError):
+        return checks.record_error(service, answer, now)
+    return checks.record_digest(view, service, answer, now)

@@ -1,0 +1,107 @@
+"""Services that follow one tag, while good and broken images are pushed and users roll back."""
+
+import json
+from random import Random
+
+from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
+from swarmd.model.service import Service
+from swarmd.model.settings import FOLLOW_IMAGE, FOLLOW_IMAGE_ACTION
+from swarmd.ports.registries import RegistryError
+from swarmd.sim.checks.history import UnansweredError
+from swarmd.sim.fakes.engine_state import BROKEN_DIGEST
+from swarmd.sim.workloads.client import Client
+from swarmd.sim.world import World
+from swarmd.store.view import View
+
+#: Virtual seconds of faults.  A schedule comes due at most once a minute.
+FOLLOWERS_S = 200.0
+_TAG = "app:1"
+_ACTIONS = {"web": "update", "worker": "update", "watcher": "notify"}
+
+
+class Followers:
+    """The publisher of the image, its registry, and the users of the services."""
+
+    def __init__(self, world: World, client: Client) -> None:
+        self._world, self._client = world, client
+        self._chance = Random(f"followers {world.seed}")
+        self._first_digest = world.registry.push(_TAG)
+
+    async def once(self) -> None:
+        """Push an image, break or repair the registry, or send one request."""
+        registry, chance = self._world.registry, self._chance
+        roll = chance.random()
+        if roll < 0.015:
+            registry.push(_TAG, is_broken=chance.random() < 0.5)
+        elif roll < 0.025 and not registry.lookup_error:
+            registry.lookup_error = RegistryError("it is busy", chance.choice((None, 5)))
+            self._world.loop.call_later(10, setattr, registry, "lookup_error", None)
+        elif roll < 0.3:
+            try:
+                await self._use(chance.choice(list(_ACTIONS)))
+            except InvalidArgumentError as error:
+                self._world.violate(f"a valid spec was refused: {error}")
+            except (SwarmError, UnansweredError) as error:
+                self._world.trace("refused", type(error).__name__, str(error))
+
+    async def _use(self, name: str) -> None:
+        write, spec = self._client.write, self._build_spec(name)
+        try:
+            version = await self._client.version("service_inspect", name)
+        except NotFoundError:
+            await write("service_create", "POST", "", spec)
+            return
+        if name == "worker" and self._chance.random() < 0.1:
+            await write("service_update", "POST", name, spec, version=version, rollback="previous")
+
+    def _build_spec(self, name: str) -> bytes:
+        spec = {
+            "Name": name,
+            "Labels": {FOLLOW_IMAGE: "* * * * *", FOLLOW_IMAGE_ACTION: _ACTIONS[name]},
+            "TaskTemplate": {"ContainerSpec": {"Image": f"{_TAG}@{self._first_digest}"}},
+            "Mode": {"Replicated": {"Replicas": 2}},
+            "UpdateConfig": {
+                "Parallelism": 1,
+                "Order": self._chance.choice(("start-first", "stop-first")),
+                "FailureAction": self._chance.choice(("rollback", "pause")),
+            },
+            "RollbackConfig": {"FailureAction": "continue"},
+        }
+        return json.dumps(spec).encode()
+
+
+class FollowerChecks:
+    """The leader gives a service each image at most once, and in the end has tried the newest."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        #: (service, digest) of each version so far
+        self._deployed: set[tuple[str, str]] = set()
+        world.on_newer.append(self._check)
+
+    def _check(self, before: View | None, view: View, _touched: object) -> None:
+        for stored in view.all_specs():
+            if before and before.stored_spec(stored.service_id, stored.version):
+                continue
+            name, digest = stored.spec.name, stored.image_digest
+            if (name, digest) in self._deployed:
+                self._world.violate(f"{name} was updated to {digest} twice")
+            if stored.version > 1 and _ACTIONS[name] == "notify":
+                self._world.violate(f"{name} was updated, though it only notifies")
+            self._deployed.add((name, digest))
+
+    def unsettled(self, view: View) -> str:
+        """Describe a service that has not caught up; empty if all have."""
+        problems = (self._describe_lag(view, service) for service in view.services().values())
+        return next(filter(None, problems), "")
+
+    def _describe_lag(self, view: View, service: Service) -> str:
+        name, state, current = service.name, service.following, view.current(service)
+        latest = self._world.registry.tags[_TAG]
+        if state is None or state.latest != latest or state.problem or state.is_watched:
+            return f"{name} has not finished with {latest}: {state}"
+        if name == "web" and current.is_untried and BROKEN_DIGEST in current.image_digest:
+            return f"{name} keeps a broken image"
+        if name == "web" and (name, latest) not in self._deployed:
+            return f"{name} has not tried {latest}: {state}"
+        return ""
