@@ -12,6 +12,8 @@ from swarmd.model.labels import has_labels
 from swarmd.ports import Timestamp
 
 _SECOND = 10**9
+#: The type of events that Docker lacks.  Only callers that filter for it get them.
+TASK = "task"
 #: Filters that name an object: the value begins its id or its name.  Docker does not look at the
 #: event's type here, so `container=web` shows the service web, too.
 _NAMING = (
@@ -30,7 +32,7 @@ _NAMING = (
 class Event(msgspec.Struct, frozen=True, kw_only=True):
     """Something that happened to an object of the cluster."""
 
-    #: node | service | network | secret | config
+    #: node | service | network | secret | config | task
     kind: str
     #: create | update | remove
     action: str
@@ -71,15 +73,22 @@ def encode(event: Event) -> bytes:
 
 def matches(event: Event, filters: Mapping[str, Sequence[str]]) -> bool:
     """Whether a client with these filters sees it; Docker ignores keys that it does not know."""
-    name = event.attributes.get("name", "")
+    naming = (*_NAMING, TASK) if event.kind == TASK else _NAMING
     return (
         _equals(filters.get("type"), event.kind)
         and _equals(filters.get("event"), event.action)
         and _equals(filters.get("scope"), "swarm")
         and _equals(filters.get("image"), event.id)
-        and all(_begins(filters.get(key), event.id, name) for key in _NAMING)
+        and all(_begins(filters.get(key), *_list_names(event, key)) for key in naming)
         and has_labels(event.attributes, filters.get("label", ()))
     )
+
+
+def _list_names(event: Event, key: str) -> tuple[str, str]:
+    """The id and the name that the filter `key` compares."""
+    if event.kind == TASK and key in ("service", "node"):
+        return event.attributes.get(f"{key}.id", ""), event.attributes.get(f"{key}.name", "")
+    return event.id, event.attributes.get("name", "")
 
 
 def _equals(values: Sequence[str] | None, text: str) -> bool:

@@ -20,6 +20,7 @@ from swarmd.api.listing import encoded_array
 from swarmd.api.message import Response
 from swarmd.errors import EngineError
 from swarmd.lib.decoding import UNREADABLE
+from swarmd.wire.events import TASK
 
 T = TypeVar("T")
 
@@ -231,12 +232,15 @@ def _read(decoder: "msgspec.json.Decoder[T]", data: bytes | msgspec.Raw) -> T:
 
 def _events(decoder: "msgspec.json.Decoder[Any]", lines: bytes) -> bytes:
     """Events of `exec` are left out whole: a filter by prefix would spell out their commands."""
-    events = (_read(decoder, line) for line in lines.split(b"\n") if line.strip())
-    return b"".join(
-        msgspec.json.encode(event) + b"\n"
-        for event in events
-        if event.get("Type") in _EVENT_TYPES and not (event.get("Action") or "").startswith("exec")
-    )
+    shown = []
+    for line in filter(bytes.strip, lines.split(b"\n")):
+        event = _read(decoder, line)
+        kind, action = event.get("Type"), event.get("Action") or ""
+        if kind == TASK:  # swarmd's own, which have no labels
+            shown.append(line + b"\n")
+        elif kind in _EVENT_TYPES and not action.startswith("exec"):
+            shown.append(msgspec.json.encode(event) + b"\n")
+    return b"".join(shown)
 
 
 async def _event_stream(

@@ -10,4 +10,5 @@ payloads           secrets and configs
 networks           the cluster's part of `/networks`
 network_members    the members that `network inspect` shows
 tasks logs events  read only
+task_events        the changes of tasks, while a caller of `/events` asks for them
 """

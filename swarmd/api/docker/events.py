@@ -9,7 +9,7 @@ Source: moby daemon/events.go, daemon/events/events.go (the last 256 are remembe
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 import msgspec
 
@@ -23,6 +23,9 @@ from swarmd.store.clock import FAR_OFF_NS
 from swarmd.store.entry import Kind
 from swarmd.store.view import View
 from swarmd.wire.events import Event
+
+if TYPE_CHECKING:
+    from swarmd.api.docker.task_events import TaskEvents
 
 #: Events that are remembered for `since`.
 REMEMBERED = 256
@@ -72,12 +75,18 @@ class EventLog:
         #: (kind, id) → its facts as last seen, of the store that is followed
         self._facts: dict[tuple[Kind, str], Facts] = {}
         self._stop: Callable[[], None] = _nothing
+        self._store: Followed | None = None
+        self._task_listeners: dict[Listener, None] = {}
+        #: None while nobody listens to tasks
+        self._tasks: TaskEvents | None = None
 
     # ---- feeding it
 
     def follow(self, store: Followed) -> None:
         """Take events from this store from now on, instead of the previous one."""
         self._stop()
+        self._store, self._tasks = store, None
+        self._track_tasks()
         began = store.now()
         self._facts = dict(_all_facts(store.glance()))
 
@@ -85,6 +94,9 @@ class EventLog:
             nonlocal began
             if store.now() < began:  # this manager's time was corrected
                 began = store.now() - FAR_OFF_NS
+            if self._tasks is not None:
+                events = self._tasks.advance(store.glance(), touched)
+                self._publish_tasks(event for event in events if event.time >= began)
             if touched is None:
                 self._facts = dict(_all_facts(store.glance()))
                 return
@@ -96,6 +108,21 @@ class EventLog:
                 self._note(view, kind, identity, is_news=view.time >= began)
 
         self._stop = store.watch(changed)
+
+    def _track_tasks(self) -> None:
+        """Start with the first listener, and stop with the last."""
+        if self._store is None or not self._task_listeners:
+            self._tasks = None
+        elif self._tasks is None:
+            from swarmd.api.docker.task_events import TaskEvents  # noqa: PLC0415 - seldom needed
+
+            self._tasks = TaskEvents(self._store.glance())
+
+    def _publish_tasks(self, events: Iterable[Event]) -> None:
+        """They are not recorded: one update would push all other events out of the past."""
+        for event in events:
+            for listener in tuple(self._task_listeners):
+                listener(event)
 
     def _note(self, view: View, kind: Kind, identity: str, *, is_news: bool) -> None:
         """Compare one object with what was known of it; tell the difference if it is news."""
@@ -123,13 +150,22 @@ class EventLog:
         """The recorded events from `first` to `last` inclusive, oldest first."""
         return [event for event in self._past if first <= event.time <= last]
 
-    def listen(self, listener: Listener) -> Callable[[], None]:
+    def listen(self, listener: Listener, *, with_tasks: bool = False) -> Callable[[], None]:
         """Call `listener` with each future event, synchronously with its change.
 
         Returns a function that ends the subscription.
         """
         self._listeners[listener] = None
-        return lambda: self._listeners.pop(listener, None)
+        if with_tasks:
+            self._task_listeners[listener] = None
+            self._track_tasks()
+
+        def stop() -> None:
+            self._listeners.pop(listener, None)
+            self._task_listeners.pop(listener, None)
+            self._track_tasks()
+
+        return stop
 
 
 def _nothing() -> None:

@@ -26,7 +26,7 @@ from swarmd.api.read import Filters, filters_text, parse_filters
 from swarmd.errors import EngineError, UnavailableError
 from swarmd.lib.tasks import expire
 from swarmd.ports import Timestamp
-from swarmd.wire.events import Event, encode, matches
+from swarmd.wire.events import TASK, Event, encode, matches
 
 #: Events that wait for a client at the most; one that reads slower than that is cut off.
 _WAITING = 4096
@@ -104,7 +104,8 @@ class MergedEvents:
             return is_seen and matches(event, filters)
 
         inbox = _Inbox(is_wanted)
-        stop = self._events.listen(inbox.put)
+        with_tasks = TASK in filters.get("type", ()) and not span.is_past
+        stop = self._events.listen(inbox.put, with_tasks=with_tasks)
         try:
             last = span.until or self._wall()
             ours = [e for e in self._events.past(span.first, last) if is_wanted(e)]
