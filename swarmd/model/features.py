@@ -145,6 +145,8 @@ ORDERS_LEVEL = 9
 ONE_OFF_LEVEL = 9
 #: A node connects a manager to a port of a task.
 FORWARD_LEVEL = 9
+#: A node answers SRV queries for named ports.
+NAMED_PORTS_LEVEL = 9
 #: A node stores versions of a project's folders, and merges one before a task starts.
 FOLDERS_LEVEL = 9
 #: A node names a task's anonymous volume.  Replicas that share a home may have volumes of their own.

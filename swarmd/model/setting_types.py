@@ -16,6 +16,8 @@ MOST_MANAGERS = 15
 LEAST_MANAGER_GRACE = nanoseconds("10s")
 _LAST_PORT = 65535
 _PERCENT = 100
+_MAX_NAMED_PORTS = 64
+_NAMED_PORT = r"([a-z0-9][a-z0-9-]{0,61}):([1-9][0-9]{0,4})(?:/(tcp|udp|sctp))?"
 _SHARE_DIGITS = 9
 _PERIODS = {"": "last", "h": "hourly", "d": "daily", "w": "weekly", "m": "monthly", "y": "yearly"}
 _SHELL_WORDS = frozenset(("|", "||", "&&", ">", "<", ">>", "2>&1"))
@@ -118,6 +120,19 @@ def _share(label: str, text: str) -> tuple[int, bool]:
     if digits != text and int(digits) > _PERCENT:
         raise InvalidArgumentError(f"label {label}: {text} is more than 100%")
     return int(digits), digits != text
+
+
+def _named_ports(label: str, text: str) -> tuple[tuple[str, str, int], ...]:
+    entries, ports = text.replace(",", " ").split() or [""], []
+    for entry in entries:
+        match = re.fullmatch(_NAMED_PORT, entry)
+        if match is None or int(match[2]) > _LAST_PORT or len(entries) > _MAX_NAMED_PORTS:
+            form = (
+                f"up to {_MAX_NAMED_PORTS} of name:PORT in lower case, such as http:80,dns:53/udp"
+            )
+            raise _refusal(label, text, form)
+        ports.append((match[1], match[3] or "tcp", int(match[2])))
+    return tuple(ports)
 
 
 def _port_map(label: str, text: str) -> tuple[tuple[str, int, int], ...]:
@@ -233,6 +248,8 @@ DURATION = ValueType(_duration, pattern=DURATION_PATTERN)
 SHARE = ValueType(_share, pattern="[0-9]+%?")
 #: (protocol, port, target port) of each mapping
 PORT_PAIRS = ValueType(_port_map, "list", ",")
+#: (name, protocol, port) of each
+PORT_NAMES = ValueType(_named_ports, "list", ",")
 MANAGER_COUNT = ValueType(_manager_count, "uint")
 GRACE = ValueType(_manager_grace, "duration", pattern=DURATION_PATTERN)
 #: restic's name of a period → how many of them keep a backup

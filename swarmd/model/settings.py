@@ -23,6 +23,7 @@ from swarmd.model.setting_types import (
     LISTEN_ADDRESS,
     LOCATION,
     MANAGER_COUNT,
+    PORT_NAMES,
     PORT_PAIRS,
     SEMICOLON_LIST,
     SHARE,
@@ -268,6 +269,12 @@ PORT_MAP = _row(
     PORT_PAIRS,
     'Map ports of the virtual IP to other ports of the tasks ("80:8080")',
     level=features.PORT_MAP_LEVEL,
+)
+NAMED_PORTS = _row(
+    "swarmd.named-ports",
+    PORT_NAMES,
+    'Ports of the tasks that get SRV records ("http:80,dns:53/udp")',
+    level=features.NAMED_PORTS_LEVEL,
 )
 PUBLISH_ON = _row(
     "swarmd.publish-on",

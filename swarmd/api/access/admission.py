@@ -56,6 +56,7 @@ OWN_SETTINGS = frozenset(
         autoscale backup backup-command backup-keep backup-mode backup-trial catch-up concurrency
         canary depends-on early-names ipv6 max min min-running move-after one-shot ordered port-map
         follow-image follow-image-action
+        named-ports
         pre-pull prefer progress-deadline publish-on rebalance restart-max-delay restore-command
         scale-down-window scale-tolerance scale-up-window schedule shared-home sticky strategy time-limit
         time-zone timetable dump-covers one-off auto-rollback port-wait pull-policy health-wait

@@ -8,6 +8,7 @@ Source: moby libnetwork/network.go, agent.go (which names an endpoint has).
 """
 
 from collections.abc import Iterable, Iterator
+from itertools import chain
 
 from swarmd.model.ids import ServiceID, TaskID
 from swarmd.model.networking.dataplane import NO_TASK, Backend, PlaneNetwork
@@ -71,6 +72,30 @@ class NetworkNames:
         if found is None and (found := self._collect(name, stack)) is not None:
             self._answers.setdefault(name, {})[stack] = found
         return found
+
+    def find_servers(
+        self, name: str, stack: str, port_name: str, protocol: str
+    ) -> tuple[tuple[str, int], ...] | None:
+        """The (name, port) of each VIP or task that `name` stands for; None if none has such a port."""
+        found = [
+            self._list_servers(service_id, protocol, port, is_virtual=bool(vips))
+            for (service_id, _), (vips, _) in sorted(self._of_services.get(name, {}).items())
+            if stack in ("", self._members[service_id][0].stack)
+            for own_name, own_protocol, port in self._members[service_id][1].named_ports
+            if (own_name, own_protocol) == (port_name, protocol)
+        ]
+        return tuple(dict.fromkeys(chain.from_iterable(found))) if found else None
+
+    def _list_servers(
+        self, service_id: ServiceID, protocol: str, port: int, *, is_virtual: bool
+    ) -> list[tuple[str, int]]:
+        service, part = self._members[service_id]
+        if is_virtual:
+            virtual_ports = {(kind, target): virtual for kind, virtual, target in part.port_map}
+            names, port = [service.name], virtual_ports.get((protocol, port), port)
+        else:
+            names = [backend.names[0] for backend in part.backends if backend.canary_share != 0]
+        return [(f"{name}.{self.network.name}", port) for name in names]
 
     def is_short_name(self, name: str, stack: str) -> bool:
         """Whether it is `db` or `tasks.db`, and the stack has a service `STACK_db` here."""

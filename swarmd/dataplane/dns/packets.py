@@ -1,4 +1,4 @@
-"""Parses DNS queries and builds responses (RFC 1035, RFC 6891).
+"""Parses DNS queries and builds responses (RFC 1035, RFC 2782, RFC 6891).
 
 Pure, and safe for hostile input: `read` never raises, and any query that it returns can be
 answered.  It parses only what the resolver needs: one question, and the client's size limit.
@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-A, PTR, AAAA, ANY = 1, 12, 28, 255
+A, PTR, AAAA, SRV, ANY = 1, 12, 28, 33, 255
 NOERROR, FORMERR, SERVFAIL, NOTIMP, REFUSED = 0, 1, 2, 4, 5
 
 #: Longest answer by UDP without EDNS, and the longest that needs no fragments (DNS flag day 2020).
@@ -21,6 +21,8 @@ _HEADER = struct.Struct("!6H")
 _TYPE_AND_CLASS = struct.Struct("!2H")
 #: type, class, TTL, length of the data
 _RECORD = struct.Struct("!HHIH")
+#: priority, weight, port
+_SERVER = struct.Struct("!3H")
 _IN, _OPT = 1, 41
 _RESPONSE, _AUTHORITATIVE, _TRUNCATED, _RECURSION = 0x8000, 0x0400, 0x0200, 0x0080
 _OPCODE, _RECURSION_DESIRED = 0x7800, 0x0100
@@ -56,12 +58,14 @@ class Query(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """The records of a response: addresses, or the name for a PTR query."""
+    """The records of a response: addresses, the name for a PTR query, or servers."""
 
     #: of both families
     addresses: tuple[str, ...] = ()
     #: the name for a reverse lookup; empty for none; an invalid name is left out
     pointer: str = ""
+    #: (name, port) for an SRV query, all of one priority and weight
+    servers: tuple[tuple[str, int], ...] = ()
 
 
 NOTHING = Answer()
@@ -117,11 +121,20 @@ def _data(answer: "Answer") -> Iterator[tuple[int, bytes]]:
     """(type, data) of each record."""
     for ip in map(ipaddress.ip_address, answer.addresses):
         yield (A if ip.version == 4 else AAAA), ip.packed
-    labels = [label.encode() for label in answer.pointer.split(".")]
-    if all(0 < len(label) <= _LONGEST_LABEL for label in labels):
-        name = b"".join(bytes([len(label)]) + label for label in labels) + b"\0"
-        if len(name) <= _LONGEST_NAME:
-            yield PTR, name
+    if name := _encode_name(answer.pointer):
+        yield PTR, name
+    for target, port in answer.servers:
+        if name := _encode_name(target):
+            yield SRV, _SERVER.pack(0, 1, port) + name
+
+
+def _encode_name(text: str) -> bytes:
+    """Uncompressed, as SRV records need it; empty for an invalid name."""
+    labels = [label.encode() for label in text.split(".")]
+    if not all(0 < len(label) <= _LONGEST_LABEL for label in labels):
+        return b""
+    name = b"".join(bytes([len(label)]) + label for label in labels) + b"\0"
+    return name if len(name) <= _LONGEST_NAME else b""
 
 
 def _read_body(query: Query, packet: bytes, count: int) -> Query:

@@ -17,6 +17,7 @@ from swarmd.dataplane.dns.packets import (
     NOERROR,
     PTR,
     REFUSED,
+    SRV,
     A,
     Answer,
     Query,
@@ -24,7 +25,7 @@ from swarmd.dataplane.dns.packets import (
     write,
 )
 from swarmd.dataplane.dns.sockets import listen
-from swarmd.dataplane.dns.zone import NO_ZONE, Found, Zones, resolve, reverse, turned
+from swarmd.dataplane.dns.zone import NO_ZONE, Found, Zones, resolve, resolve_srv, reverse, turned
 from swarmd.lib.bell import Bell
 from swarmd.model.base import Record
 from swarmd.model.ids import TaskID
@@ -240,6 +241,8 @@ class Resolver:
             return Found(query.rcode)
         if query.kind == PTR:
             return reverse(self._zone, question.source, query.name)
+        if query.kind == SRV:
+            return resolve_srv(self._zone, question.source, query.name)
         found = resolve(self._zone, question.source, query.name)
         # Clients ask for both families in turn: counting both, each would see every second order.
         self._turn += query.kind == A

@@ -31,6 +31,8 @@ from swarmd.model.networking.dataplane_diff import (
 #: Where names of IPv4 addresses are asked for (RFC 1035, §3.5).
 _REVERSE = ".in-addr.arpa"
 _REVERSE6 = re.compile(r"((?:[0-9a-f]\.){32})ip6\.arpa")
+#: `_http._tcp.web`
+_SRV_NAME = re.compile(r"_([^.]+)\._([a-z]+)\.(.+)")
 
 
 class Asker(msgspec.Struct, frozen=True):
@@ -128,17 +130,38 @@ def _askers(plane: DataPlane, here: TasksHere) -> dict[str, Asker]:
 
 def resolve(zone: Zone, source: str, name: str) -> Found:
     """The answer to a question that came from `source`."""
+    for names, candidate, stack in _search(zone, source, name):
+        if (addresses := names.addresses(candidate, stack)) is not None:
+            return Found(NOERROR, Answer(addresses))
+    return Found(REFUSED)
+
+
+def resolve_srv(zone: Zone, source: str, name: str) -> Found:
+    """The answer to an SRV query, from the services whose addresses `resolve` would give.
+
+    An unknown port is an unknown name: an alias may be a public domain with SRV records of its own.
+    """
+    match = _SRV_NAME.fullmatch(name)
+    if match is None:
+        return resolve(zone, source, name)
+    port_name, protocol, service = match.groups()
+    for names, candidate, stack in _search(zone, source, service):
+        if names.addresses(candidate, stack) is not None:
+            servers = names.find_servers(candidate, stack, port_name, protocol)
+            return Found(REFUSED) if servers is None else Found(NOERROR, Answer(servers=servers))
+    return Found(REFUSED)
+
+
+def _search(zone: Zone, source: str, name: str) -> Iterator[tuple[NetworkNames, str, str]]:
+    """Yield each (network, name, stack) in which this client's name is looked up, in order."""
     asker = zone.askers.get(source)
     if asker is None:
-        return Found(REFUSED)
+        return
     for stack in (asker.stack, "") if asker.stack else ("",):
         for names in map(zone.networks.__getitem__, asker.networks):
             for candidate in _candidates(name, names.network.name.lower()):
-                if stack and not names.is_short_name(candidate, stack):
-                    continue
-                if (addresses := names.addresses(candidate, stack)) is not None:
-                    return Found(NOERROR, Answer(addresses))
-    return Found(REFUSED)
+                if not stack or names.is_short_name(candidate, stack):
+                    yield names, candidate, stack
 
 
 def reverse(zone: Zone, source: str, name: str) -> Found:

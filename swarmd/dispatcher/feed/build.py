@@ -39,7 +39,16 @@ from swarmd.model.node import Node, NodeDescription
 from swarmd.model.project import container_name
 from swarmd.model.routes import is_in_mesh
 from swarmd.model.service import Service
-from swarmd.model.settings import EARLY_NAMES, has_ipv6_vip, is_stateful, move_after, port_map
+from swarmd.model.settings import (
+    EARLY_NAMES,
+    NAMED_PORTS,
+    has_ipv6_vip,
+    is_stateful,
+    move_after,
+    port_map,
+    value,
+)
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Attachment, Task, task_name
 from swarmd.store.view import View
 from swarmd.wire.container import hostname_of
@@ -141,7 +150,9 @@ def early_parts(view: View, task: Task) -> Iterator[StandalonePart]:
             network_id=network_id,
             name=task.id,
             stack=_service_stack(view, service),
-            part=ServiceNetwork(network_id=network_id, aliases=aliases),
+            part=ServiceNetwork(
+                network_id=network_id, aliases=aliases, named_ports=_list_named_ports(spec)
+            ),
         )
         plain = msgspec.structs.replace(backend(view, task, network_id), is_plain=True)
         yield BackendPart(service_id=own_id, network_id=network_id, task_id=task.id, backend=plain)
@@ -353,6 +364,7 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
             is_counted=policy is not None and policy.counts_connections,
             wakes=policy is not None and policy.wakes,
             port_map=port_map(spec.labels),
+            named_ports=() if network.is_ingress else _list_named_ports(spec),
             has_ipv6_vip=has_ipv6_vip(spec.labels),
             routed_ports=routed if network.is_ingress else (),
             has_lease=move_after(spec.labels) is not None,
@@ -367,6 +379,15 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
             limited_ports=tuple(port for port in ports if port.addresses),
             position=position,
         )
+
+
+def _list_named_ports(spec: ServiceSpec) -> tuple[tuple[str, str, int], ...]:
+    """Those of the setting, and the published ports that have a name."""
+    ports = spec.endpoint_spec.ports if spec.endpoint_spec else ()
+    published = [
+        (port.name.lower(), port.protocol or "tcp", port.target_port) for port in ports if port.name
+    ]
+    return (*(value(spec.labels, NAMED_PORTS) or ()), *published)
 
 
 def backend(view: View, task: Task, network_id: NetworkID) -> Backend:

@@ -168,6 +168,8 @@ class ServiceNetwork(Record, frozen=True, kw_only=True):
     wakes: bool = False
     #: (protocol, port of the virtual addresses, port of the backends) where the two differ
     port_map: tuple[tuple[str, int, int], ...] = ()
+    #: (name, protocol, port of the backends) for SRV records; none in the ingress network
+    named_ports: tuple[tuple[str, str, int], ...] = ()
     #: it also has a virtual IPv6 address, if the network is dual-stack
     has_ipv6_vip: bool = False
     #: ports of the backends to which the nodes' proxies send requests; only in the ingress network
