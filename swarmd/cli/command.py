@@ -18,11 +18,12 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from swarmd.client.remembered import default_host
+from swarmd.client.named_swarms import DEFAULT
 from swarmd.errors import InvalidArgumentError, SwarmError
 
 if TYPE_CHECKING:
     from swarmd.client.http import Client
+    from swarmd.compose.pin import Pin
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 
@@ -64,6 +65,8 @@ class Session:
     def __init__(self, host: str, client: "Client | None" = None) -> None:
         #: where the daemon serves, as `--host` has it
         self.host = host
+        #: the name of its swarm; empty if a host was named instead
+        self.swarm = ""
         self._given = client
         #: those of Compose's flags that were given before the verb, by their parameters' names
         self.project_flags: Mapping[str, Any] = {}
@@ -80,30 +83,21 @@ class Session:
     def pin_host(self) -> None:
         """Let no other manager stand in, because the command acts on the host itself."""
 
+    def follow_pin(self, pin: "Pin | None") -> None:
+        """Turn to the project's swarm; a `client` from before is of the former.  Raises SwarmError.
 
-class _RememberedSession(Session):
-    """A session with the swarm of `node add`, whose managers stand in for each other."""
+        Only a command line's session does: a program that makes its own has chosen the host.
+        """
 
-    def __init__(self) -> None:
-        super().__init__(self._open(is_pinned=False))
+    def split(self, pin: "Pin | None") -> list["Session"]:
+        """As `follow_pin`, but with a session for each swarm if there are several."""
+        del pin
+        return [self]
 
-    def pin_host(self) -> None:
-        """See `Session`.  Call it before the first use of `client`."""
-        self.host = self._open(is_pinned=True)
-
-    @staticmethod
-    def _open(*, is_pinned: bool) -> str:
-        from swarmd.client.managers import open_swarm  # noqa: PLC0415 - only a machine without a daemon needs it
-
-        return open_swarm(lambda note: click.echo(note, err=True), is_pinned=is_pinned)
-
-
-def open_session(named_host: str | None) -> Session:
-    """The session with the host that the user has named, or else with this machine's default."""
-    if named_host is not None:
-        return Session(named_host)
-    host = default_host()
-    return _RememberedSession() if host.startswith("ssh://") else Session(host)
+    @property
+    def program(self) -> str:
+        """How advice begins a command for this swarm."""
+        return "swarmd" if self.swarm in ("", DEFAULT) else f"swarmd --swarm {self.swarm}"
 
 
 class Command(click.Command):

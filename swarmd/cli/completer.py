@@ -41,6 +41,7 @@ class Typed(NamedTuple):
     flag: click.Option | None = None
     #: of the daemon, if it is on the line
     host: str | None = None
+    swarm: str | None = None
 
 
 def read(root: LazyGroup, words: Sequence[str]) -> Typed | None:
@@ -48,15 +49,19 @@ def read(root: LazyGroup, words: Sequence[str]) -> Typed | None:
     typed = Typed(root)
     for word in words:
         if typed.flag is not None:
-            is_host = typed.command is root and "--host" in typed.flag.opts
-            typed = typed._replace(flag=None, host=word if is_host else typed.host)
+            root_flags = typed.flag.opts if typed.command is root else ()
+            typed = typed._replace(
+                flag=None,
+                host=word if "--host" in root_flags else typed.host,
+                swarm=word if "--swarm" in root_flags else typed.swarm,
+            )
         elif word.startswith("-"):
             typed = typed._replace(flag=_awaiting(typed.command, word))
         elif isinstance(typed.command, LazyGroup):
             command = typed.command.get_command(click.Context(typed.command), word)
             if command is None:
                 return None
-            typed = Typed(command, host=typed.host)
+            typed = Typed(command, host=typed.host, swarm=typed.swarm)
         else:
             typed = typed._replace(arguments=[*typed.arguments, word])
     return typed

@@ -10,10 +10,10 @@ import sys
 from typing import NoReturn
 
 import click
-from click.core import ParameterSource
 
-from swarmd.cli.command import COMPLETION_VARIABLE, LazyGroup, UsageError, open_session
+from swarmd.cli.command import COMPLETION_VARIABLE, LazyGroup, UsageError
 from swarmd.cli.flags import project
+from swarmd.cli.swarm_choice import SWARM_OPTION, open_session
 from swarmd.defaults import API_HOST
 from swarmd.errors import SwarmError
 from swarmd.lib.printable import in_lines
@@ -49,6 +49,7 @@ _GROUPS = {
     "cp": ("swarmd.cli.commands.docker_cli:cp", "Copy files from or to a task"),
     "stats": ("swarmd.cli.commands.docker_cli:stats", "Show live resource usage of tasks"),
     "top": ("swarmd.cli.commands.docker_cli:top", "Show the processes of a task"),
+    "remote": ("swarmd.cli.commands.swarms.remote:remote", "Manage the names of swarms"),
     "context": (
         "swarmd.cli.commands.front:context",
         "Make the docker command of this user see the swarm",
@@ -417,9 +418,8 @@ front = LazyGroup(
 
 
 @click.pass_context
-def _start(ctx: click.Context, /, host: str, **flags: object) -> None:
-    is_given = ctx.get_parameter_source("host") is not ParameterSource.DEFAULT
-    ctx.obj = open_session(host if is_given else None)
+def _start(ctx: click.Context, /, **flags: object) -> None:
+    ctx.obj = open_session(ctx)
     ctx.obj.project_flags = project.read_flags(ctx, flags)
 
 
@@ -443,6 +443,7 @@ root = LazyGroup(
             show_default=True,
             help="Daemon socket to connect to, ssh://USER@HOST or https://HOST (also SWARMD_HOST)",
         ),
+        SWARM_OPTION,
         *project.OPTIONS,
         click.Option(
             ["-v", "--version"],

@@ -3,7 +3,8 @@
     http          HTTP/1.1 over a unix or TCP socket; blocking, plain JSON in and out
     ssh           forwards a daemon's socket from another host
     remembered    the swarm that commands go to, and the logins of its hosts
-    managers      sends requests to one of that swarm's managers that works
+    named_swarms  further swarms, by the names that the user gave them
+    managers      sends requests to one of a swarm's managers that works
     manager_choice  decides which one that is
     https         verifies a manager's remote API by a token
     duplex        a raw stream in both directions, also over TLS

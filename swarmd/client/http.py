@@ -260,7 +260,7 @@ class Client:
             from swarmd.client import https  # noqa: PLC0415 - slow to import
 
             connection = https.connected(self.host, self._patience_s)
-            headers = {**(headers or {}), "Authorization": f"Bearer {https.token()}"}
+            headers = {**(headers or {}), "Authorization": f"Bearer {https.token(self.host)}"}
         else:
             connection = _connected(self.host, self._locate(), self._patience_s)
         try:
@@ -303,7 +303,7 @@ class Client:
 
         data, headers = _encoded(body), {"Upgrade": "tcp", **self.own_headers}
         if self.host.startswith("https://"):
-            headers["Authorization"] = f"Bearer {https.token()}"
+            headers["Authorization"] = f"Bearer {https.token(self.host)}"
             stream: Duplex = duplex.TlsDuplex(https.server_at(self.host))
         else:
             stream = duplex.Duplex(_connected(self.host, self._locate(), None))

@@ -41,16 +41,36 @@ class Server(NamedTuple):
             return self.context.wrap_socket(plain, server_hostname=name)
 
 
-def token() -> str:
-    """The user's token.  Raises InvalidArgumentError."""
-    text = os.environ.get(VARIABLE, "").strip().removeprefix("\ufeff")
-    if not text:
+class _TokenHost(str):
+    """An address with its own token, so that each client of that address sends no other."""
+
+    __slots__ = ("token",)
+    token: str
+
+
+def bind_token(host: str, text: str, source: str) -> str:
+    """The host with a token that replaces the variable's.  Raises InvalidArgumentError."""
+    bound = _TokenHost(host)
+    bound.token = _parse_token(text, source)
+    return bound
+
+
+def token(host: str = "") -> str:
+    """The host's own token, or else that of the variable.  Raises InvalidArgumentError."""
+    if isinstance(host, _TokenHost):
+        return host.token
+    if not (text := os.environ.get(VARIABLE, "").strip()):
         raise InvalidArgumentError(
             f"an https:// host needs a token: set {VARIABLE} to one from `swarmd token create`"
         )
+    return _parse_token(text, VARIABLE)
+
+
+def _parse_token(text: str, source: str) -> str:
+    text = text.strip().removeprefix("\ufeff")
     if not root_of(text):
         raise InvalidArgumentError(
-            f"{VARIABLE} is no token: one begins with SWMAPI-1- and has 106 characters. Copy it again"
+            f"{source} is no token: one begins with SWMAPI-1- and has 106 characters. Copy it again"
         )
     return text
 
@@ -65,10 +85,13 @@ def connected(host: str, patience_s: float | None) -> socket.socket:
     return connection
 
 
-@functools.cache
 def server_at(host: str) -> Server:
     """Find out how the server is verified.  Raises SwarmError."""
-    address, pin = _address(host), root_of(token())
+    return _verify(host, _address(host), root_of(token(host)))
+
+
+@functools.cache
+def _verify(host: str, address: tuple[str, int], pin: str) -> Server:
     try:
         roots = _roots(address)
         own = [one for one in roots if fingerprint(one) == pin]

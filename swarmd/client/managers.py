@@ -1,4 +1,4 @@
-"""Sends a command's requests to a working manager of the swarm of `node add`.
+"""Sends a command's requests to a working manager of a remembered swarm.
 
 A read that gets no answer is repeated on another manager.  A write that may have arrived is not.
 """
@@ -27,17 +27,19 @@ _SILENT = Verdict(Usability.NONE, "does not answer")
 _CHECK_FIRST = "It may have been carried out: check that before you run the command again"
 
 
-def open_swarm(say: Callable[[str], None], *, is_pinned: bool = False) -> SwarmHost:
+def open_swarm(
+    say: Callable[[str], None], *, is_pinned: bool = False, record_name: str = "swarm"
+) -> SwarmHost:
     """The recorded swarm as a client's host.  Nothing is connected yet.  Raises StateError.
 
     `say` gets the note on a manager that stands in.  With `is_pinned`, none does.
     """
     try:
-        record = choice.parse_record(remembered.read("swarm"), remembered.read("logins"))
+        record = choice.parse_record(remembered.read(record_name), remembered.read("logins"))
     except (KeyError, TypeError, ValueError) as error:
-        raise StateError(f"{remembered.file('swarm')} is damaged: delete it") from error
+        raise StateError(f"{remembered.file(record_name)} is damaged: delete it") from error
     host = SwarmHost(record.host)
-    host.managers = _Managers(record, say, is_pinned=is_pinned)
+    host.managers = _Managers(record, record_name, say, is_pinned=is_pinned)
     return host
 
 
@@ -69,8 +71,11 @@ class _TunnelClient(Client):
 class _Managers:
     """The `Managers` of one command.  Its threads share them."""
 
-    def __init__(self, record: Record, say: Callable[[str], None], *, is_pinned: bool) -> None:
+    def __init__(
+        self, record: Record, record_name: str, say: Callable[[str], None], *, is_pinned: bool
+    ) -> None:
         self._record = self._saved = record
+        self._record_name = record_name
         self._say, self._is_pinned = say, is_pinned
         self._lock = threading.RLock()
         #: they stay open after a change of manager, since a stream may still use one
@@ -266,7 +271,7 @@ class _Managers:
         return (
             f"cannot reach a manager of the swarm:\n{lines}\n"
             "To use another manager, add -H ssh://USER@HOST. To forget this swarm, delete "
-            f"{remembered.file('swarm')}."
+            f"{remembered.file(self._record_name)}."
         )
 
     def _save(self) -> None:
@@ -274,10 +279,10 @@ class _Managers:
         if self._record == self._saved:
             return
         with contextlib.suppress(OSError, StateError):
-            stored = remembered.read("swarm")
+            stored = remembered.read(self._record_name)
             is_same = stored.get("ClusterID", "") in ("", self._saved.cluster_id)
             if is_same and stored.get("Host") == self._record.host:
-                remembered.keep("swarm", choice.format_record(self._record))
+                remembered.keep(self._record_name, choice.format_record(self._record))
                 self._saved = self._record
 
 

@@ -1,6 +1,7 @@
 """What this user's commands remember between runs: JSON files in `~/.config/swarmd`.
 
 swarm    the manager that commands go to after `node add`, and those that may stand in for it
+swarms/  the same for each named swarm, and its token if it needs one
 logins   how ssh reaches each node, by its id
 reboots  how far `node reboot` has come
 """
@@ -34,11 +35,13 @@ def read(name: str) -> dict[str, Any]:
 
 
 def keep(name: str, content: dict[str, Any]) -> None:
-    """Replace its content at once."""
+    """Replace its content at once.  Only the user can read it."""
     from pathlib import Path  # noqa: PLC0415 - slow to import
 
     new = Path(f"{file(name)}.{os.getpid()}")
     new.parent.mkdir(parents=True, exist_ok=True)
+    new.unlink(missing_ok=True)
+    new.touch(0o600, exist_ok=False)
     new.write_text(json.dumps(content, indent=4) + "\n", encoding="utf-8")
     new.replace(file(name))
 

@@ -27,6 +27,7 @@ Inside, in the order in which a file goes through them:
     single_host   keys that only Compose's dialect honours  differences   of the two, for a file
     project       what `swarmd up` adds, so that a project behaves as under Compose
     selection     the services that `swarmd up` is asked for
+    pin           the swarms that a project may go to
     json_schema   what a shape accepts, as JSON Schema      editor_schema that of a whole file
     unstartable   paths with which no engine starts a container
 

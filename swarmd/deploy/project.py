@@ -1,5 +1,6 @@
 """Finds a project as `docker compose` does: its files, its variables and its name."""
 
+import contextlib
 import os
 import re
 import stat
@@ -14,6 +15,7 @@ from swarmd.client.http import Json
 from swarmd.compose.document import Place, parse
 from swarmd.compose.envfile import parse_as_compose
 from swarmd.compose.interpolate import interpolate
+from swarmd.compose.pin import PIN_KEY, Pin, read_pin
 from swarmd.compose.project.mounts import LocalFile
 from swarmd.deploy.files import load_files
 from swarmd.errors import InvalidArgumentError
@@ -70,6 +72,11 @@ class Project:
     #: the repository outside of which it may read no file; None for the user's own project
     root: Path | None = None
 
+    @property
+    def pin(self) -> Pin | None:
+        """The swarms that its files pin it to.  Raises InvalidArgumentError."""
+        return read_pin(self.texts, self.variables)
+
     def load(
         self, profiles: Sequence[str] = (), named: Sequence[str] = ()
     ) -> tuple[compose.Loaded, list[Json]]:
@@ -113,8 +120,7 @@ def find(
     """
     start = _project_directory(asked, asked.files)
     variables = _load_variables(asked, start, own, warn, root)
-    separator = variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
-    named = [entry for entry in variables.get("COMPOSE_FILE", "").split(separator) if entry]
+    named = _list_named_files(variables)
     name = asked.name or variables.get(_NAME_VARIABLE, "")
     files = list(asked.files) or named or _find_compose_files(start)
     if not files and (needs_files or not name):
@@ -135,6 +141,19 @@ def find(
         variables={**variables, _NAME_VARIABLE: name},
         root=root,
     )
+
+
+def may_be_pinned(environ: Mapping[str, str]) -> bool:
+    """Whether the files here mention a pin.  This works for a project on which `find` fails."""
+    with contextlib.suppress(OSError):
+        files = _list_named_files(environ) or _find_compose_files(Path.cwd())
+        return any(PIN_KEY.encode() in Path(file).read_bytes() for file in files)
+    return False
+
+
+def _list_named_files(variables: Mapping[str, str]) -> list[str]:
+    separator = variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
+    return [entry for entry in variables.get("COMPOSE_FILE", "").split(separator) if entry]
 
 
 def _project_directory(options: Asked, files: Sequence[str]) -> Path:

@@ -2,6 +2,7 @@
 
 service/ stack/ swarm/           the large groups
 hosts/                           `node add`, `upgrade` and `reboot`, by ssh
+swarms/                          `remote`, and `status` and `up` for several swarms
 daily/                           Compose's daily commands, such as ps, logs and exec
 node network config secret user  the other groups
 node_logs                        the log of a node's daemon

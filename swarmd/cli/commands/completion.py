@@ -11,10 +11,11 @@ import click
 from click.shell_completion import CompletionItem, ShellComplete, get_completion_class
 
 from swarmd.cli.command import COMPLETION_VARIABLE, LazyGroup, Session, UsageError, command
-from swarmd.cli.completer import Expected, expected, read
+from swarmd.cli.completer import Expected, Typed, expected, read
 from swarmd.cli.format.tables import Json
+from swarmd.cli.swarm_choice import SWARM_OPTION, SWARM_VARIABLE, print_note
 from swarmd.client.http import Client
-from swarmd.client.remembered import default_host
+from swarmd.client.named_swarms import DEFAULT, list_names, open_host
 from swarmd.errors import SwarmError
 from swarmd.model.names import NAMESPACE_LABEL
 
@@ -77,11 +78,19 @@ def items(root: LazyGroup, words: list[str], incomplete: str) -> "Iterable[Compl
     wanted = expected(typed, incomplete)
     if wanted.is_file:
         yield CompletionItem(incomplete, type="file")
-    host = typed.host or os.environ.get("SWARMD_HOST") or default_host()
-    found = {**wanted.words, **dict.fromkeys(_names(wanted, host), "")}
+    try:
+        names = list_names() if typed.flag is SWARM_OPTION else _names(wanted, _find_host(typed))
+    except (SwarmError, OSError):  # the command itself says what is wrong with its swarm
+        names = []
+    found = {**wanted.words, **dict.fromkeys(names, "")}
     for word, text in found.items():
         if word.startswith(incomplete) and word not in typed.arguments:
             yield CompletionItem(before + word, help=text or None)
+
+
+def _find_host(typed: Typed) -> str:
+    host = typed.host or (None if typed.swarm else os.environ.get("SWARMD_HOST"))
+    return host or open_host(typed.swarm or os.environ.get(SWARM_VARIABLE) or DEFAULT, print_note)
 
 
 def _names(wanted: Expected, host: str) -> list[str]:

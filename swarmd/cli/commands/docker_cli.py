@@ -36,6 +36,7 @@ class Passed(click.Command):
     def invoke(self, ctx: click.Context) -> Any:
         """Run the docker CLI.  Raises PreconditionError if it is missing."""
         session: Session = ctx.obj
+        args = _resolve_services(session, str(self.name), ctx.args)  # this may change the swarm
         if self.name == "cp" and "--help" not in ctx.args and session.client.is_limited():
             raise PreconditionError(  # docker would only say that the path is missing
                 "`swarmd cp` needs the role administer: pipe the data through `swarmd exec`"
@@ -47,7 +48,7 @@ class Passed(click.Command):
                 "or docker.io before Debian 13)"
             )
         flags = ["-it"] if self.name == "exec" and wants_terminal(ctx.args) else []
-        command = [str(self.name), *flags, *_resolve_services(session, str(self.name), ctx.args)]
+        command = [str(self.name), *flags, *args]
         if session.host.startswith("https://"):
             with tempfile.TemporaryDirectory() as folder:
                 argv = ["docker", *_remote_flags(session.host, Path(folder)), *command]
@@ -74,7 +75,7 @@ def _resolve_services(session: Session, verb: str, args: list[str]) -> list[str]
 def _remote_flags(host: str, folder: Path) -> list[str]:
     """The flags by which docker verifies the server and sends the token; their files go in `folder`."""
     server = https.server_at(host)
-    headers = {"Authorization": f"Bearer {https.token()}"}
+    headers = {"Authorization": f"Bearer {https.token(host)}"}
     (folder / "config.json").write_text(json.dumps({"HttpHeaders": headers}))
     # docker asks for the host's name, so it may be shown the operator's certificate.
     roots = folder / "ca.pem"

@@ -17,6 +17,7 @@ from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.commands.status import describe_missing_backups
 from swarmd.cli.commands.up_git import git_flags
+from swarmd.cli.commands.swarms.release import deploy_in_order
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.flags.project import project_flags
 from swarmd.cli.plan.run import CHANGES, show
@@ -50,6 +51,14 @@ from swarmd.model.spec import SECOND
 def _project(flags: Mapping[str, Any], *, needs_files: bool = True) -> Project:
     checkout: Project | None = flags.get("checkout")  # of --git
     return checkout or find(Asked.from_flags(flags), os.environ, _warn, needs_files=needs_files)
+
+
+def _open_project(
+    session: Session, flags: Mapping[str, Any], *, needs_files: bool = True
+) -> tuple[Project, Client]:
+    project = _project(flags, needs_files=needs_files)
+    session.follow_pin(project.pin)
+    return project, session.client
 
 
 def _warn(text: str) -> None:
@@ -110,8 +119,14 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
     With --dry-run, the exit status is 0 if nothing would change, and 2 if something would.
     """
     request = _read_request(names, flags)
+    project = _project(flags)
+    deploy = functools.partial(_deploy, project, request, flags)
+    return deploy_in_order(session.split(project.pin), project.name, flags, deploy)
+
+
+def _deploy(project: Project, request: Request, flags: Mapping[str, Any], session: Session) -> int:
     terms = terms_of(flags["message"], is_atomic=False, timeout=0)
-    project, client = _project(flags), session.client
+    client = session.client
     plan = plan_project(client, project, request, _warn)
     is_for_run = flags.get("is_for_run", False)
     if not is_for_run or _changes_services(plan):
@@ -219,7 +234,7 @@ def pull(session: Session, names: list[str], /, **flags: Any) -> None:
     """
     if flags["policy"] not in (PullPolicy.MISSING, PullPolicy.ALWAYS):
         raise InvalidArgumentError("--policy must be missing or always")
-    project, client = _project(flags), session.client
+    project, client = _open_project(session, flags)
     request = Request(
         names=names,
         with_dependencies=flags["include_deps"],
@@ -250,11 +265,13 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     Its data stays, and `swarmd up` finds it again.  What the files call external stays, and so do
     data directories, even with --volumes.
     """
-    project, client = _project(flags, needs_files=False), session.client
+    project, client = _open_project(session, flags, needs_files=False)
     try:
         loaded = project.load(["*"] * flags["volumes"])[0] if project.texts else None
     except InvalidArgumentError as error:
-        other = f"`swarmd stack rm {project.name}` reads no files, and keeps all volumes."
+        other = (
+            f"`{session.program} stack rm {project.name}` reads no files, and keeps all volumes."
+        )
         raise SeveralError([str(error), other]) from error
     external = external_objects(loaded)
     if not flags["volumes"]:

@@ -8,6 +8,7 @@ import click
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.history import events_table
+from swarmd.cli.commands.swarms.overview import show_all_swarms
 from swarmd.cli.format.tables import Json, age, json_text, utc_now
 from swarmd.client.http import Client
 from swarmd.client.operations import OPERATIONS
@@ -20,19 +21,25 @@ _COLOURS = {"critical": "red", "warning": "yellow"}
 
 @command("status")
 @switch("-a", "--all", "everything", text="Show all problems, however many")
+@switch("--all-swarms", text="Show the problems of each swarm of `swarmd remote ls`")
 @switch("--json", text="Print the problems as JSON")
-def status(session: Session, _args: list[str], *, everything: bool, json: bool) -> None:
+def status(
+    session: Session, _args: list[str], *, everything: bool, json: bool, all_swarms: bool = False
+) -> None:
     """Show what is wrong now, and what changed last.
 
-    Exits with 1 if a problem is critical.
+    Exits with 1 if a problem is critical, or if a swarm cannot be asked.
     """
+    if all_swarms:
+        raise click.exceptions.Exit(show_all_swarms(is_whole=everything, is_json=json))
     client = session.client
     problems = client.list("/swarmd/problems")
     if json:
         click.echo(json_text(problems, indent=4))
     else:
         click.echo(_counts(client.list("/nodes"), client.list("/services", {"status": "true"})))
-        lines = problem_lines(problems, utc_now(), is_whole=everything)
+        addressed = [_address_advice(problem, session.program) for problem in problems]
+        lines = problem_lines(addressed, utc_now(), is_whole=everything)
         click.echo("\n".join(lines), color=sys.stdout.isatty() and not os.environ.get("NO_COLOR"))
         if hint := describe_missing_backups(client):
             click.echo(f"\n{hint}")
@@ -41,6 +48,14 @@ def status(session: Session, _args: list[str], *, everything: bool, json: bool) 
             click.echo(f"\nLast changes (more: swarmd history)\n{events_table(events)}")
     if any(one["Severity"] == "critical" for one in problems):
         raise click.exceptions.Exit(1)
+
+
+def _address_advice(problem: Json, program: str) -> Json:
+    """Make the problem's command name its swarm, unless it is to be run on a node."""
+    advice = problem["Command"]
+    if not advice.startswith("swarmd ") or "# on " in advice:
+        return problem
+    return problem | {"Command": program + advice.removeprefix("swarmd")}
 
 
 def describe_missing_backups(client: Client, stack: str = "") -> str:

@@ -32,7 +32,8 @@ def project_flags(*, with_profile: bool = True) -> Callable[[Function], Function
 
 def read_flags(ctx: click.Context, flags: Mapping[str, object]) -> dict[str, object]:
     """Those that were given.  Raises UsageError if the command would ignore them."""
-    given = {name: value for name, value in flags.items() if value}
+    names = {option.name for option in OPTIONS}
+    given = {name: value for name, value in flags.items() if value and name in names}
     if given and ctx.invoked_subcommand not in _VERBS:
         flag = next(iter(given)).replace("_", "-")
         raise UsageError(f"--{flag} goes only before these commands: {', '.join(_VERBS)}", 125)

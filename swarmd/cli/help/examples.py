@@ -26,7 +26,11 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "stop": ("swarmd stop --timeout 60 worker",),
     "restart": ("swarmd restart web",),
     "forward": ("swarmd forward db 15432:5432",),
-    "status": ("swarmd status --all",),
+    "status": ("swarmd status --all", "swarmd status --all-swarms"),
+    "remote add": (
+        "swarmd remote add staging ssh://ops@192.0.2.21",
+        "swarmd remote add --token-stdin production https://192.0.2.11 < token.txt",
+    ),
     "doctor": ("swarmd doctor", "swarmd doctor --bundle report.tar.gz"),
     "history": ("swarmd history --since 3h shop_web",),
     "whatif": ("swarmd whatif --any-down", "swarmd whatif --down node2 --scale shop_web=10"),

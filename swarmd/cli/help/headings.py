@@ -13,7 +13,7 @@ COMMAND_HEADINGS: Mapping[str, Mapping[str, str]] = {
         "Swarm objects": "node service stack route volume secret config network task",
         "Monitoring": "doctor history console notify whatif",
         "Administration": "swarm user token registry rebalance backup restore recover",
-        "Setup": "daemon context front import completion version",
+        "Setup": "daemon remote context front import completion version",
     },
     "node": {
         "Common commands": "add ls ps inspect logs update rm",
@@ -62,7 +62,7 @@ _SERVICE = {
     "Images": "with-registry-auth no-resolve-image pull-policy pre-pull share-image prune-images follow-image follow-image-action",
     "Container": "entrypoint workdir hostname init tty container-label* log-*",
     "Privileges": "user group* read-only cap-* sysctl* api",
-    "Networking": "endpoint-mode port-map ipv6 early-names host* dns*",
+    "Networking": "endpoint-mode port-map named-ports ipv6 early-names host* dns*",
 }
 _SWARM = {
     "Common options": "advertise-addr acme-email backup-to backup-secret floating-*",
@@ -75,7 +75,7 @@ _SWARM = {
 }
 
 OPTION_HEADINGS: Mapping[str, Mapping[str, str]] = {
-    "": {"Global options": "host version help", "Project options": _PROJECT},
+    "": {"Global options": "host swarm version help", "Project options": _PROJECT},
     "up": {
         "Common options": "dry-run detach message remove-orphans force-recreate no-deps scale",
         "Project options": _PROJECT,

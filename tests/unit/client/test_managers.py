@@ -345,7 +345,10 @@ def test_node_add_replaces_a_first_host_only_if_that_is_no_manager(laptop: Lapto
     }
     client = Client(managers.open_swarm(print))
     assert [add._has_lost_first_host(client) for _ in range(2)] == [False, True]
-    add._remember(client)
+    add._remember(client, "staging")
+    hosts = [remembered.read(name)["Host"] for name in ("swarm", "swarms/staging")]
+    assert hosts == ["ssh://h1", "ssh://h2"]
+    add._remember(client, "default")
     assert remembered.read("swarm") == {
         "Host": "ssh://h2",
         "ClusterID": "ours",
@@ -356,3 +359,14 @@ def test_node_add_replaces_a_first_host_only_if_that_is_no_manager(laptop: Lapto
 def test_a_damaged_record_says_what_to_do(laptop: Laptop) -> None:
     remembered.keep("swarm", {"Host": "ssh://h1", "FailedAt": 3})
     assert laptop("secret", "ls").err.endswith("swarm.json is damaged: delete it\n")
+
+
+def test_a_named_swarm_has_its_own_record_and_stand_ins(laptop: Laptop) -> None:
+    for number in "23":
+        laptop.stands(f"h{number}", standing(f"n{number}", "theirs", "n2 n3"))
+    assert laptop("remote", "add", "staging", "ssh://h2").code == 0
+    laptop.stands("h2", standing("n2"))  # it has moved to the default swarm
+    assert laptop("--swarm", "staging", "secret", "ls").code == 0
+    assert laptop.receivers("GET /secrets") == ["h3"]
+    assert "ssh://h2" in remembered.read("swarms/staging")["FailedAt"]
+    assert remembered.read("swarm") == {"Host": "ssh://h1"}

@@ -9,9 +9,10 @@ import click
 
 from swarmd import compose
 from swarmd.cli.command import Session
+from swarmd.cli.swarm_choice import PinError
 from swarmd.client.http import Json, filters, path
 from swarmd.compose.relations import name_in
-from swarmd.deploy.project import Asked, find
+from swarmd.deploy.project import Asked, find, may_be_pinned
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.names import NAMESPACE_LABEL
@@ -47,8 +48,9 @@ class Target:
     def __init__(self, session: Session, *, needs_files: bool = False) -> None:
         flags = session.project_flags
         asked = Asked.from_flags(flags)
-        self.client = session.client
         self.project = find(asked, os.environ, warn, needs_files=needs_files)
+        session.follow_pin(self.project.pin)
+        self.client = session.client
         self.profiles: Sequence[str] = flags.get("profile", ())
         # With only a name, the files here may be another project's.
         self._has_files = bool(self.project.texts and (asked.files or not asked.name))
@@ -123,6 +125,16 @@ class Target:
         raise PreconditionError(f'service "{name}" is not running{which}: see `swarmd ps --all`')
 
 
+def find_target(session: Session) -> Target | None:
+    """The project here, for a command that also works without one.  The session follows its pin."""
+    try:
+        return Target(session)
+    except (SwarmError, OSError) as error:
+        if isinstance(error, PinError) or may_be_pinned(os.environ):
+            raise  # or the command would go to another swarm
+        return None
+
+
 def find_task(
     session: Session, name: str, index: int = 0, *, accepts_stopped: bool = False
 ) -> Json | None:
@@ -147,9 +159,9 @@ def find_task(
 
 
 def _find_by_container_name(session: Session, name: str, *, accepts_stopped: bool) -> Json | None:
+    target = find_target(session)
     try:
-        target = Target(session)
-        if not target.services:
+        if target is None or not target.services:
             return None
         container = session.client.find(path("containers", name, "json"))
         if container and (accepts_stopped or container["State"]["Running"]):
@@ -178,8 +190,8 @@ def qualify_slot(session: Session, slot: str) -> str:
 
 def _find_target_with(session: Session, name: str) -> Target | None:
     """The project here, if it has a deployed service of this short name."""
+    target = find_target(session)
     try:
-        target = Target(session)
-        return target if target.find(name) else None
-    except (SwarmError, OSError):  # other names need neither a project nor a manager
+        return target if target and target.find(name) else None
+    except (SwarmError, OSError):  # other names need no manager
         return None

@@ -16,7 +16,7 @@ from swarmd.cli.command import Parsed, Session, command, repeated, switch
 from swarmd.cli.commands.doctor import PROBLEM, told
 from swarmd.cli.commands.hosts import joining, remote, turns
 from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
-from swarmd.client import remembered, ssh
+from swarmd.client import named_swarms, remembered, ssh
 from swarmd.client.http import ApiError, Client, Json, SwarmHost, resolve_host
 from swarmd.client.manager_choice import Record, format_record
 from swarmd.client.nodes import update_node
@@ -47,13 +47,14 @@ def _subnet(text: str) -> IPv4Network | IPv6Network:
     type=click.IntRange(1),
     help="Number of managers that the swarm should have (default 3, or 1 with fewer hosts)",
 )
+@click.option("--new-swarm", metavar="NAME", help="Form a further swarm, and give it this name")
 @switch("--dry-run", text="Check the hosts, without changing them")
 def add(session: Session, args: list[str], /, **flags: Any) -> int:
     """Install swarmd on hosts by ssh, and form a swarm of them or join them to this one.
 
     All hosts are checked before anything changes.  After an interruption, run it again.
     """
-    manager = _current_manager(session)
+    manager = _current_manager(session, flags.get("new_swarm"))
     names = list(dict.fromkeys(arg.removeprefix("ssh://") for arg in args))
     hosts, packages = _checked(names, manager, flags)
     members = _members(manager, hosts)
@@ -79,7 +80,7 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     remembered.keep("logins", remembered.read("logins") | ids)
     _settle(swarm, ids, flags["managers"])
     if manager is None or _has_lost_first_host(swarm):
-        _remember(swarm)
+        _remember(swarm, flags.get("new_swarm") or session.swarm or named_swarms.DEFAULT)
     return _examine(swarm, ids, _SETTLING_S if new else 0)
 
 
@@ -103,8 +104,11 @@ def _is_ill(report: Json, node_ids: Collection[str]) -> bool:
     )
 
 
-def _current_manager(session: Session) -> Client | None:
+def _current_manager(session: Session, new_swarm: str | None = None) -> Client | None:
     """The manager that commands go to; None if they go to no swarm."""
+    if new_swarm is not None:
+        named_swarms.check_unused(new_swarm)
+        return None
     if session.host == API_HOST and not remembered.has_own_daemon():
         return None
     info = session.client.get("/info")["Swarm"]
@@ -237,15 +241,19 @@ def _list_manager_ids(swarm: Client) -> list[str]:
     return sorted(node["ID"] for node in swarm.list("/nodes") if node["Spec"]["Role"] == "manager")
 
 
-def _remember(swarm: Client) -> None:
+def _remember(swarm: Client, name: str) -> None:
     host = resolve_host(swarm.host)
-    if remembered.has_own_daemon():
+    is_default = name == named_swarms.DEFAULT
+    if is_default and remembered.has_own_daemon():
         remote.say(
             f"Commands still go to this machine's swarmd. For that swarm, add -H {host}, or set SWARMD_HOST to it."
         )
         return
     record = Record(host, {}, swarm.get("/swarm")["ID"], tuple(_list_manager_ids(swarm)))
-    remembered.keep("swarm", format_record(record))
+    remembered.keep(named_swarms.record_name(name), format_record(record))
+    if not is_default:
+        remote.say(f"Commands with --swarm {name} go to {host}.")
+        return
     remote.say(
         f"Commands without -H or SWARMD_HOST go to {host} from now on, or to another manager "
         f"while that is down. To undo that, delete {remembered.file('swarm')}."

@@ -16,7 +16,7 @@ from swarmd.cli.command import (
     repeated,
     switch,
 )
-from swarmd.cli.commands.stack.files import folder_of, load_with_files
+from swarmd.cli.commands.stack.files import find_pin, folder_of, load_with_files
 from swarmd.cli.commands.stack.manage import valid_name
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.wait import wait_for
@@ -78,13 +78,14 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
     if flags["detach"] and timeout and not flags["atomic"]:
         raise InvalidArgumentError("--timeout bounds the wait: leave out --detach, or add --atomic")
     terms = terms_of(flags["message"], is_atomic=flags["atomic"], timeout=timeout)
+    loaded, files = _load(session, flags) if flags["plan"] is None else (None, [])
     if (terms or timeout) and not has_progress(session.client, stack):
         raise PreconditionError(
             "--atomic, --timeout and --message need a current swarmd on all managers: upgrade them"
         )
     client = DeploymentClient(session.client.host, terms, PRINTED.warn)
-    if flags["plan"] is None:
-        loaded, files = _load(session.client, stack, flags, PRINTED)
+    if loaded is not None:
+        loaded = _build(session.client, stack, loaded, flags, PRINTED)
         with client.reporting(stack, files):
             service_ids = _deploy(client, stack, loaded, flags)
         sent = Deployment(stack=stack, service_ids=service_ids, revision=client.revision)
@@ -110,31 +111,38 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
     from swarmd.cli.plan.run import record, show  # noqa: PLC0415 - deploying needs none of it
 
     stack, asked = valid_name(args[0]), {**flags, "detach": True}
-    loaded, files = _load(session.client, stack, flags, Messages(PRINTED.warn, PRINTED.warn))
+    loaded, files = _load(session, flags)
+    loaded = _build(session.client, stack, loaded, flags, Messages(PRINTED.warn, PRINTED.warn))
     client = record(
         session, lambda dry: _deploy(dry.client, stack, loaded, asked), is_json=flags["json"]
     )
     found = client.save(stack, files, PRINTED.warn)
     status = show(found, is_json=flags["json"])
     if found.get("ID") and not flags["id_file"]:
-        command_line = f"swarmd stack deploy --plan {found['ID']} {stack}"
+        command_line = f"{session.program} stack deploy --plan {found['ID']} {stack}"
         click.echo(f"To apply this plan within an hour: {command_line}", err=flags["json"])
     if flags["id_file"]:
         _write_id(flags["id_file"], found.get("ID") or "")
     return status
 
 
-def _load(
-    client: Client, stack: str, flags: Mapping[str, Any], messages: Messages
-) -> tuple[compose.Loaded, list[Json]]:
-    """The files, and with --build the stack with its shipped images."""
+def _load(session: Session, flags: Mapping[str, Any]) -> tuple[compose.Loaded, list[Json]]:
+    """Load the files, and turn the session to their swarm."""
     loaded, files = load_with_files(flags["compose_file"], flags["profile"])
+    session.follow_pin(find_pin(flags["compose_file"], loaded, files))
+    return loaded, files
+
+
+def _build(
+    client: Client, stack: str, loaded: compose.Loaded, flags: Mapping[str, Any], messages: Messages
+) -> compose.Loaded:
+    """With --build, the stack with its shipped images."""
     if flags["build"]:
         from swarmd.deploy.ship import build_and_ship  # noqa: PLC0415 - slow to import
 
         folder, is_quiet = folder_of(flags["compose_file"]), flags.get("quiet", False)
         loaded = build_and_ship(client, stack, loaded, folder, messages, is_quiet=is_quiet)
-    return loaded, files
+    return loaded
 
 
 def _write_id(file: str, plan_id: str) -> None:

@@ -7,6 +7,7 @@ from pathlib import Path
 from swarmd import compose
 from swarmd.cli.format.tables import Json
 from swarmd.client.files import STDIN, text
+from swarmd.compose.pin import Pin, read_pin
 from swarmd.deploy.files import load_files
 from swarmd.errors import InvalidArgumentError
 
@@ -24,6 +25,17 @@ def folder_of(given: Sequence[str]) -> Path:
     return Path.cwd() if first == STDIN else Path(first).absolute().parent
 
 
+def find_pin(given: Sequence[str], loaded: compose.Loaded, files: Sequence[Json]) -> Pin | None:
+    """The pin in what `load_with_files` returned.  As in a project, included files have none."""
+    names = _split_names(given)
+    texts = {file["Name"]: file["Text"] for file in files if file["Name"] in names}
+    return read_pin(texts, loaded.environment)
+
+
+def _split_names(given: Sequence[str]) -> list[str]:
+    return [name for listed in given for name in listed.split(",")]
+
+
 def load_with_files(
     given: Sequence[str], profiles: Sequence[str], *, interpolate: bool = True
 ) -> tuple[compose.Loaded, list[Json]]:
@@ -33,7 +45,7 @@ def load_with_files(
         InvalidArgumentError: none is named, or one is wrong.
         OSError: one cannot be read.
     """
-    names = [name for listed in given for name in listed.split(",")]
+    names = _split_names(given)
     if not names:
         raise InvalidArgumentError("Specify a Compose file (with --compose-file)")
     return load_files(

@@ -37,9 +37,9 @@ def import_(session: Session, args: list[str], /, **flags: Any) -> None:
     The files go into a new volume.  Then the tasks that have the volume stop, and start on that one.
     Beside a Compose file it takes the file's names, and works before the first `swarmd up`.
     """
-    client, (reference, name) = session.client, args
+    reference, name = args
     with open_source(name) as source:
-        target = _find_target(client, reference, flags, name)
+        client, target = _find_target(session, reference, flags, name)
         if source.first_name != ".":
             warning = (
                 f'WARNING: the archive begins with {source.first_name}, and not with ".". That becomes '
@@ -63,8 +63,8 @@ def export(session: Session, args: list[str], /, **flags: Any) -> None:
     The tasks that share the volume's home stop until it is copied, unless you give --live.
     Beside a Compose file it takes the file's names, and also works after `swarmd down`.
     """
-    client, (reference, name) = session.client, args
-    target = _find_target(client, reference, flags)
+    reference, name = args
+    client, target = _find_target(session, reference, flags)
     messages = sys.stderr if name == _STDOUT else sys.stdout
     with _create_archive(name) as write, contextlib.redirect_stdout(messages):
         ended = export_volume(client, target, write, _make_display(), is_live=flags["live"])
@@ -73,15 +73,16 @@ def export(session: Session, args: list[str], /, **flags: Any) -> None:
 
 
 def _find_target(
-    client: Client, reference: str, flags: Mapping[str, Any], source: str = ""
-) -> Target:
+    session: Session, reference: str, flags: Mapping[str, Any], source: str = ""
+) -> tuple[Client, Target]:
     slot, _, volume = reference.partition(":")
     asked = Target(slot=slot, volume=volume, node=flags.get("node", ""))
     try:
         project = find(Asked.from_flags(flags), os.environ, warn, needs_files=False)
     except NoProjectError:
-        return asked
-    return resolve_target(client, project, asked, source)
+        return session.client, asked
+    session.follow_pin(project.pin)
+    return session.client, resolve_target(session.client, project, asked, source)
 
 
 def _make_display() -> OnProgress:

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 import click
 
 from swarmd.cli.command import FORMAT_HELP, Session, command, switch
-from swarmd.cli.commands.daily.target import qualify_slot
+from swarmd.cli.commands.daily.target import find_target, qualify_slot
 from swarmd.cli.commands.volume.operations import describe_mode, explain_shared_home
 from swarmd.cli.format.listing import Row, listed
 from swarmd.cli.format.tables import Json, age, natural_key, utc_now
@@ -62,6 +62,8 @@ def ls(
 @click.option("--format", "format_", default="", help=FORMAT_HELP)
 def backups(session: Session, args: list[str], *, format_: str) -> None:
     """List the backups of a service or slot, oldest first; without one, those of the swarm's state."""
+    if not args:
+        find_target(session)  # the same swarm as with a slot
     args = [qualify_slot(session, arg) for arg in args]
     rows: list[Row] = [
         {

@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Session, SeveralError, command, switch
-from swarmd.cli.commands.daily.target import qualify_slot
+from swarmd.cli.commands.daily.target import find_target, qualify_slot
 from swarmd.cli.format.progress import Line
 from swarmd.cli.format.tables import Json
 from swarmd.cli.wait import Display
@@ -77,15 +77,17 @@ def restore(session: Session, args: list[str], /, *, at: str, node: str, **how: 
     The backup is read into new volumes.  Then the task stops, and starts on those.  The data that it
     had stays in volumes named NAME-before-TIME.
     """
-    client, is_lost, is_trial = session.client, how.pop("lost"), how.pop("trial")
+    is_lost, is_trial = how.pop("lost"), how.pop("trial")
     if is_lost == bool(args) or (is_lost and is_trial):
         raise InvalidArgumentError("name one slot, such as db.1, or give --lost without --trial")
     if (from_mirror := how.pop("mirror")) and (is_lost or is_trial or at):
         raise InvalidArgumentError("--mirror takes one slot, and none of --lost, --trial and --at")
     if is_lost:
-        restore_lost(client, at, node, **how)
+        find_target(session)  # the same swarm as with a slot
+        restore_lost(session.client, at, node, **how)
         return
     args = [qualify_slot(session, args[0])]
+    client = session.client
     if from_mirror:
         request = {"Action": "restore", "Slot": args[0], "Node": node, "Mirror": True}
         carry_out(client, [request], **how)

@@ -1,0 +1,70 @@
+"""`swarmd up` to several swarms: each gets the release only after it has worked on those before."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+import click
+
+from swarmd.cli.command import Session, SeveralError
+from swarmd.client.files import explained
+from swarmd.client.http import Client, path
+from swarmd.client.polling import retry
+from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
+
+
+def deploy_in_order(
+    sessions: Sequence[Session],
+    stack: str,
+    flags: Mapping[str, Any],
+    deploy: Callable[[Session], int],
+) -> int:
+    """Call `deploy` for each swarm, and return the highest exit status.  Raises SwarmError."""
+    if len(sessions) == 1:
+        return deploy(sessions[0])
+    _check_flags(flags)
+    names, status = [session.swarm for session in sessions], 0
+    for index, session in enumerate(sessions):
+        click.echo("\n" * bool(index) + f"Swarm {session.swarm} ({index + 1} of {len(names)})")
+        stop = _describe_stop(names, index, is_dry_run=flags["dry_run"])
+        try:
+            status = max(status, deploy(session))
+            if session is not sessions[-1] and not flags["dry_run"]:
+                _check_decided(session.client, stack)
+        except SwarmError as error:
+            raise SeveralError([error, stop]) from error
+        except OSError as error:
+            raise SeveralError([explained(error), stop]) from error
+        except KeyboardInterrupt:
+            click.echo(stop, err=True)
+            raise
+    return status
+
+
+def _check_flags(flags: Mapping[str, Any]) -> None:
+    if flags["detach"] and not flags["wait"]:
+        raise InvalidArgumentError(
+            "each swarm waits until the release has worked on the one before: leave out --detach"
+        )
+    for name in ("node", "ignore_node", "take_over"):
+        if flags[name]:
+            raise InvalidArgumentError(
+                f"--{name.replace('_', '-')} is about the nodes of one swarm: name one with --swarm"
+            )
+
+
+def _check_decided(client: Client, stack: str) -> None:
+    """A canary or a paused update ends `up` well, but has not proved the release."""
+    services = retry(lambda: client.get(path("swarmd", "stacks", stack, "progress")))["Services"]
+    if waiting := [service["Name"] for service in services if service["State"] == "waiting"]:
+        raise PreconditionError(
+            f"The release is not complete for {', '.join(waiting)}. When it is, run this again."
+        )
+
+
+def _describe_stop(names: Sequence[str], index: int, *, is_dry_run: bool) -> str:
+    sentences = [f"Stopped at {names[index]}; commands for it need --swarm {names[index]}."]
+    if index and not is_dry_run:
+        sentences.append(f"Deployed: {', '.join(names[:index])}.")
+    if rest := names[index + 1 :]:
+        sentences.append(f"Not touched: {', '.join(rest)}.")
+    return "  ".join(sentences)

@@ -1,0 +1,136 @@
+"""Decides which swarm a command goes to: by a flag, a variable, its project's pin, or the default."""
+
+from typing import TYPE_CHECKING, NamedTuple
+
+import click
+from click.core import ParameterSource
+
+from swarmd.cli.command import Session, UsageError
+from swarmd.client.named_swarms import DEFAULT, open_host, read_record
+from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.lib.printable import one_line
+
+if TYPE_CHECKING:
+    from swarmd.compose.pin import Pin
+
+SWARM_VARIABLE = "SWARMD_SWARM"
+SWARM_OPTION = click.Option(
+    ["--swarm"],
+    envvar=SWARM_VARIABLE,
+    multiple=True,
+    metavar="NAME",
+    help=f"A swarm of `swarmd remote ls`; `up` takes several, in order (also {SWARM_VARIABLE})",
+)
+
+
+class PinError(InvalidArgumentError):
+    """The command cannot go where its project is pinned."""
+
+
+class _Choice(NamedTuple):
+    """What the user has named: a host, swarms, or nothing."""
+
+    #: the flag or variable
+    source: str = ""
+    host: str | None = None
+    swarms: tuple[str, ...] = ()
+
+
+def open_session(ctx: click.Context) -> Session:
+    """The session for the root command's parameters.  Nothing is connected.  Raises SwarmError."""
+    if ctx.invoked_subcommand == "remote":  # it must work while a name is unknown
+        return Session(ctx.params["host"])
+    choice = _read_choice(ctx)
+    if len(choice.swarms) > 1 and ctx.invoked_subcommand != "up":
+        raise UsageError(f"only `swarmd up` takes several swarms: name one in {choice.source}", 125)
+    return _UserSession(choice)
+
+
+def _read_choice(ctx: click.Context) -> _Choice:
+    """A flag overrides both variables."""
+    for source, host_name, swarm_name in (
+        (ParameterSource.COMMANDLINE, "--host", "--swarm"),
+        (ParameterSource.ENVIRONMENT, "SWARMD_HOST", SWARM_VARIABLE),
+    ):
+        has_host, has_swarm = (ctx.get_parameter_source(key) is source for key in ("host", "swarm"))
+        if has_host and has_swarm:
+            raise UsageError(f"{host_name} and {swarm_name} exclude each other: leave one out", 125)
+        if has_host:
+            return _Choice(host_name, host=ctx.params["host"])
+        if has_swarm:
+            names = ",".join(ctx.params["swarm"]).split(",")
+            return _Choice(swarm_name, swarms=tuple(dict.fromkeys(names)))
+    return _Choice()
+
+
+def print_note(note: str) -> None:
+    """Say which swarm or manager is used, apart from the command's output."""
+    click.echo(one_line(note), err=True)
+
+
+class _UserSession(Session):
+    """The session of a command line."""
+
+    def __init__(self, choice: _Choice) -> None:
+        super().__init__(choice.host or "")
+        self._choice = choice
+        if choice.host is None:
+            self._switch_to(choice.swarms[0] if choice.swarms else DEFAULT)
+
+    def _switch_to(self, name: str, *, is_pinned: bool = False) -> None:
+        self.swarm, self.host = name, open_host(name, print_note, is_pinned=is_pinned)
+        vars(self).pop("client", None)
+
+    def pin_host(self) -> None:
+        """See `Session`."""
+        if self.swarm:
+            self._switch_to(self.swarm, is_pinned=True)
+
+    def follow_pin(self, pin: "Pin | None") -> None:
+        """See `Session`."""
+        if pin is None:
+            return
+        names = self._select(pin)
+        if len(names) > 1:
+            raise PinError(f"{_describe(pin)}: choose one, as in `swarmd --swarm {names[0]} …`")
+        if names and names[0] != self.swarm:
+            self._switch_to(names[0])
+            print_note(f"{_describe(pin)}. Commands that read no project need --swarm {names[0]}.")
+
+    def split(self, pin: "Pin | None") -> list[Session]:
+        """See `Session`."""
+        names = self._select(pin) if pin else self._choice.swarms
+        if len(names) > 1:
+            return [_UserSession(_Choice("--swarm", swarms=(name,))) for name in names]
+        self.follow_pin(pin)
+        return [self]
+
+    def _select(self, pin: "Pin") -> tuple[str, ...]:
+        """The swarms to use; none if the user has named a host of one.  Raises PinError."""
+        source, host, chosen = self._choice
+        names = (chosen or pin.swarms) if host is None else ()
+        try:
+            for name in names:
+                open_host(name, print_note)
+            strays = [name for name in chosen if name not in pin.swarms]
+            if host is not None and not any(map(self._is_host_in, pin.swarms)):
+                strays = [host]
+        except SwarmError as error:
+            raise PinError(f"{_describe(pin)}, but {error}") from error
+        if strays:
+            raise PinError(
+                f"{_describe(pin)}, but {source} names {strays[0]}. Nothing was done: decide "
+                "which is right, and change the other"
+            )
+        return names
+
+    def _is_host_in(self, name: str) -> bool:
+        record = read_record(name)
+        if self.host == record["Host"]:
+            return True
+        cluster = self.client.get("/info")["Swarm"].get("Cluster") or {}
+        return "ClusterID" in record and cluster.get("ID") == record["ClusterID"]
+
+
+def _describe(pin: "Pin") -> str:
+    return f"{pin.location} pins the project to {' and '.join(pin.swarms)}"

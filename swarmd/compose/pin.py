@@ -1,0 +1,49 @@
+"""Reads the key that pins a project to named swarms, before anything is asked of a swarm."""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from swarmd.compose.document import Document, Place, parse
+from swarmd.compose.interpolate import interpolate
+
+PIN_KEY = "x-swarmd-swarm"
+
+
+class Pin(NamedTuple):
+    """The only swarms that a project may go to."""
+
+    #: in the order of a release
+    swarms: tuple[str, ...]
+    #: FILE:LINE
+    location: str
+
+
+def read_pin(texts: Mapping[str, str], variables: Mapping[str, str]) -> Pin | None:
+    """The pin of the last file that has one, unless a later one resets it.  Raises ComposeError."""
+    last = None
+    for file, text in texts.items():
+        for document in parse(file, text, is_compose=True) if PIN_KEY in text else ():
+            _refuse_misplaced(document)
+            if PIN_KEY in document.values:
+                last = document
+            elif (PIN_KEY,) in document.erased:
+                last = None
+    return _parse_pin(last, variables) if last else None
+
+
+def _parse_pin(document: Document, variables: Mapping[str, str]) -> Pin:
+    place = Place(document, (PIN_KEY,))
+    value = interpolate(document.values[PIN_KEY], place, variables)
+    names = value if isinstance(value, list) else [value]
+    if not names or not all(name and isinstance(name, str) for name in names):
+        raise place.refusal("write the name of a swarm, or a list such as [staging, production]")
+    location = f"{document.name}:{document.line(place.path)}"
+    return Pin(tuple(dict.fromkeys(map(str, names))), location)
+
+
+def _refuse_misplaced(document: Document) -> None:
+    services = document.values.get("services")
+    for name, service in services.items() if isinstance(services, dict) else ():
+        if isinstance(service, dict) and PIN_KEY in service:
+            place = Place(document, ("services", name, PIN_KEY))
+            raise place.refusal("it pins the whole project: move it to the top of the file")
