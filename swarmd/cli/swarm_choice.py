@@ -1,5 +1,6 @@
 """Decides which swarm a command goes to: by a flag, a variable, its project's pin, or the default."""
 
+from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 import click
@@ -11,6 +12,7 @@ from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
 
 if TYPE_CHECKING:
+    from swarmd.client.http import Client
     from swarmd.compose.pin import Pin
 
 SWARM_VARIABLE = "SWARMD_SWARM"
@@ -76,6 +78,15 @@ class _UserSession(Session):
         self._choice = choice
         if choice.host is None:
             self._switch_to(choice.swarms[0] if choice.swarms else DEFAULT)
+
+    @cached_property
+    def client(self) -> "Client":
+        """See `Session`.  Several swarms have no single client: see `split`."""
+        if len(self._choice.swarms) > 1:
+            raise UsageError(
+                f"this works on a single swarm: name one in {self._choice.source}", 125
+            )
+        return super().client
 
     def _switch_to(self, name: str, *, is_pinned: bool = False) -> None:
         self.swarm, self.host = name, open_host(name, print_note, is_pinned=is_pinned)

@@ -234,6 +234,11 @@ def test_a_release_stops_at_the_first_failure(laptop, deployed):
     assert result.err.endswith("Deployed: default.  Not touched: prod.\n")
 
 
+def test_the_first_of_several_swarms_never_stands_for_all(laptop, monkeypatch):
+    monkeypatch.setattr(project.up, "callback", lambda session, _args, **_flags: session.client)
+    assert "works on a single swarm" in laptop("--swarm staging,prod up").err
+
+
 def test_a_waiting_canary_holds_the_release(laptop, deployed):
     waiting = {"Services": [{"Name": "shop_web", "State": "waiting"}]}
     laptop.swarms["staging"].answers[PROGRESS] = [Answer(waiting)]
