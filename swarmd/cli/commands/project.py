@@ -16,8 +16,8 @@ from swarmd.cli.commands.stack.manage import remove_stacks
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.commands.status import describe_missing_backups
-from swarmd.cli.commands.up_git import git_flags
 from swarmd.cli.commands.swarms.release import deploy_in_order
+from swarmd.cli.commands.up_git import git_flags
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.flags.project import project_flags
 from swarmd.cli.plan.run import CHANGES, show
