@@ -4,8 +4,10 @@ The daemon implements `Cluster`.  The handlers of a `Call` run on the leader: `l
 sends their requests there.
 """
 
+from __future__ import annotations
+
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol, TypeAlias
 from urllib.parse import unquote
 
 import msgspec
@@ -17,7 +19,6 @@ from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.quota import check_quotas
 from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
 from swarmd.errors import BadRequestError
-from swarmd.health.find import Found
 from swarmd.kept_logs.gather import Gathering
 from swarmd.kept_logs.query import Query
 from swarmd.lib.golang import nanoseconds
@@ -39,6 +40,9 @@ from swarmd.store.sequencer import Write
 from swarmd.store.view import View
 from swarmd.wire.node import ManagerStatus
 from swarmd.wire.swarm import InitRequest, JoinRequest, Standing
+
+if TYPE_CHECKING:
+    from swarmd.health.find import Found
 
 #: Computes a request's changes from a view and the cluster time; raises SwarmError to refuse.
 Decide: TypeAlias = Callable[[View, Timestamp], Sequence[Change]]

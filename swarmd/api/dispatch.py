@@ -14,18 +14,24 @@ from swarmd.errors import SwarmError
 log = logging.getLogger(__name__)
 
 
+def merge_handlers(*parts: Mapping[str, Handler]) -> dict[str, Handler]:
+    """Join the parts, which must have exactly one handler for each route."""
+    handlers: dict[str, Handler] = {}
+    for part in parts:
+        twice = handlers.keys() & part.keys()
+        assert not twice, f"two handlers for {sorted(twice)}"
+        handlers.update(part)
+    wanted = routes.names(routes.Kind.OURS) | routes.names(routes.Kind.MERGED)
+    wrong = wanted ^ handlers.keys()
+    assert not wrong, f"handlers and routes differ in {sorted(wrong)}"
+    return handlers
+
+
 class RequestRouter:
-    """All handlers, ours and merged; each route has one, or the daemon does not start."""
+    """All handlers, ours and merged; each route has one."""
 
     def __init__(self, *parts: Mapping[str, Handler]) -> None:
-        self._handlers: dict[str, Handler] = {}
-        for part in parts:
-            twice = self._handlers.keys() & part.keys()
-            assert not twice, f"two handlers for {sorted(twice)}"
-            self._handlers.update(part)
-        wanted = routes.names(routes.Kind.OURS) | routes.names(routes.Kind.MERGED)
-        wrong = wanted ^ self._handlers.keys()
-        assert not wrong, f"handlers and routes differ in {sorted(wrong)}"
+        self._handlers = merge_handlers(*parts)
 
     async def answer(self, name: str, request: Request) -> Response:
         """Run the handler called `name`, and turn its errors into Docker's error responses."""

@@ -74,6 +74,7 @@ class ClusterHandlers:
         leading: Leadership,
         crypto: Crypto,
         get_calls: Callable[[], ProxyCalls] | None = None,
+        events: EventLog | None = None,
     ) -> None:
         payloads = {
             **Payloads(Kind.SECRET, crypto).handlers(),
@@ -98,7 +99,7 @@ class ClusterHandlers:
         self._leadership = leadership.LeadershipHandler(cluster, self.forwarder)
         self._versions = nodes.versions(cluster)
         self.networks = ForwardedNetworks(self.forwarder, cluster.networks_here)
-        self.events = EventLog()
+        self.events = EventLog() if events is None else events
 
     @property
     def forwarded(self) -> Collection[str]:

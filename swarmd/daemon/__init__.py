@@ -1,8 +1,15 @@
 """The daemon's process: the only package that knows every part.
 
+launch          prepares the process, then imports `main`
+footprint       keeps the process small
+import_guard    refuses modules that an upgrade has replaced
 main            real ports, signals, the API's sockets
 preflight       checks before anything is changed
 daemon          the object behind the API
+standing        what it says about its own node
+deferred        loads the manager's code when it is first needed
+manager_code    lists that code
+manager_api     puts the manager's handlers together
 node_runner     starts and stops the node
 logs            the format of the log, and its copy on disk
 systemd         readiness and watchdog notifications

@@ -4,22 +4,22 @@ It implements what the API's handlers need (`api.cluster.Cluster`, `api.leader.L
 HTTP it is the same in production and in the simulator.
 """
 
+from __future__ import annotations
+
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Mapping, Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING
 
 from swarmd.api.access.discovery import Discovery
 from swarmd.api.cluster import SelectTasks
-from swarmd.api.extensions.http_routes import RouteHandlers
-from swarmd.api.extensions.images import ImageHandlers
-from swarmd.api.extensions.take_over import TakeOverHandlers
-from swarmd.api.extensions.usage import UsageHandlers
-from swarmd.api.extensions.volumes import VolumeHandlers
-from swarmd.api.handlers import ClusterHandlers
+from swarmd.api.docker.events import EventLog
 from swarmd.api.proxy.container_lookup import Inventory
 from swarmd.daemon import preflight
-from swarmd.daemon.lifecycle import init, join, leave, recover, restore, transfer_leadership
+from swarmd.daemon.lifecycle import join, leave, transfer_leadership
 from swarmd.daemon.node_runner import NodeRunner
+from swarmd.daemon.standing import examine, explain_refusal, get_standing
 from swarmd.dataplane.standalone import StandaloneLoop
 from swarmd.errors import (
     ConflictError,
@@ -29,15 +29,11 @@ from swarmd.errors import (
     StateError,
     UnavailableError,
 )
-from swarmd.health.doctor.collect import collect_facts
-from swarmd.health.doctor.facts import Answered, Examined
-from swarmd.health.find import Found
+from swarmd.health.doctor.facts import Answered
 from swarmd.kept_logs.gather import Gathering
 from swarmd.kept_logs.query import Query
 from swarmd.manager.export import export
 from swarmd.manager.hooks import ApiHooks
-from swarmd.manager.leader_loops import LeaderLoops
-from swarmd.manager.manager import Manager
 from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.ids import NodeID, TaskID, Version, id_of
 from swarmd.model.networking.dataplane import PlaneNetwork
@@ -51,24 +47,30 @@ from swarmd.peers.identity import load, wipe
 from swarmd.ports import Address, CertificateFacts, Connection, Peer, Timestamp
 from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import Witness
-from swarmd.routes.report import ProxyReport, collect
-from swarmd.routes.samples import ProxyCalls
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
-from swarmd.volumes.catalog import Catalog
 from swarmd.wire.backup import State
 from swarmd.wire.errors import (
-    HAS_EXPIRED,
     IN_SWARM,
     IS_LOCKED,
-    IS_REMOVED,
     IS_STARTING,
     IS_WORKER,
-    MANAGER_HAS_EXPIRED,
     NOT_IN_SWARM,
 )
 from swarmd.wire.node import ManagerStatus
 from swarmd.wire.swarm import InitRequest, JoinRequest, Standing
+
+if TYPE_CHECKING:
+    from swarmd.api.extensions.http_routes import RouteHandlers
+    from swarmd.api.extensions.images import ImageHandlers
+    from swarmd.api.extensions.take_over import TakeOverHandlers
+    from swarmd.api.extensions.usage import UsageHandlers
+    from swarmd.api.extensions.volumes import VolumeHandlers
+    from swarmd.api.handlers import ClusterHandlers
+    from swarmd.daemon.manager_api import ManagerApi
+    from swarmd.health.find import Found
+    from swarmd.manager.leader_loops import LeaderLoops
+    from swarmd.manager.manager import Manager
 
 log = logging.getLogger(__name__)
 
@@ -89,19 +91,10 @@ class Daemon:
         )
         self.dns_zones = ports.acme.dns
         self._default_advertise = default_advertise_address
-        self.nouns = ClusterHandlers(self, self, ports.crypto, self._make_proxy_calls)
-        self.usage = UsageHandlers(self.view, lambda: self._managing().collector)
-        self.take_overs = TakeOverHandlers(self.view, lambda: self._managing().take_overs)
-        self.volumes = VolumeHandlers(
-            self.view, lambda: self._managing().volumes, Catalog(ports), self.now
-        )
-        self.images = ImageHandlers(self.view, lambda: self._managing().images)
-        self.routes = RouteHandlers(
-            self.view, self.now, self._proxy_reports, ports.crypto, self._make_proxy_calls
-        )
+        self.events = EventLog()
         api = ApiHooks(
-            on_store=self.nouns.events.follow,
-            forward=lambda _peer, payload: self.nouns.forwarder.serve(payload),
+            on_store=self.events.follow,
+            forward=self._serve_forwarded,
             discover=self._serve_discovery,
         )
         #: set by who serves the socket for tasks
@@ -109,6 +102,49 @@ class Daemon:
         self._runner = NodeRunner(ports, settings, api)
         #: the files are of a `swarm init` that nobody was told of
         self._is_left_over = False
+
+    # ---- manager code: await `Ports.load_manager_code` first, or its import stalls the loop
+
+    @cached_property
+    def manager_api(self) -> ManagerApi:
+        """The handlers that answer from a manager's state."""
+        from swarmd.daemon.manager_api import ManagerApi  # noqa: PLC0415 - manager code
+
+        return ManagerApi(self, self._ports, self._managing)
+
+    @property
+    def nouns(self) -> ClusterHandlers:
+        """The handlers of the cluster's objects."""
+        return self.manager_api.nouns
+
+    @property
+    def usage(self) -> UsageHandlers:
+        """The handlers of usage figures."""
+        return self.manager_api.usage
+
+    @property
+    def take_overs(self) -> TakeOverHandlers:
+        """The handlers of take-overs."""
+        return self.manager_api.take_overs
+
+    @property
+    def volumes(self) -> VolumeHandlers:
+        """The handlers of volumes."""
+        return self.manager_api.volumes
+
+    @property
+    def images(self) -> ImageHandlers:
+        """The handlers of images."""
+        return self.manager_api.images
+
+    @property
+    def routes(self) -> RouteHandlers:
+        """The handlers of HTTP routes."""
+        return self.manager_api.routes
+
+    def _serve_forwarded(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
+        self.require_manager()
+        return self.nouns.forwarder.serve(payload)
 
     # ---- life
 
@@ -124,6 +160,8 @@ class Daemon:
             return
         listen = Address(placed(identity, self._ports.network).listen_address)
         await preflight.check_ports(self._ports.network, listen, lambda: identity.credentials)
+        if identity.role is Role.MANAGER:
+            await self._ports.load_manager_code()
         if identity.is_locked:
             log.warning("this manager is locked: unlock it with `swarmd swarm unlock`")
             self._runner.locked = identity
@@ -176,37 +214,14 @@ class Daemon:
 
     def standing(self) -> Standing:
         """See `Cluster`."""
-        node, locked = self.node, self._runner.locked
-        if locked is not None:
-            return Standing(state="locked", error=IS_LOCKED, node_address=locked.host)
-        if node is None:
-            return Standing(state="inactive")
-        identity, manager = node.identity, node.manager
-        is_manager = self._runner.is_manager
-        state = "active" if is_manager or self._runner.is_ready else "pending"
-        error = self._runner.error or _refusal(node)
-        if error:
-            state = "error"
-        return Standing(
-            state=state,
-            is_manager=is_manager,
-            has_log=manager is not None,
-            is_leaderless=manager is not None and not manager.hears_leader(),
-            lock=identity.lock,
-            error=error,
-            node_id=identity.node_id,
-            node_address=identity.host,
-            managers=identity.managers,
-            warnings=node.planes.warnings,
-            crashing=self._ports.crashing(),
-        )
+        return get_standing(self._runner)
 
     def require_manager(self) -> None:
         """See `Cluster`."""
         self._manager()
 
     def _manager(self) -> Manager:
-        if self.node is not None and (error := _refusal(self.node)):
+        if self.node is not None and (error := explain_refusal(self.node)):
             raise NotManagerError(error)
         return self._local_manager()
 
@@ -225,15 +240,6 @@ class Daemon:
         self.require_manager()
         assert self.node is not None
         return self.node
-
-    def _make_proxy_calls(self) -> ProxyCalls:
-        node = self._managing()
-        here = {**node.planes.proxy.traffic.handlers, **node.entrance.handlers}
-        return ProxyCalls(lambda: node.identity, node.peers, here)
-
-    async def _proxy_reports(self, view: View) -> Mapping[NodeID, ProxyReport]:
-        node = self._managing()
-        return await collect(view, node.identity, node.peers, node.planes.proxy.report)
 
     def view(self) -> View:
         """See `Cluster`."""
@@ -284,31 +290,7 @@ class Daemon:
 
     async def examine(self, *, is_local: bool) -> Sequence[Answered]:
         """See `api.extensions.doctor.Examination`."""
-        node, ports, settings = self.node, self._ports, self._runner.settings
-        if node is None:
-            servers = settings.upstreams().servers
-            host = await collect_facts(ports.engine, ports.kernel, settings.state_dir, servers)
-            examined = Examined(host=host)
-        elif _refusal(node):
-            # Other nodes refuse this one, so every probe would blame the network.
-            examined = await node.checker.examine(())
-        elif node.manager is None:
-            examined = await node.checker.examine_worker()
-        elif is_local:
-            examined = await node.checker.examine(())
-        elif node.manager.raft.hears_leader:
-            return await node.checker.examine_all(self.view())
-        else:
-            return await node.checker.examine_leaderless(self.view(), settings.facts.hostname)
-        own = "" if node is None else node.identity.node_id
-        return [
-            Answered(
-                node_id=own,
-                hostname=settings.facts.hostname,
-                examined=examined,
-                is_locked=self._runner.locked is not None,
-            )
-        ]
+        return await examine(self._runner, is_local=is_local)
 
     def networks_here(self) -> Sequence[PlaneNetwork]:
         """See `Cluster`."""
@@ -380,6 +362,8 @@ class Daemon:
 
     async def init(self, request: InitRequest) -> NodeID:
         """See `Cluster`."""
+        from swarmd.daemon.lifecycle import init, recover  # noqa: PLC0415 - manager code
+
         async with self._runner.changing:
             if self.node is not None and request.force_new_cluster:
                 node_id = await recover.begin(request, self._runner)
@@ -440,6 +424,8 @@ class Daemon:
 
     async def restore(self, state: State, request: InitRequest) -> NodeID:
         """See `Keeping`."""
+        from swarmd.daemon.lifecycle import init, restore  # noqa: PLC0415 - manager code
+
         async with self._runner.changing:
             addresses = await self._prepare(request)
             node_id = await restore.begin(state, addresses, self._runner)
@@ -488,12 +474,3 @@ class Daemon:
     async def wait_applied(self, index: Version) -> None:
         """See `Leadership`."""
         await self._manager().store.wait_for(index)
-
-
-def _refusal(node: Node) -> str:
-    """Why the other nodes refuse this one, for the user; empty if they do not."""
-    if node.agent.is_removed:
-        return IS_REMOVED
-    if not node.renewal.has_expired:
-        return ""
-    return HAS_EXPIRED if node.identity.role is Role.WORKER else MANAGER_HAS_EXPIRED

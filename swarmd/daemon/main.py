@@ -8,6 +8,7 @@ import os
 import platform
 import resource
 import signal
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -15,14 +16,13 @@ import msgspec
 import uvloop
 
 import swarmd
+import swarmd.raft.syncobj  # refuses a wrong pysyncobj at the start, not at a promotion
 from swarmd.agent.description import NodeFacts
 from swarmd.api.access.containers import CallerContainers
 from swarmd.api.access.gate import Gate
 from swarmd.api.audit import Trace
 from swarmd.api.connections import check_aiohttp
-from swarmd.api.dispatch import RequestRouter
-from swarmd.api.extensions.backup import Backups
-from swarmd.api.extensions.doctor import Doctor
+from swarmd.api.docker.networks import ForwardedNetworks
 from swarmd.api.extensions.node_logs import NodeLogs
 from swarmd.api.extensions.vacate import vacating
 from swarmd.api.proxy.containers import MergedContainers
@@ -40,11 +40,12 @@ from swarmd.api.server import Guards, Server
 from swarmd.api.socket_activation import FRONT, Inherited, take, turn_away
 from swarmd.ca.crypto import X509Crypto
 from swarmd.config import AgentConfig, DaemonConfig
-from swarmd.daemon import systemd
+from swarmd.daemon import footprint, systemd
 from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.follower import ProcessFollower
+from swarmd.daemon.deferred import DeferredHandlers, load_manager_code, make_network_forwarder
+from swarmd.daemon.import_guard import ImportGuard
 from swarmd.daemon.logs import keeping, set_up
-from swarmd.daemon.metrics_server import exporting
 from swarmd.daemon.task_api import api_folder, serve_tasks
 from swarmd.dataplane.dns.probe import is_answered
 from swarmd.dataplane.dns.sockets import listen
@@ -85,7 +86,7 @@ log = logging.getLogger(__name__)
 _FIRST_LOOK_S = 15.0
 
 
-def main(config: DaemonConfig) -> int:
+def main(config: DaemonConfig, guard: ImportGuard | None = None) -> int:
     """Run until SIGTERM or SIGINT and return the exit status.  Fatal errors are logged."""
     set_up(config.log_level, config.log_format)
     _allow_many_files()
@@ -95,7 +96,7 @@ def main(config: DaemonConfig) -> int:
         held = take(os.environ, os.getpid())
         engine = _behind_front(config.engine, held)
         config = msgspec.structs.replace(config, engine=engine)
-        uvloop.run(run(config, held))
+        uvloop.run(run(config, held, guard))
     except (SwarmError, OSError, ExceptionGroup) as error:
         for leaf in leaves(error):
             if not isinstance(leaf, SwarmError | OSError):
@@ -106,7 +107,8 @@ def main(config: DaemonConfig) -> int:
             waiting = [one for one in held if one.name != FRONT]
             turn_away(waiting, f"swarmd does not run: {leaf}")
         return 1
-    return 0
+    # systemd starts the daemon again only after a failure.
+    return 1 if guard is not None and guard.refusal is not None else 0
 
 
 def _behind_front(engine: str, held: Sequence[Inherited]) -> str:
@@ -126,19 +128,33 @@ def _allow_many_files() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
-async def run(config: DaemonConfig, held: Sequence[Inherited] = ()) -> None:
-    """Run the daemon until a signal.  It serves the inherited sockets in `held` as well."""
+async def run(
+    config: DaemonConfig, held: Sequence[Inherited] = (), guard: ImportGuard | None = None
+) -> None:
+    """Run the daemon until a signal, or until `guard` refuses an import.
+
+    It serves the inherited sockets in `held` as well.
+    """
     check_aiohttp()
+    stop, loop = asyncio.Event(), asyncio.get_running_loop()
+    if guard is not None:
+        guard.on_refusal = lambda: loop.is_closed() or loop.call_soon_threadsafe(stop.set)
     async with asyncio.TaskGroup() as group:
         feeding = group.create_task(systemd.feed_watchdog())
+        trimming = group.create_task(footprint.trim_heap_when_idle())
         # The disk comes first: its lock keeps a second daemon from the log.
         disk = FileDisk(Path(config.state_dir))
         with contextlib.closing(disk), keeping(config.state_dir):
-            await _run(config, held, disk)
+            await _run(config, held, disk, stop)
+            if guard is not None and guard.refusal is not None:
+                log.error(str(guard.refusal))
         feeding.cancel()
+        trimming.cancel()
 
 
-async def _run(config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk) -> None:
+async def _run(
+    config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk, stop: asyncio.Event
+) -> None:
     engine_path = _socket_path(config.engine)
     settings = NodeSettings(
         facts=NodeFacts(
@@ -156,7 +172,6 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk) 
     )
     log_files = HostLogFiles(Path(config.state_dir))
     memory_files = MountedFiles(root_for(config.state_dir))
-    stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
@@ -192,6 +207,7 @@ async def _run(config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk) 
                 resolver_sockets=listen,
                 probe=is_answered,
                 standby=Standby(kernel, Path(f"{root_for(config.state_dir)}-names")),
+                load_manager_code=load_manager_code,
             )
             daemon = Daemon(
                 ports, settings, default_advertise_address=config.swarm_default_advertise_addr
@@ -237,27 +253,22 @@ async def _serve(
     attaching = Attaching(upstream, daemon.standalone_containers)
     visits = ApiTunnels(daemon.visit, Path(f"{root_for(config.state_dir)}-nodes"))
     node_logs = NodeLogs(config, daemon, visits.socket_of)
-    front = RequestRouter(
+    networks = ForwardedNetworks(make_network_forwarder(daemon), daemon.networks_here)
+    deferred = DeferredHandlers(
+        daemon,
         merged.handlers(),
         MergedContainers(upstream, known, daemon.view).handlers(),
-        MergedNetworks(upstream, daemon.nouns.networks, attaching.settle).handlers(),
+        MergedNetworks(upstream, networks, attaching.settle).handlers(),
         attaching.handlers(),
-        MergedEvents(upstream, daemon.nouns.events, known, SystemClock().wall).handlers(),
-        Doctor(daemon, X509Crypto(), daemon.nouns.handlers()["problem_list"]).handlers(),
+        MergedEvents(upstream, daemon.events, known, SystemClock().wall).handlers(),
         node_logs.handlers(),
         vacating(daemon.vacate),
-        Backups(daemon).handlers(),
-        daemon.usage.handlers(),
-        daemon.volumes.handlers(),
-        daemon.take_overs.handlers(),
-        daemon.images.handlers(),
-        daemon.routes.handlers(),
-        daemon.nouns.handlers(),
     )
+    front = deferred.make_router()
     elsewhere = RemoteContainers(upstream, daemon, visits.socket_of)
     copies = SecretGuard(upstream, str(root_for(config.state_dir)), daemon.may_have_secrets)
     trace = Trace(front, daemon.own_id, SystemClock().monotonic)
-    gate = Gate(daemon, front, daemon.nouns.forwarded)
+    gate = Gate(daemon, front, deferred.forwarded)
     containers = CallerContainers(daemon, elsewhere, front, trace, X509Crypto())
     guards = Guards(trace, None if config.allow_secret_copies else copies, gate, containers)
     server = Server(config.hosts, front, upstream, elsewhere, guards, held=held)
@@ -269,6 +280,8 @@ async def _serve(
         stack.callback(node_logs.close)
         stack.push_async_callback(elsewhere.close)
         if config.metrics_addr:
+            from swarmd.daemon.metrics_server import exporting  # noqa: PLC0415 - off by default
+
             await stack.enter_async_context(exporting(daemon, config.metrics_addr))
         # The node touches its files and the machine only when all sockets are bound.
         async with server:
@@ -280,6 +293,8 @@ async def _serve(
                 )
             )
             calm_collector()
+            # On a disk that is almost full, Python 3.11 leaves truncated bytecode behind.
+            sys.dont_write_bytecode = True
             systemd.tell("READY=1")  # what a unit with `Type=notify` waits for
             log.info("serving", extra={"hosts": ",".join(config.hosts), "engine": config.engine})
             await stop.wait()

@@ -8,6 +8,7 @@ from swarmd.api.access.task_socket import TaskSocket, bind
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.proxy.upstream import Upstream
 from swarmd.daemon.daemon import Daemon
+from swarmd.daemon.deferred import make_network_forwarder
 from swarmd.errors import StateError
 from swarmd.lib.tasks import supervise
 from swarmd.linux.clock import SystemRandom
@@ -25,7 +26,7 @@ async def serve_tasks(
     daemon: Daemon, front: RequestRouter, upstream: Upstream, state_dir: str
 ) -> None:
     """Serve until cancelled.  The socket exists after the first step, so before any task starts."""
-    networks = daemon.nouns.forwarder.handlers()["cluster_network_list"]
+    networks = make_network_forwarder(daemon).handlers()["cluster_network_list"]
     daemon.discovery = Discovery(front, daemon, upstream, networks)
     server = TaskSocket(daemon.discovery.answer, upstream)
     try:

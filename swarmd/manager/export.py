@@ -5,18 +5,23 @@ Without a majority that never happens, and its store lacks up to thousands of ac
 So the backup replays the rest of the log on a copy, and holds what a recovery would keep.
 """
 
+from __future__ import annotations
+
 import asyncio
 import contextlib
+from typing import TYPE_CHECKING
 
 import swarmd
 from swarmd.errors import NoLeaderError
-from swarmd.manager.manager import Manager
 from swarmd.model.ids import Version
 from swarmd.ports import Clock, Seconds
 from swarmd.store.apply import snapshot
 from swarmd.store.store import Store
 from swarmd.store.view import View
 from swarmd.wire.backup import State
+
+if TYPE_CHECKING:
+    from swarmd.manager.manager import Manager
 
 #: With a leader, waiting for writes in flight costs less than a copy of the store.
 _CATCH_UP_S: Seconds = 5.0

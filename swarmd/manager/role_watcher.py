@@ -1,17 +1,18 @@
 """Starts and stops the node's manager, following the role in the node's certificate."""
 
+from __future__ import annotations
+
 import asyncio
 import errno
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from typing import TYPE_CHECKING
 
 import msgspec
 
-from swarmd.errors import SwarmError
-from swarmd.manager.autolock import Autolock
+from swarmd.errors import SwarmError, UnavailableError
 from swarmd.manager.hooks import ManagerHooks, RoleWatcherHooks
-from swarmd.manager.manager import Manager
 from swarmd.manager.raft_join import EnlistCall
 from swarmd.manager.recovery import first_term
 from swarmd.model.assignment import ManagerAddress
@@ -23,11 +24,13 @@ from swarmd.ports.bundle import Ports
 from swarmd.raft import identity as raft_identity
 from swarmd.raft.interface import CorruptError, RaftConfig, RaftID
 from swarmd.raft.journalfile import NoSpaceError
-from swarmd.raft.recovery import go_alone
 from swarmd.raft.seal import KeySealer
-from swarmd.raft.storage import Storage
 from swarmd.store.entry import FEATURE_LEVEL
 from swarmd.wire.packed import pack
+
+if TYPE_CHECKING:
+    from swarmd.manager.autolock import Autolock
+    from swarmd.manager.manager import Manager
 
 log = logging.getLogger(__name__)
 
@@ -62,15 +65,8 @@ class RoleWatcher:
         if self._identity().role is Role.WORKER:
             await self._retire()  # demoted, and then the process ended
         while True:
-            await self._until(lambda own: own.role is Role.MANAGER)
-            identity = await self._prepare(self._identity())
-            hooks = ManagerHooks(
-                node=self._hooks,
-                credentials=lambda: self._identity().credentials,
-                known_managers=self._known,
-                on_begun=self._begun,
-            )
-            manager = Manager(identity, self._ports, self._links, hooks, self._config)
+            identity = await self._await_manager_role()
+            manager = self._new_manager(identity)
             on_manager(manager)
             try:
                 async with asyncio.TaskGroup() as group:
@@ -85,6 +81,37 @@ class RoleWatcher:
             finally:
                 on_manager(None)
             await self._retire()
+
+    async def _await_manager_role(self) -> Identity:
+        """Wait for the role, then load the manager's code and prepare its disk.
+
+        A promoted worker goes on as a worker for as long as its disk is full.
+        """
+        is_promotion, has_failed = self._identity().role is Role.WORKER, False
+        while True:
+            await self._until(lambda own: own.role is Role.MANAGER)
+            try:
+                await self._ports.load_manager_code()
+                return await self._prepare(self._identity())
+            except (UnavailableError, OSError) as error:
+                if not (is_promotion and _is_temporary(error)):
+                    raise
+                if not has_failed:
+                    log.warning("this node cannot be a manager yet", extra={"reason": str(error)})
+                has_failed = True
+            await asyncio.sleep(KEEP_AGAIN_S)
+            await self._retire()  # what the attempt has left
+
+    def _new_manager(self, identity: Identity) -> Manager:
+        from swarmd.manager.manager import Manager  # noqa: PLC0415 - manager code
+
+        hooks = ManagerHooks(
+            node=self._hooks,
+            credentials=lambda: self._identity().credentials,
+            known_managers=self._known,
+            on_begun=self._begun,
+        )
+        return Manager(identity, self._ports, self._links, hooks, self._config)
 
     async def _retire(self) -> None:
         """End the disk's life as a raft member: another promotion begins another one.
@@ -123,6 +150,8 @@ class RoleWatcher:
                 return
 
     def _autolock(self, manager: Manager) -> Autolock:
+        from swarmd.manager.autolock import Autolock  # noqa: PLC0415 - manager code
+
         return Autolock(
             manager, self._identity, self._keep, self._ports, self._hooks.renew_certificate
         )
@@ -217,6 +246,10 @@ class RoleWatcher:
         return [m.address for m in own.managers if m.node_id != own.node_id]
 
 
+def _is_temporary(error: Exception) -> bool:
+    return not isinstance(error, OSError) or error.errno in (errno.ENOSPC, errno.EDQUOT)
+
+
 def _is_over(raft_id: str, own: Identity) -> bool:
     """Whether the disk's life as this raft member has ended."""
     return own.role is Role.WORKER or own.raft_id != raft_id
@@ -227,6 +260,9 @@ async def go_on_alone(identity: Identity, ports: Ports, config: RaftConfig) -> N
 
     Raises StateError, OSError.
     """
+    from swarmd.raft.recovery import go_alone  # noqa: PLC0415 - manager code
+    from swarmd.raft.storage import Storage  # noqa: PLC0415 - manager code
+
     sealer = KeySealer(ports.crypto, identity.raft_key, identity.former_raft_key)
     storage = Storage(ports.disk, sealer, ports.random, config)
     try:

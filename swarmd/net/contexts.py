@@ -53,6 +53,12 @@ def web_context(credentials: Credentials) -> ssl.SSLContext:
     return context
 
 
+@functools.cache
+def public_context() -> ssl.SSLContext:
+    """A context for HTTPS that trusts the host's CAs.  The first call blocks while it reads them."""
+    return ssl.create_default_context()
+
+
 def api_context(default: Credentials, named: Mapping[str, Credentials]) -> ssl.SSLContext:
     """A server's context that shows one of `named` to a client that asks for it by name.
 

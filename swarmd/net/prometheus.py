@@ -9,6 +9,8 @@ import msgspec
 from swarmd.errors import UnavailableError
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.lib.reading import up_to
+from swarmd.linux.thread import run_in_new_thread
+from swarmd.net.contexts import public_context
 from swarmd.ports import Seconds
 
 ANSWER_S: Seconds = 3.0
@@ -31,11 +33,16 @@ class HTTPPrometheus:
 
     async def query(self, url: str, expression: str) -> float:
         """See `Prometheus`."""
+        is_https = url.lower().startswith("https:")
+        context = await run_in_new_thread("CA bundle", public_context) if is_https else None
         try:
             async with (
                 aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=ANSWER_S)) as session,
                 session.get(
-                    f"{url}/api/v1/query", params={"query": expression}, allow_redirects=False
+                    f"{url}/api/v1/query",
+                    params={"query": expression},
+                    allow_redirects=False,
+                    ssl=context or True,
                 ) as answer,
             ):
                 body = await up_to(MOST_BYTES, answer.content.iter_any())

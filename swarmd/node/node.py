@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from functools import partial
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -28,7 +29,6 @@ from swarmd.kept_logs.gather import Gatherer
 from swarmd.kept_logs.keeper import Keeper
 from swarmd.manager.export import export
 from swarmd.manager.hooks import NodeHooks, RoleWatcherHooks
-from swarmd.manager.manager import Manager
 from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement, following
 from swarmd.manager.role_watcher import RoleWatcher
 from swarmd.model.assignment import ManagerAddress, SessionMessage
@@ -68,6 +68,9 @@ from swarmd.volumes.report import VolumeReports
 from swarmd.volumes.runner import Runner
 from swarmd.volumes.take_over.calls import TakeOverCalls
 from swarmd.wire.packed import pack, unpack
+
+if TYPE_CHECKING:
+    from swarmd.manager.manager import Manager
 
 log = logging.getLogger(__name__)
 
@@ -199,7 +202,7 @@ class Node:
     def _own(self) -> Identity:
         return self.identity
 
-    def _manager(self) -> Manager | None:
+    def _manager(self) -> "Manager | None":
         return self.manager
 
     def _tasks(self) -> list[Local]:
@@ -262,7 +265,7 @@ class Node:
         self.planes.on_standalone()
         self._listing.on_change()
 
-    def _on_manager(self, manager: Manager | None) -> None:
+    def _on_manager(self, manager: "Manager | None") -> None:
         self.manager = manager
         if manager is not None:
             self._hooks.api.on_store(manager.store)
@@ -402,8 +405,7 @@ class Node:
             "another manager recovered the swarm: this node follows it",
             extra={"managers": ",".join(manager.address for manager in announcement.managers)},
         )
-        key = self._ports.random.token(RAFT_KEY_BYTES)
-        self.keep(following(self.identity, announcement, key))
+        self.keep(following(self.identity, announcement, self._ports.random.token(RAFT_KEY_BYTES)))
 
     def _door_of(self, host: str, node: NodeRecord | None) -> Address:
         return join_address(host, port_of(node, self.identity.advertise_address))

@@ -33,6 +33,10 @@ from swarmd.ports.volumes import Archive, VolumeFiles
 from swarmd.ports.vrrp import Vrrp
 
 
+async def _import_on_use() -> None:
+    """In virtual time, an import stalls nothing."""
+
+
 class Ports(msgspec.Struct, frozen=True, kw_only=True):
     """A daemon's interfaces to the outside world, real or simulated."""
 
@@ -70,6 +74,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     pool: Pool | None = None
     #: None means that this daemon follows no git branch
     follower: Follower | None = None
+    #: imports what only managers need, off the event loop; raises UnavailableError, OSError
+    load_manager_code: Callable[[], Awaitable[None]] = _import_on_use
 
     async def supervise(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
         """Run a loop, and start it again whenever it crashes (`lib.tasks`)."""

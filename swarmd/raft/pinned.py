@@ -7,6 +7,7 @@ the error names, and run everything under `tests/sim/raft` for a night.
 
 import hashlib
 import inspect
+import sys
 from types import ModuleType
 
 from swarmd.errors import StateError
@@ -77,7 +78,8 @@ def check(core: type, config: ModuleType, version: str) -> None:
     if version != VERSION:
         raise StateError(f"pysyncobj {version} is installed; swarmd needs exactly {VERSION}")
     try:
-        source, actual = inspect.getsource(core), digest(core, config)
+        # The whole module: to find a class, `inspect` builds a syntax tree of 5 MiB.
+        source, actual = inspect.getsource(sys.modules[core.__module__]), digest(core, config)
     except (AttributeError, OSError) as error:
         raise StateError(f"pysyncobj {version} cannot be checked: {error}") from error
     missing = [name for name in ATTRIBUTES if f"self.{name.removeprefix('_SyncObj')}" not in source]

@@ -70,6 +70,17 @@ def test_imports_form_no_cycle() -> None:
     TopologicalSorter(graph).prepare()  # its CycleError names the modules
 
 
+def test_each_https_client_of_the_daemon_names_its_context() -> None:
+    """In the daemon, aiohttp's default context lacks the CA bundle (`daemon/footprint.py`)."""
+    texts = {name_of(file): file.read_text() for file in files()}
+    lacking = [
+        name
+        for name, text in texts.items()
+        if "ClientSession(" in text and "UnixConnector(" not in text and "ssl=" not in text
+    ]
+    assert not lacking, "pass `ssl=`, such as `net.contexts.public_context()`"
+
+
 def test_nothing_unfinished_is_left() -> None:
     marks = ("TODO", "FIXME", "XXX", "NotImplementedError")
     places = [

@@ -9,7 +9,6 @@ from swarmd.api import respond
 from swarmd.api.cluster import Cluster
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
-from swarmd.api.writes import swarm as decide_swarm
 from swarmd.api.writes.subnet_checks import check_ipv6_pool
 from swarmd.ca.locks import parse_unlock_key
 from swarmd.ca.rotate import KEY_ALONE
@@ -193,8 +192,10 @@ def _check_settings(spec: ClusterSpec) -> None:
             "the nodes must check a floating address, and a new swarm has none: run "
             "`swarmd swarm update --floating-address` afterwards"
         )
+    from swarmd.api.writes.swarm import check_spec  # noqa: PLC0415 - manager code
+
     try:
-        decide_swarm.check_spec(spec)
+        check_spec(spec)
     except BadRequestError:
         raise
     except InvalidArgumentError as error:

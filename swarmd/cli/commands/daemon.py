@@ -100,12 +100,12 @@ def daemon(session: Session, args: list[str], *, host: tuple[str, ...], **flags:
     del session, args
     # A second of imports, which no other command needs.
     from swarmd.config import DaemonConfig, KeptLogsConfig  # noqa: PLC0415
-    from swarmd.daemon.main import main  # noqa: PLC0415
+    from swarmd.daemon.launch import launch  # noqa: PLC0415
 
     kept = {"size_bytes": flags.pop("kept_logs_size"), "days": flags.pop("kept_logs_days")}
     kept_logs = KeptLogsConfig(**{name: one for name, one in kept.items() if one is not None})
     given = {name: value for name, value in {**flags, "hosts": host}.items() if value}
-    sys.exit(main(DaemonConfig(**given, kept_logs=kept_logs)))
+    sys.exit(launch(DaemonConfig(**given, kept_logs=kept_logs)))
 
 
 def _one_of(text: str, choices: tuple[str, ...]) -> str:

@@ -5,8 +5,11 @@ election round.  Meanwhile writes fail with "no leader", and the forwarding mana
 (`api.leader`).
 """
 
+from __future__ import annotations
+
 import asyncio
 import logging
+from typing import TYPE_CHECKING
 
 from swarmd.daemon.node_runner import NodeRunner
 from swarmd.dispatcher.session_facts import managers_of
@@ -18,10 +21,12 @@ from swarmd.errors import (
     SwarmError,
     UnavailableError,
 )
-from swarmd.manager.manager import Manager
 from swarmd.model.ids import NodeID
 from swarmd.ports import Seconds
 from swarmd.raft.interface import NotLeaderError, RaftID
+
+if TYPE_CHECKING:
+    from swarmd.manager.manager import Manager
 
 log = logging.getLogger(__name__)
 

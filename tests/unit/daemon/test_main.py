@@ -57,6 +57,32 @@ async def test_without_a_watchdog_nothing_is_said(monkeypatch: pytest.MonkeyPatc
     await systemd.feed_watchdog()
 
 
+_UPGRADE = """
+import contextlib, pathlib, sys
+from swarmd.config import DaemonConfig
+from swarmd.daemon import launch, main
+async def run(config, held, disk, stop):
+    pathlib.Path("late.py").write_text("print('mixed')")
+    with contextlib.suppress(Exception):
+        import late
+    await stop.wait()
+    print("stopped gracefully")
+main._run = run
+sys.exit(launch.launch(DaemonConfig(state_dir="state")))
+"""
+
+_CA_BUNDLE = """
+import os, ssl
+from swarmd.daemon import footprint, launch
+before, trusted = dict(os.environ), ssl.create_default_context().get_ca_certs()
+footprint.import_lean_aiohttp()
+from aiohttp.connector import _SSL_CONTEXT_VERIFIED
+from swarmd.net.contexts import public_context
+assert os.environ == before
+assert not _SSL_CONTEXT_VERIFIED.get_ca_certs()
+assert public_context().get_ca_certs() == trusted
+"""
+
 _COMMAND = """
 import atexit, os, pathlib, resource, sys
 from swarmd.cli.main import main
@@ -75,6 +101,21 @@ main()
 def test_no_command_dumps_its_memory(shell: str, said: str) -> None:
     command = [sys.executable, "-c", _COMMAND, "--version", shell]
     assert said in subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+
+def test_a_refused_import_ends_the_daemon_so_that_systemd_restarts_it(tmp_path: Path) -> None:
+    (tmp_path / "late.py").touch()
+    command = [sys.executable, "-c", _UPGRADE]
+    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert (ended.returncode, ended.stdout) == (1, "stopped gracefully\n")
+    assert "late.py has changed since swarmd started" in ended.stderr
+
+
+@pytest.mark.parametrize("bundle", [None, "/etc/ssl/certs/ca-certificates.crt"])
+def test_the_hosts_cas_are_read_only_for_a_public_server(bundle: str | None) -> None:
+    env = {name: value for name, value in os.environ.items() if name != "SSL_CERT_FILE"}
+    env |= {"SSL_CERT_FILE": bundle} if bundle else {}
+    subprocess.run([sys.executable, "-c", _CA_BUNDLE], env=env, check=True)
 
 
 async def test_the_daemon_knows_a_slow_engines_version_before_it_serves(

@@ -51,6 +51,23 @@ def test_a_manager_demoted_and_promoted_while_it_was_cut_off_is_one_again(swarm:
     swarm.loop.run_until_complete(story())
 
 
+def test_a_worker_promoted_on_a_full_disk_works_on_until_there_is_room(swarm: Swarm) -> None:
+    async def story() -> None:
+        second, daemon = swarm.second, swarm.second.daemon
+        await swarm.join(second, Role.WORKER)
+        second.host.disk.is_full = True
+        await swarm.give(second, Role.MANAGER)
+        await asyncio.sleep(WITHIN_S)
+        assert daemon.node.identity.role is Role.MANAGER
+        assert swarm.node(second).status.state is NodeState.READY
+        assert swarm.node(second).member is None
+        second.host.disk.is_full = False
+        assert await swarm.world.until(lambda: swarm.is_voter(swarm.node(second)), WITHIN_S)
+        assert second.daemon is daemon
+
+    swarm.loop.run_until_complete(story())
+
+
 def test_a_manager_demoted_while_its_disk_was_full_starts_again(swarm: Swarm) -> None:
     """Its raft files go, and what says that it has none is written when there is room."""
 

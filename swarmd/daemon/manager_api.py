@@ -1,0 +1,62 @@
+"""Puts together the handlers that answer from a manager's state."""
+
+from collections.abc import Callable, Mapping
+from typing import Protocol
+
+from swarmd.api.cluster import Cluster
+from swarmd.api.docker.events import EventLog
+from swarmd.api.extensions.http_routes import RouteHandlers
+from swarmd.api.extensions.images import ImageHandlers
+from swarmd.api.extensions.take_over import TakeOverHandlers
+from swarmd.api.extensions.usage import UsageHandlers
+from swarmd.api.extensions.volumes import VolumeHandlers
+from swarmd.api.handlers import ClusterHandlers
+from swarmd.api.leader import Leadership
+from swarmd.api.message import Handler
+from swarmd.model.ids import NodeID
+from swarmd.node.node import Node
+from swarmd.ports import Timestamp
+from swarmd.ports.bundle import Ports
+from swarmd.routes.report import ProxyReport, collect
+from swarmd.routes.samples import ProxyCalls
+from swarmd.store.view import View
+from swarmd.volumes.catalog import Catalog
+
+
+class _Daemon(Cluster, Leadership, Protocol):
+    events: EventLog
+
+    def now(self) -> Timestamp: ...
+
+
+class ManagerApi:
+    """The groups of handlers.  `managing` returns the node, or raises if it is no manager."""
+
+    def __init__(self, daemon: _Daemon, ports: Ports, managing: Callable[[], Node]) -> None:
+        self._managing = managing
+        self.nouns = ClusterHandlers(
+            daemon, daemon, ports.crypto, self._make_proxy_calls, events=daemon.events
+        )
+        self.usage = UsageHandlers(daemon.view, lambda: managing().collector)
+        self.take_overs = TakeOverHandlers(daemon.view, lambda: managing().take_overs)
+        self.volumes = VolumeHandlers(
+            daemon.view, lambda: managing().volumes, Catalog(ports), daemon.now
+        )
+        self.images = ImageHandlers(daemon.view, lambda: managing().images)
+        self.routes = RouteHandlers(
+            daemon.view, daemon.now, self._proxy_reports, ports.crypto, self._make_proxy_calls
+        )
+
+    def list_handlers(self) -> list[Mapping[str, Handler]]:
+        """The handlers of each group, by route name."""
+        groups = self.usage, self.volumes, self.take_overs, self.images, self.routes, self.nouns
+        return [group.handlers() for group in groups]
+
+    def _make_proxy_calls(self) -> ProxyCalls:
+        node = self._managing()
+        here = {**node.planes.proxy.traffic.handlers, **node.entrance.handlers}
+        return ProxyCalls(lambda: node.identity, node.peers, here)
+
+    async def _proxy_reports(self, view: View) -> Mapping[NodeID, ProxyReport]:
+        node = self._managing()
+        return await collect(view, node.identity, node.peers, node.planes.proxy.report)

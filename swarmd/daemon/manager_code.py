@@ -1,0 +1,24 @@
+"""All the code that only managers need.  A worker does not import this module.
+
+`Ports.load_manager_code` imports it in a thread.  After that, an import of one of these modules
+inside a function costs nothing.
+"""
+
+from swarmd.api.extensions import backup, doctor
+from swarmd.daemon import manager_api
+from swarmd.daemon.lifecycle import init, recover, restore
+from swarmd.manager import autolock, manager
+from swarmd.raft import recovery, storage
+
+__all__ = [
+    "autolock",
+    "backup",
+    "doctor",
+    "init",
+    "manager",
+    "manager_api",
+    "recover",
+    "recovery",
+    "restore",
+    "storage",
+]

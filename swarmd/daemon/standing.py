@@ -1,0 +1,79 @@
+"""What a daemon says about its own node: its standing for `info`, and its facts for the doctor."""
+
+from collections.abc import Sequence
+
+from swarmd.daemon.node_runner import NodeRunner
+from swarmd.health.doctor.collect import collect_facts
+from swarmd.health.doctor.facts import Answered, Examined
+from swarmd.model.node import Role
+from swarmd.node.node import Node
+from swarmd.wire.errors import HAS_EXPIRED, IS_LOCKED, IS_REMOVED, MANAGER_HAS_EXPIRED
+from swarmd.wire.swarm import Standing
+
+
+def get_standing(runner: NodeRunner) -> Standing:
+    """See `api.cluster.Cluster.standing`."""
+    node, locked = runner.node, runner.locked
+    if locked is not None:
+        return Standing(state="locked", error=IS_LOCKED, node_address=locked.host)
+    if node is None:
+        return Standing(state="inactive")
+    identity, manager = node.identity, node.manager
+    is_manager = runner.is_manager
+    state = "active" if is_manager or runner.is_ready else "pending"
+    error = runner.error or explain_refusal(node)
+    if error:
+        state = "error"
+    return Standing(
+        state=state,
+        is_manager=is_manager,
+        has_log=manager is not None,
+        is_leaderless=manager is not None and not manager.hears_leader(),
+        lock=identity.lock,
+        error=error,
+        node_id=identity.node_id,
+        node_address=identity.host,
+        managers=identity.managers,
+        warnings=node.planes.warnings,
+        crashing=runner.ports.crashing(),
+    )
+
+
+async def examine(runner: NodeRunner, *, is_local: bool) -> Sequence[Answered]:
+    """See `api.extensions.doctor.Examination`."""
+    node, ports, settings = runner.node, runner.ports, runner.settings
+    if node is None:
+        servers = settings.upstreams().servers
+        host = await collect_facts(ports.engine, ports.kernel, settings.state_dir, servers)
+        examined = Examined(host=host)
+    elif explain_refusal(node):
+        # Other nodes refuse this one, so every probe would blame the network.
+        examined = await node.checker.examine(())
+    elif node.manager is None:
+        examined = await node.checker.examine_worker()
+    elif is_local:
+        examined = await node.checker.examine(())
+    elif node.manager.raft.hears_leader:
+        return await node.checker.examine_all(node.manager.store.view())
+    else:
+        return await node.checker.examine_leaderless(
+            node.manager.store.view(), settings.facts.hostname
+        )
+    own = "" if node is None else node.identity.node_id
+    return [
+        Answered(
+            node_id=own,
+            hostname=settings.facts.hostname,
+            examined=examined,
+            is_locked=runner.locked is not None,
+        )
+    ]
+
+
+def explain_refusal(node: Node) -> str:
+    """Why the other nodes refuse this one, for the user; empty if they do not."""
+    if node.agent.is_removed:
+        return IS_REMOVED
+    if not node.renewal.has_expired:
+        return ""
+    return HAS_EXPIRED if node.identity.role is Role.WORKER else MANAGER_HAS_EXPIRED

@@ -1,0 +1,88 @@
+"""What a worker loads, and what happens when it needs more."""
+
+import shutil
+import sys
+
+import pytest
+
+from tests import import_trace
+from tests.house.tree import PRODUCT
+from tests.import_trace import format_chain, read_trace
+from tests.real.swarm import RealSwarm
+from tools.lab.shell import LabError
+
+pytestmark = pytest.mark.real
+
+#: It leaves room for a few new ones.  A module takes 30 KiB on average.
+MAX_OWN_MODULES = 730
+#: What only managers, other processes or optional features need.
+UNWANTED = (
+    "swarmd.api.handlers",
+    "swarmd.api.writes.service",
+    "swarmd.compose",
+    "swarmd.dispatcher.control.passes",
+    "swarmd.dispatcher.server",
+    "swarmd.health.find",
+    "swarmd.manager.leader_loops",
+    "swarmd.raft.core",
+    *("acme", "apprise", "dns", "docker", "lexicon", "prometheus_client", "requests", "yaml"),
+)
+
+
+@pytest.fixture
+def pair(lab, engine_bin, tmp_path):
+    """A manager, and a worker that runs a copy of the package and traces its imports."""
+    shutil.copytree(PRODUCT, tmp_path / "swarmd")
+    tracer = shutil.copy(import_trace.__file__, tmp_path)
+    swarm = RealSwarm(lab, engine_bin / "docker", tmp_path, nodes=2)
+    swarm.reset()
+    program = swarm.daemons[2].binary = tmp_path / "traced"
+    program.write_text(f'#!/bin/sh\nexec {sys.executable} {tracer} {tmp_path}/trace "$@"\n')
+    program.chmod(0o755)
+    swarm.form(managers=1)
+    yield swarm
+    swarm.power_off()
+
+
+def await_manager(swarm):
+    swarm.eventually("the second node is a manager", lambda: len(swarm.node_states(2)) == 2)
+
+
+@pytest.mark.smoke
+def test_a_worker_loads_the_managers_code_only_when_it_is_promoted(pair, tmp_path):
+    for target in ("/info", "/networks", "/containers/json"):
+        pair.daemons[2].get(target)
+    with pytest.raises(LabError, match="not a swarm manager"):
+        pair.daemons[2].get("/services")
+    idle = read_trace(tmp_path / "trace")
+    chains = [format_chain(idle, name) for name in UNWANTED if name in idle]
+    assert not chains, "an idle worker has loaded:\n" + "\n".join(chains)
+    own = sorted(name for name in idle if name.startswith("swarmd."))
+    assert len(own) <= MAX_OWN_MODULES, "\n".join(format_chain(idle, name) for name in own)
+
+    pair.docker(1, "node", "promote", pair.host(2))
+    await_manager(pair)
+    promoted = read_trace(tmp_path / "trace")
+    assert "swarmd.raft.core" in promoted
+    stalling = [
+        format_chain(promoted, name)
+        for name, (_, thread) in promoted.items()
+        if name.startswith("swarmd.") and name not in idle and thread == "MainThread"
+    ]
+    assert not stalling, "add these to daemon/manager_code.py:\n" + "\n".join(stalling)
+
+
+def test_a_worker_promoted_after_an_upgrade_stops_and_starts_as_the_new_version(pair, tmp_path):
+    worker, mark = pair.daemons[2], tmp_path / "new-code-ran"
+    with (tmp_path / "swarmd/manager/manager.py").open("a") as file:
+        file.write(f"open({str(mark)!r}, 'w').close()\n")
+    pair.docker(1, "node", "promote", pair.host(2))
+    pair.eventually("the worker has stopped", lambda: worker.pid() is None)
+    log = worker.log_path.read_text()
+    assert "manager.py has changed since swarmd started" in log
+    assert "Traceback" not in log
+    assert not mark.exists()
+
+    pair.start(2)
+    await_manager(pair)
+    assert mark.exists()
