@@ -1,27 +1,24 @@
 """The leader's facts beside the records: the nodes' disks, writers and faults, and which managers answer."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from swarmd.autoscale.loop import CollectUsage
 from swarmd.dispatcher.reports import NodeReports
 from swarmd.health.find import Found, find
 from swarmd.health.problem import Facts
-from swarmd.health.writers import list_checkable_nodes, list_guarded_tasks
+from swarmd.health.writers import CollectWriters, list_checkable_nodes, list_guarded_tasks
 from swarmd.model.ids import NodeID
 from swarmd.ports import Crypto, DiskSpace, Seconds
 from swarmd.ports.engine import Writer
 from swarmd.raft.interface import Raft
 from swarmd.routes.monitor import TrafficMonitor
 from swarmd.store.store import Store
-from swarmd.store.view import View
 
 #: Nodes are asked about their disks this often.
 MEASURE_S: Seconds = 30.0
 #: Callers share the nodes' lists of writers for this long.
 _WRITERS_MAX_AGE_S: Seconds = 5.0
-
-CollectWriters = Callable[[View, Collection[NodeID]], Awaitable[Mapping[NodeID, Sequence[Writer]]]]
 
 
 class Survey:

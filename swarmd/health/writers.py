@@ -1,6 +1,6 @@
 """Containers outside the swarm that write to the data of a task.  Pure."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
 from swarmd.health.node_faults import is_working
 from swarmd.health.problem import CERTAIN, SLOW, Facts, Finding, Problem, Topic, Undecided, called
@@ -23,6 +23,8 @@ from swarmd.model.storage.writers import (
 from swarmd.model.task import Task
 from swarmd.ports.engine import Writer
 from swarmd.store.view import View
+
+CollectWriters = Callable[[View, Collection[NodeID]], Awaitable[Mapping[NodeID, Sequence[Writer]]]]
 
 
 def list_guarded_tasks(view: View, service: Service) -> list[Task]:

@@ -5,19 +5,18 @@ The update pass starts the wait and enforces its timeout.  A new leader repeats 
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 
-from swarmd.agent.actions import Pull
 from swarmd.agent.assigned import SpecKey
 from swarmd.agent.pulls import make_pre_pull
 from swarmd.dispatcher.images import credentials, is_pre_pulling, nodes_of, pre_pull_ended
 from swarmd.dispatcher.swarm_logins import header, login_of
 from swarmd.errors import SwarmError
 from swarmd.explain.forecast import Forecast
+from swarmd.images.sources import PullOn
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import convert_bugs
 from swarmd.model.ids import NodeID, RequestID
-from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.ports import Crypto, Timestamp
 from swarmd.store.apply import Touched
@@ -31,9 +30,6 @@ log = logging.getLogger(__name__)
 #: Nodes that pull one service's image at the same time.
 _AT_ONCE = 16
 _ERROR_CHARS = 400
-
-#: Returns why the node lacks the image, or "".  Raises SwarmError if the node does not answer.
-PullOn = Callable[[Node, Pull], Awaitable[str]]
 
 
 async def planned_nodes(view: View, service: Service, now: Timestamp) -> set[NodeID]:

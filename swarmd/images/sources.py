@@ -35,6 +35,9 @@ from swarmd.wire.packed import pack, unpack
 #: Nodes that are asked for an image at the same time.
 _AT_ONCE = 16
 
+#: Returns why the node lacks the image, or "".  Raises SwarmError if the node does not answer.
+PullOn = Callable[[Node, Pull], Awaitable[str]]
+
 
 class Search(msgspec.Struct, frozen=True, kw_only=True):
     """A node's request for a source of a spec's image."""

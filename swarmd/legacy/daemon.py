@@ -12,8 +12,9 @@ from swarmd.errors import PreconditionError
 from swarmd.health.notify.sending import AppriseNotifier
 from swarmd.images.copies import Copies
 from swarmd.images.fetch import Images
-from swarmd.images.pre_pull import PrePulls, PullOn
+from swarmd.images.pre_pull import PrePulls
 from swarmd.images.prune import Pruner
+from swarmd.images.sources import PullOn
 from swarmd.ingress.virtual_ips.counters import ContainerCounts
 from swarmd.legacy.sim import make_simulated_ports
 from swarmd.lib import tasks

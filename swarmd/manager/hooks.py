@@ -1,26 +1,20 @@
 """Callbacks from each part of a node to its owner."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING
 
 import msgspec
 
+from swarmd.autoscale.loop import CollectUsage
 from swarmd.dispatcher.down_checks import Witness
-from swarmd.images.sources import OfferOn
+from swarmd.health.writers import CollectWriters
+from swarmd.images.sources import OfferOn, PullOn
+from swarmd.manager.announce_leader import Announce
 from swarmd.model.assignment import ManagerAddress
 from swarmd.net.serve import Handler
 from swarmd.ports import Credentials
+from swarmd.raft.interface import Believes
 from swarmd.routes.samples import ProxyCalls, ReadSamples
-
-if TYPE_CHECKING:
-    from swarmd.autoscale.loop import CollectUsage
-    from swarmd.health.survey import CollectWriters
-    from swarmd.images.pre_pull import PullOn
-    from swarmd.manager.announce_leader import Announce
-    from swarmd.raft.links import Believes
-    from swarmd.store.store import Store
+from swarmd.store.store import Store
 
 
 class ApiHooks(msgspec.Struct, frozen=True, kw_only=True):

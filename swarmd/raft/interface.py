@@ -15,12 +15,15 @@ import msgspec
 
 from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
 from swarmd.errors import StateError as _StateError
-from swarmd.ports import Connection, Seconds
+from swarmd.ports import Connection, Peer, Seconds
 
 #: Identifies a member until its disk is wiped: a random 63-bit number in decimal, never reused.
 RaftID = NewType("RaftID", str)
 
 MIB = 1 << 20
+
+#: Whether the node at the other end of a connection may be a member, as far as is known now.
+Believes = Callable[[Peer], bool]
 
 
 class RefusedError(UnavailableError):

@@ -19,11 +19,11 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from swarmd.errors import NotFoundError, UnavailableError
 from swarmd.lib.backoff import Backoff
-from swarmd.ports import Connection, Peer, Random, Seconds
+from swarmd.ports import Connection, Random, Seconds
 from swarmd.raft import messages as m
 from swarmd.raft.core import Core
 from swarmd.raft.guard import Post
-from swarmd.raft.interface import RaftConfig, RaftID
+from swarmd.raft.interface import Believes, RaftConfig, RaftID
 from swarmd.raft.membership import Configuration
 
 log = logging.getLogger(__name__)
@@ -32,8 +32,6 @@ log = logging.getLogger(__name__)
 #: TimeoutError among it), UnavailableError, or NotFoundError while no address is known.
 Dial = Callable[[RaftID], Awaitable[Connection]]
 
-#: Whether the node at the other end of a connection may be a member, as far as is known now.
-Believes = Callable[[Peer], bool]
 
 #: Handles a message for a read without waiting for a turn; returns False if it must wait.
 Hear = Callable[[RaftID, m.Read | m.ReadOk], bool]

@@ -31,6 +31,7 @@ from swarmd.ports import Clock, Connection, Disk, Random, Seconds
 from swarmd.raft import messages as m
 from swarmd.raft.core import Core, CoreHooks
 from swarmd.raft.interface import (
+    Believes,
     DiskFullError,
     NotLeaderError,
     RaftConfig,
@@ -42,7 +43,7 @@ from swarmd.raft.interface import (
 )
 from swarmd.raft.journalfile import NoSpaceError
 from swarmd.raft.keys import names_in
-from swarmd.raft.links import Believes, Dial, Dialler, RaftLinks, to_dial
+from swarmd.raft.links import Dial, Dialler, RaftLinks, to_dial
 from swarmd.raft.membership import Change, Configuration
 from swarmd.raft.records import Batch
 from swarmd.raft.seal import Sealer
