@@ -18,6 +18,7 @@ from swarmd.errors import (
     UnsupportedError,
 )
 from swarmd.model.assignment import PayloadData
+from swarmd.model.container_options import options_of
 from swarmd.model.ids import TaskID
 from swarmd.model.spec import ContainerSpec, ServiceSpec
 from swarmd.model.task import Task
@@ -80,8 +81,8 @@ class TaskFiles:
         return self._memory.path(task.id)
 
     async def for_variables(self, task: Task, spec: ServiceSpec) -> dict[str, bytes]:
-        """Read the task's secrets, by target, if its variables use any.  Raises SwarmError."""
-        if not has_secret_variables(spec):
+        """Read the task's secrets, by target, if its spec uses any.  Raises SwarmError."""
+        if not (has_secret_variables(spec) or options_of(spec).command_secrets):
             return {}
         references = payload_files(spec.task_template.container_spec or ContainerSpec())
         try:

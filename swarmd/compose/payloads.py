@@ -12,6 +12,7 @@ from typing import Literal, TypeAlias
 from swarmd.compose import model
 from swarmd.compose.containers import given
 from swarmd.compose.document import Json, Place
+from swarmd.compose.generated import GENERATE, convert_generator, get_key_name
 from swarmd.compose.load import Loaded
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.limits import payload_problem
@@ -59,8 +60,12 @@ def stack_payloads(loaded: Loaded, stack: str, kind: Kind, read_data: ReadData) 
         if other != name:
             raise at.error(f'{kind} {name}: its name "{full_name}" is also used by {kind} {other}')
         places[full_name] = at
-        data = _Source(loaded, kind, entry, at, read_data).data()
-        specs[full_name] = _spec(full_name, entry, stack, data)
+        if GENERATE in entry:
+            generator = _read_generator(loaded, stack, kind, entry, at)
+            specs[full_name] = {**_spec(full_name, entry, stack, b""), "Generator": generator}
+        else:
+            data = _Source(loaded, kind, entry, at, read_data).data()
+            specs[full_name] = _spec(full_name, entry, stack, data)
     used = {
         use.get("source", "")
         for service in loaded.model["services"].values()
@@ -112,6 +117,22 @@ def _uses(service: model.Service, kind: Kind) -> Sequence[model.Reference]:
 
 def _full_name(name: str, entry: model.FileObject, stack: str) -> str:
     return entry.get("name") or f"{stack}_{name}"
+
+
+def _read_generator(
+    loaded: Loaded, stack: str, kind: Kind, entry: model.FileObject, at: Place
+) -> str:
+    """A `file` or `environment` beside the generator is for Docker Compose, and is not read."""
+    if kind != "secret" or entry.get("template_driver"):
+        raise (at / GENERATE).refusal(
+            'only a plain secret can be generated: declare one, and use it with {{secret "NAME"}}'
+        )
+    keys = {
+        name: _full_name(name, secret, stack)
+        for name, secret in loaded.model["secrets"].items()
+        if not (secret.get("external") or secret.get("template_driver") or get_key_name(secret))
+    }
+    return convert_generator(entry.get(GENERATE), keys, at / GENERATE)
 
 
 def _spec(name: str, entry: model.FileObject, stack: str, data: bytes) -> dict[str, Json]:

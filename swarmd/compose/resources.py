@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from swarmd.compose import shapes
 from swarmd.compose.document import Json, Place
+from swarmd.compose.generated import GENERATE
 from swarmd.compose.notes import Severity
 from swarmd.compose.paths import absolute
 
@@ -64,7 +65,7 @@ def _full_name(noun: str, name: str, entry: Mapping[str, Json], at: Place) -> st
 def _check_external(noun: str, entry: Mapping[str, Json], at: Place) -> None:
     """Docker refuses this for volumes only; elsewhere the keys have no effect."""
     for key in entry:
-        if key in ("external", "name") or key.startswith("x-"):
+        if key in ("external", "name") or (key.startswith("x-") and key != GENERATE):
             continue
         if noun == "volume":
             raise (at / key).error(

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 from swarmd.compose import shapes
 from swarmd.compose.document import Json, Place
+from swarmd.compose.generated import GENERATE, generator
 from swarmd.compose.interpolate import plain
 from swarmd.compose.json_schema import (
     STRING,
@@ -448,7 +449,9 @@ _FILE_OBJECT = {
     "environment": text,
     "content": text,
 }
-_SECRET = fields({key: _FILE_OBJECT[key] for key in _FILE_OBJECT if key != "content"})
+_SECRET = fields(
+    {key: _FILE_OBJECT[key] for key in _FILE_OBJECT if key != "content"} | {GENERATE: generator}
+)
 _CONFIG = fields(
     {key: _FILE_OBJECT[key] for key in _FILE_OBJECT if not key.startswith("driver")},
     keeps=("content",),

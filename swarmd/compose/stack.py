@@ -15,6 +15,7 @@ from swarmd.compose.document import Json
 from swarmd.compose.networks import creation_of
 from swarmd.compose.payloads import Kind, StackPayloads
 from swarmd.errors import InvalidArgumentError
+from swarmd.model.generators import JWT_PREFIX
 from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS
 from swarmd.model.settings import FOLLOW_IMAGE, ONE_OFF
 
@@ -115,6 +116,8 @@ def stack_plan(
         *_payloads(specs.secrets, existing.secrets),
         *_payloads(specs.configs, existing.configs),
     ]
+    tokens = [payload for payload in payloads if _is_token(payload)]
+    payloads = [payload for payload in payloads if not _is_token(payload)]
     services = {
         _text(service, "Spec", "Name"): service
         for service in existing.services
@@ -134,11 +137,16 @@ def stack_plan(
             if name not in networks
         ),
         *(payload for payload in payloads if isinstance(payload, CreatePayload)),
+        *tokens,  # after the secrets that sign them
         *(
             _deployment(name, spec, services.get(name), resolve_image, is_compose=specs.is_compose)
             for name, spec in specs.services.items()
         ),
     )
+
+
+def _is_token(payload: CreatePayload | UpdatePayload) -> bool:
+    return _text(payload.spec, "Generator").startswith(JWT_PREFIX)
 
 
 def _updates(

@@ -95,11 +95,14 @@ def of_network(network: Network | NetworkSummary) -> Fields:
 
 
 def of_payload(payload: Payload | PayloadSummary) -> Fields:
-    """The fields of a secret or config: revision, template driver and labels."""
+    """The fields of a secret or config: revision, template driver, generator and labels."""
     labels = dict(_labels("labels", payload.spec.labels))
     templating = payload.spec.templating
     driver = {("template_driver", ""): templating.name} if templating else {}
-    return {("content", ""): f"revision {payload.revision}", **driver, **labels}
+    # The claims of a token are most of its value.
+    kind = ":".join(payload.spec.generator.split(":")[:2])
+    generator = {("generator", ""): kind} if kind else {}
+    return {("content", ""): f"revision {payload.revision}", **driver, **generator, **labels}
 
 
 def shown(of: Fields, key: tuple[str, str]) -> str | None:

@@ -44,6 +44,7 @@ The other packages share these types.
     network            a network's spec and allocation
     payload            secrets and configs
     limits             their maximum sizes
+    generators         the values of generated secrets
     stack              revisions of stacks, and saved plans
     branch             the git branch that a stack follows
     faults             what a node reports of its own faults

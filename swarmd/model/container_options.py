@@ -42,6 +42,7 @@ RUNTIME = "swarmd.runtime"
 API = "swarmd.api"
 READY = "swarmd.ready"
 LIVE = "swarmd.live"
+COMMAND_SECRETS = "swarmd.command-secrets"
 POST_START = "swarmd.post-start"
 PRE_STOP = "swarmd.pre-stop"
 
@@ -165,6 +166,8 @@ class ContainerOptions:
     live: Probe | None = None
     post_start: tuple[Hook, ...] = ()
     pre_stop: tuple[Hook, ...] = ()
+    #: a word of its commands that calls `secret` is a template
+    command_secrets: bool = False
 
     @property
     def level(self) -> int:

@@ -11,6 +11,7 @@ from typing import Any
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.features import (
     CONTAINER_OPTIONS_LEVEL,
+    GENERATED_SECRETS_LEVEL,
     HOOKS_LEVEL,
     ISOLATION_LEVEL,
     PROBES_LEVEL,
@@ -46,10 +47,11 @@ def _row(
 
 
 _NAME = _pattern_type(NAME_PATTERN, "a name")
+_YES_OR_NO = _pattern_type("yes|no", "yes or no", lambda text: text == "yes")
 _ROWS = (
     _row(
         "privileged",
-        _pattern_type("yes|no", "yes or no", lambda text: text == "yes"),
+        _YES_OR_NO,
         'Run the container privileged ("yes", "no")',
     ),
     _row("devices", TEXT, 'Host devices for the container ("/dev/kvm,/dev/sdb:/dev/data:r")'),
@@ -114,6 +116,12 @@ _ROWS = (
         'Replace a task when this probe fails ("http://:8000/up", "tcp://:5432", "none")',
         PROBES_LEVEL,
         has_flag=True,
+    ),
+    _row(
+        "command-secrets",
+        _YES_OR_NO,
+        'Fill secrets into the entrypoint, command and health check ("yes", "no")',
+        GENERATED_SECRETS_LEVEL,
     ),
     _row(
         "post-start",

@@ -131,6 +131,8 @@ LOSSES_LEVEL = 9
 WRITERS_LEVEL = 9
 #: A node removes the containers of ended tasks that have a volume.
 RELEASE_VOLUME_LEVEL = 9
+#: Adds generated secrets, and the template function `secret` to commands.
+GENERATED_SECRETS_LEVEL = 9
 #: Adds imports and exports of volumes.
 ARCHIVES_LEVEL = 9
 #: Adds guarded deployments, the wait for a task's port, and pull policies.

@@ -30,6 +30,8 @@ class PayloadSpec(Record, frozen=True, kw_only=True):
     name: str
     labels: Labels
     templating: Driver | None = None
+    #: of a secret that outlives its stack; see `generators` and `features.GENERATED_SECRETS_LEVEL`
+    generator: str = ""
 
 
 class Secret(Record, frozen=True, kw_only=True):
@@ -43,6 +45,8 @@ class Secret(Record, frozen=True, kw_only=True):
     key: bytes = b""
     #: since when the name has had data that no service has yet; 0: since this revision came
     ahead_since: Timestamp = 0
+    #: the swarm made this data, and no client has supplied it
+    is_generated: bool = False
 
     def __repr__(self) -> str:
         return f"Secret({self.id}, {self.spec.name}, revision {self.revision})"

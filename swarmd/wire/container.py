@@ -43,6 +43,7 @@ from swarmd.model.spec import (
     ServiceSpec,
 )
 from swarmd.model.task import Task, task_name
+from swarmd.model.validation.needed_level import calls
 from swarmd.wire.container_body import (
     CreateBody,
     HostConfig,
@@ -143,7 +144,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     """The requests that create a task's container.
 
     `image` overrides the spec's image; `files_at` is the folder with its secrets and configs.
-    `secrets` are those that variables may name, by their targets.
+    `secrets` are those that variables and commands may name, by their targets.
 
     Raises InvalidArgumentError, in words for the task's Err, if a template or a security profile
     cannot be read, the engine is too old for a mount, or the node does not allow the container.
@@ -151,6 +152,8 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     container = _container_spec(spec)
     check_known(container.mounts, place.api_version)
     fields = Expander(template_fields(task, spec, place))
+    if options_of(spec).command_secrets:
+        container = _expand_commands(container, fields, secrets)
     networks = with_engine_networks(task, spec, networks)
     is_modern = place.api_version >= ALL_NETWORKS_AT_CREATE
     joined = tuple(e for e in networks.endpoints if e.network not in _ALONE)
@@ -203,7 +206,8 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
 def check_templates(spec: ServiceSpec) -> None:
     """Raises InvalidArgumentError naming the first template of a spec that would not expand."""
     container = _container_spec(spec)
-    if not (container.hostname or container.env or container.mounts):
+    has_command_secrets = options_of(spec).command_secrets
+    if not (container.hostname or container.env or container.mounts or has_command_secrets):
         return
     some_id = "0" * 25  # as long as a real one: templates may cut it
     task = Task(id=TaskID(some_id), service_id=ServiceID(some_id), spec_version=Version(0), slot=1)
@@ -217,7 +221,10 @@ def check_templates(spec: ServiceSpec) -> None:
     fields = Expander(template_fields(task, spec, place))
     _expanded("hostname failed", container.hostname, Expander(fields.fields, OF_HOSTNAME))
     targets = (one.file.name for one in container.secrets if one.file)
-    _env(task, container, fields, dict.fromkeys(targets, b"0" * 256))
+    secrets = dict.fromkeys(targets, b"0" * 256)
+    _env(task, container, fields, secrets)
+    if has_command_secrets:
+        _expand_commands(container, fields, secrets)
     for mount in container.mounts:
         _mount(mount, fields)
 
@@ -325,6 +332,28 @@ def _env(
         what = "env failed: expanding env "
         env.append(name + equals + _expanded(what, value, fields, entry=entry, secrets=secrets))
     return (*env, *_claimed(task.generic_resources))
+
+
+def _expand_commands(
+    container: ContainerSpec, fields: Expander, secrets: Mapping[str, bytes]
+) -> ContainerSpec:
+    """Expand the words that call `secret`.  The braces in all others stay text."""
+
+    def expand(what: str, words: Sequence[str]) -> tuple[str, ...]:
+        return tuple(
+            _expanded(f"{what} failed", word, fields, secrets=secrets)
+            if calls("secret", word)
+            else word
+            for word in words
+        )
+
+    replace, check = msgspec.structs.replace, container.healthcheck
+    return replace(
+        container,
+        command=expand("the entrypoint", container.command),
+        args=expand("the command", container.args),
+        healthcheck=check and replace(check, test=expand("the health check", check.test)),
+    )
 
 
 def _claimed(resources: tuple[GenericResource, ...]) -> list[str]:

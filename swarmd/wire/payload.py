@@ -40,6 +40,7 @@ class _Body(Record, frozen=True, kw_only=True):
     data: str = ""
     driver: Driver | None = None
     templating: Driver | None = None
+    generator: str = ""
 
     def __repr__(self) -> str:
         return redacted(self, "data")
@@ -49,7 +50,12 @@ def decode_spec(body: bytes) -> Asked:
     """Decode the spec and data of a secret or config.  Raises msgspec.DecodeError, BadRequestError."""
     asked = decode(body, _Body)
     return Asked(
-        spec=PayloadSpec(name=asked.name, labels=asked.labels, templating=asked.templating),
+        spec=PayloadSpec(
+            name=asked.name,
+            labels=asked.labels,
+            templating=asked.templating,
+            generator=asked.generator,
+        ),
         data=_bytes(asked.data),
         driver=asked.driver,
     )
@@ -78,12 +84,13 @@ def encode(payload: Payload) -> bytes:
     meta, spec = payload.meta, payload.spec
     data = {"Data": payload.data} if isinstance(payload, Config) else {}
     templating = {"Templating": to_docker(spec.templating)} if spec.templating else {}
+    generator = {"Generator": spec.generator} if spec.generator else {}
     return msgspec.json.encode(
         {
             "ID": payload.id,
             "Version": {"Index": meta.version},
             "CreatedAt": rfc3339(meta.created_at),
             "UpdatedAt": rfc3339(meta.updated_at),
-            "Spec": {"Name": spec.name, "Labels": spec.labels, **data, **templating},
+            "Spec": {"Name": spec.name, "Labels": spec.labels, **data, **templating, **generator},
         }
     )

@@ -64,7 +64,7 @@ KNOWN: Mapping[type, str] = {
         "ipam_options config_from"
     ),
     IPAMConfig: "subnet ip_range gateway auxiliary",
-    PayloadSpec: "name labels templating",
+    PayloadSpec: "name labels templating generator",
 }
 
 

@@ -1,20 +1,22 @@
 """`/secrets` and `/configs`: create, list, inspect, update, remove."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 
 from swarmd.api import respond
 from swarmd.api.access.ownership import sees
-from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.cluster import Call, CallHandler, Decide
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
 from swarmd.api.writes import payload as decide_payload
+from swarmd.api.writes.generated import fill_secret
 from swarmd.errors import BadRequestError
 from swarmd.model.ids import ConfigID, SecretID
-from swarmd.model.payload import KEY_BYTES, Config, Payload, PayloadSpec, Secret, seal
+from swarmd.model.payload import KEY_BYTES, Config, Payload, PayloadSpec, Secret, has_data, seal
 from swarmd.model.user import Rights
-from swarmd.ports import Crypto
-from swarmd.store.entry import Kind
+from swarmd.ports import Crypto, Timestamp
+from swarmd.store.entry import Change, Kind
 from swarmd.store.find import find_payload
 from swarmd.store.view import View
 from swarmd.wire.filters import PAYLOAD_KEYS, payload_matches
@@ -56,7 +58,7 @@ class Payloads:
         asked = self._read(call)
         decide_payload.check(self._kind, asked)
         created = self._made(call, asked)
-        await call.write(decide_payload.create(self._kind, created))
+        await self._write(call, created, partial(decide_payload.create, self._kind))
         return respond.json({"ID": created.id}, status=201)
 
     async def _inspect(self, call: Call) -> Response:
@@ -71,15 +73,25 @@ class Payloads:
         decide_payload.check_update(self._kind, asked)
         wanted = self._made(call, asked)
         reference = call.request.params["id"]
-        await call.write(
-            decide_payload.update(self._kind, reference, version, wanted, self._crypto)
-        )
+        update = partial(decide_payload.update, self._kind, reference, version, crypto=self._crypto)
+        await self._write(call, wanted, update)
         return respond.empty()
 
     async def _remove(self, call: Call) -> Response:
         """204; refused while a service uses it."""
-        await call.write(decide_payload.remove(self._kind, call.request.params["id"]))
+        reference, force = call.request.params["id"], call.request.flag("force")
+        await call.write(decide_payload.remove(self._kind, reference, force=force))
         return respond.empty(204)
+
+    async def _write(self, call: Call, wanted: Payload, store: Callable[[Payload], Decide]) -> None:
+        """Commit `store(wanted)`, with generated data if the client asks for that."""
+
+        def decide(view: View, now: Timestamp) -> Sequence[Change]:
+            if isinstance(wanted, Secret) and wanted.spec.generator and not has_data(wanted):
+                return store(fill_secret(view, wanted, self._crypto, call.cluster.token))(view, now)
+            return store(wanted)(view, now)
+
+        await call.write(decide)
 
     def _version(self, call: Call) -> int:
         try:

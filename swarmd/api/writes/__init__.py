@@ -3,6 +3,7 @@
 swarm node service network  the writes of one kind of object
 payload                     those of secrets and configs
 payload_refs                checks a spec's references to them
+generated                   makes the data of generated secrets
 swarm_secrets               finds the secrets that the swarm's settings name
 backups                     lets backups follow a renamed service
 subnet_checks               checks the subnets of a new network

@@ -19,7 +19,8 @@ from swarmd.errors import (
     SequenceError,
     UnsupportedError,
 )
-from swarmd.model.features import PAYLOADS_LEVEL
+from swarmd.model.features import GENERATED_SECRETS_LEVEL, PAYLOADS_LEVEL
+from swarmd.model.generators import parse_generator
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
@@ -43,7 +44,7 @@ def check(kind: Kind, asked: Asked) -> None:
         raise InvalidArgumentError("name must be provided")
     if problem := payload_name_problem(asked.spec.name):
         raise InvalidArgumentError(problem)
-    _check_content(kind, asked, needs_data=True)
+    _check_content(kind, asked, needs_data=not asked.spec.generator)
 
 
 def check_update(kind: Kind, asked: Asked) -> None:
@@ -58,6 +59,10 @@ def _check_content(kind: Kind, asked: Asked, *, needs_data: bool) -> None:
         raise UnsupportedError(
             "secret drivers are not supported: create the secret with its data and without a driver"
         )
+    if asked.spec.generator:
+        if kind is not Kind.SECRET or asked.spec.templating:
+            raise InvalidArgumentError("a config or a template cannot have a generator: remove it")
+        parse_generator(asked.spec.generator)
     problem = payload_problem(kind, len(asked.data))
     if problem and (asked.data or needs_data):
         raise InvalidArgumentError(problem)
@@ -70,6 +75,8 @@ def create(kind: Kind, payload: Payload) -> Decide:
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
         check_level(view, PAYLOADS_LEVEL, f"{kind}s")
+        if payload.spec.generator:
+            check_level(view, GENERATED_SECRETS_LEVEL, "generated secrets")
         if view.id_by_name(kind, payload.spec.name) is not None:
             raise NameInUseError(kind, payload.spec.name)
         check_new(view, kind, payload.id)
@@ -81,16 +88,20 @@ def create(kind: Kind, payload: Payload) -> Decide:
 def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Crypto) -> Decide:
     """The write that relabels the newest revision, or adds one if data or templating differ.
 
-    `wanted` without data keeps the data, and the templating unless it names one.  An update that
-    changes nothing writes nothing, so the time of the last change stays.
+    `wanted` without data keeps the data, and the templating and generator unless it names one.
+    An update that changes nothing writes nothing, so the time of the last change stays.
     """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         newest = _newest_seen(view, find_payload(view, kind, reference), version, wanted)
-        templating = wanted.spec.templating
+        templating, generator = wanted.spec.templating, wanted.spec.generator
         if not has_data(wanted):
             templating = templating or newest.spec.templating
-        spec = msgspec.structs.replace(wanted.spec, templating=templating)
+            generator = generator or newest.spec.generator
+        spec = msgspec.structs.replace(wanted.spec, templating=templating, generator=generator)
+        if generator:
+            check_level(view, GENERATED_SECRETS_LEVEL, "generated secrets")
+            _check_stack(kind, newest.spec, spec)
         is_same = not has_data(wanted) or has_same_data(crypto, newest, wanted)
         if is_same and templating == newest.spec.templating:
             return [] if spec == newest.spec else [put(msgspec.structs.replace(newest, spec=spec))]
@@ -141,8 +152,11 @@ def _newest_seen(view: View, found: Payload, version: int, wanted: Payload) -> P
     return found
 
 
-def remove(kind: Kind, reference: str) -> Decide:
-    """The write that removes all revisions of a secret or config, unless a service uses it."""
+def remove(kind: Kind, reference: str, *, force: bool = False) -> Decide:
+    """The write that removes all revisions of a secret or config, unless a service uses it.
+
+    A generated secret needs `force`, because `docker stack rm` would delete its only copy.
+    """
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
         payload = find_payload(view, kind, reference)
@@ -155,6 +169,11 @@ def remove(kind: Kind, reference: str) -> Decide:
             )
         if kind is Kind.SECRET and (why := why_needed(view, payload.spec.name)):
             raise InvalidArgumentError(why)
+        if view.newest(payload).spec.generator and not force:
+            raise InvalidArgumentError(
+                f"secret '{payload.spec.name}' is kept, because it is generated and data may depend "
+                f"on it. If none does: swarmd secret rm --force {payload.spec.name}"
+            )
         return [Delete(kind=kind, id=identity) for identity in view.revisions(payload)]
 
     return decide

@@ -43,6 +43,7 @@ from swarmd.model.container_options import NO_OPTIONS, options_of
 from swarmd.model.features import (
     CANARY_LEVEL,
     CONTAINER_OPTIONS_LEVEL,
+    GENERATED_SECRETS_LEVEL,
     HOOKS_LEVEL,
     IMAGE_VOLUMES_LEVEL,
     ISOLATION_LEVEL,
@@ -370,6 +371,8 @@ def _check_relations(view: View, spec: ServiceSpec) -> None:
         check_level(view, TASK_API_LEVEL, "--api discover")
     if options.ready or options.live:
         check_level(view, PROBES_LEVEL, "probes")
+    if options_of(spec).command_secrets:
+        check_level(view, GENERATED_SECRETS_LEVEL, "secrets in commands")
     if has_secret_variables(spec):
         check_level(view, SECRET_VARIABLES_LEVEL, "secrets in variables")
     if problem := cycle_problem(view, spec):

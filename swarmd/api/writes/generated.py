@@ -1,0 +1,62 @@
+"""Decides the data of a secret that a client declares with a generator.
+
+It is decided within the write, so no repeated or concurrent request replaces a password.
+"""
+
+import codecs
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from swarmd.api.writes.swarm_secrets import is_named
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.generators import JWT_PREFIX, JwtGenerator, parse_generator
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.payload import KEY_BYTES, Secret, seal, unseal
+from swarmd.ports import Crypto
+from swarmd.store.entry import Kind
+from swarmd.store.find import find_newest
+from swarmd.store.view import View
+
+
+def fill_secret(
+    view: View, wanted: Secret, crypto: Crypto, random_bytes: Callable[[int], bytes]
+) -> Secret:
+    """Return `wanted` with generated data, or without any if the stored data must stay.
+
+    Only a token that the swarm has signed is made again, since its key or claims may have changed.
+    """
+    generator = parse_generator(wanted.spec.generator)
+    stored = find_newest(view, Kind.SECRET, wanted.spec.name)
+    if isinstance(stored, Secret):
+        is_token = isinstance(generator, JwtGenerator)
+        if stored.is_generated and is_token != stored.spec.generator.startswith(JWT_PREFIX):
+            raise InvalidArgumentError(
+                f"secret '{wanted.spec.name}' cannot change between a random value and a token: "
+                "give the new one another name"
+            )
+        if not (is_token and stored.is_generated):
+            return wanted
+    if isinstance(generator, JwtGenerator):
+        data = generator.sign(_read_signing_key(view, wanted, generator.key_name, crypto))
+    else:
+        data = generator.generate(random_bytes)
+    key = random_bytes(KEY_BYTES)
+    return replace(wanted, sealed=seal(crypto, key, data), key=key, is_generated=True)
+
+
+def _read_signing_key(view: View, token: Secret, name: str, crypto: Crypto) -> bytes:
+    """Return the key as a variable has it.  The refusal tells nothing of other stacks' secrets."""
+    secret = find_newest(view, Kind.SECRET, name)
+    if (
+        not isinstance(secret, Secret)
+        or secret.spec.labels.get(NAMESPACE_LABEL) != token.spec.labels.get(NAMESPACE_LABEL)
+        or secret.spec.templating
+        or secret.spec.generator.startswith(JWT_PREFIX)
+        or is_named(view, secret.spec.name)
+    ):
+        raise InvalidArgumentError(
+            f"the key of token '{token.spec.name}' must be a secret of the same stack that is not "
+            "a template, a token or part of the swarm's settings: name another one"
+        )
+    return unseal(crypto, secret).removeprefix(codecs.BOM_UTF8).rstrip(b"\r\n")

@@ -1,0 +1,98 @@
+"""The generators of secrets: how they are written, and the values that they make.
+
+A spec stores one as text: `password:32`, `uuid`, or `jwt:KEY:CLAIMS` with the claims in JSON.
+"""
+
+import base64
+import hmac
+import json
+import re
+import string
+from collections.abc import Callable
+from typing import NamedTuple
+
+from swarmd.errors import InvalidArgumentError
+
+RANDOM_PATTERN = r"(password|hex|base64)(:[0-9]{1,9})?|uuid"
+JWT_PREFIX = "jwt:"
+_DEFAULT_LENGTH, _MAX_LENGTH = 32, 1024
+_MAX_JWT_CHARS = 4096
+_ALPHABETS = {"password": string.digits + string.ascii_lowercase, "hex": "0123456789abcdef"}
+#: With this many bytes more than characters, no character is measurably more likely than another.
+_SPARE_BYTES = 16
+_JWT_HEADER = b'{"alg":"HS256","typ":"JWT"}'
+
+
+class RandomGenerator(NamedTuple):
+    """Makes a random text."""
+
+    kind: str
+    #: characters; for base64, bytes before the encoding
+    length: int
+
+    def __str__(self) -> str:
+        return self.kind if self.kind == "uuid" else f"{self.kind}:{self.length}"
+
+    def generate(self, random_bytes: Callable[[int], bytes]) -> bytes:
+        """Return a new value."""
+        if self.kind == "base64":
+            return base64.b64encode(random_bytes(self.length))
+        if self.kind == "uuid":
+            import uuid  # noqa: PLC0415 - slow to import, and rarely needed
+
+            return str(uuid.UUID(bytes=random_bytes(16), version=4)).encode()
+        alphabet, characters = _ALPHABETS[self.kind], []
+        number = int.from_bytes(random_bytes(self.length + _SPARE_BYTES))
+        for _ in range(self.length):
+            number, digit = divmod(number, len(alphabet))
+            characters.append(alphabet[digit])
+        return "".join(characters).encode()
+
+
+class JwtGenerator(NamedTuple):
+    """Makes a JSON Web Token, signed with another secret."""
+
+    key_name: str
+    #: canonical JSON
+    claims: str
+
+    def __str__(self) -> str:
+        return f"{JWT_PREFIX}{self.key_name}:{self.claims}"
+
+    def sign(self, key: bytes) -> bytes:
+        """Return the token.  The same key and claims always give the same one."""
+        message = _base64url(_JWT_HEADER) + b"." + _base64url(self.claims.encode())
+        return message + b"." + _base64url(hmac.digest(key, message, "sha256"))
+
+
+def parse_generator(text: str) -> RandomGenerator | JwtGenerator:
+    """Parse a generator, whose `str` is then canonical.  Raises InvalidArgumentError."""
+    if text.startswith(JWT_PREFIX):
+        key_name, _, claims = text.removeprefix(JWT_PREFIX).partition(":")
+        return JwtGenerator(key_name, _normalize_claims(claims))
+    if not re.fullmatch(RANDOM_PATTERN, text):
+        raise InvalidArgumentError(
+            "unknown generator: write password, hex or base64, with an optional :LENGTH, or uuid"
+        )
+    kind, _, digits = text.partition(":")
+    length = int(digits or _DEFAULT_LENGTH)
+    if not 1 <= length <= _MAX_LENGTH:
+        raise InvalidArgumentError(f"the generator {text} needs a length from 1 to {_MAX_LENGTH}")
+    return RandomGenerator(kind, length)
+
+
+def _normalize_claims(text: str) -> str:
+    try:
+        claims = json.loads(text) if len(text) <= _MAX_JWT_CHARS else None
+        canonical = json.dumps(claims, sort_keys=True, separators=(",", ":"), allow_nan=False)
+    except (ValueError, RecursionError):
+        canonical = ""
+    if not canonical.startswith("{") or len(canonical) > _MAX_JWT_CHARS:
+        raise InvalidArgumentError(
+            f"the claims of a token must be a JSON object of at most {_MAX_JWT_CHARS} characters"
+        )
+    return canonical
+
+
+def _base64url(data: bytes) -> bytes:
+    return base64.urlsafe_b64encode(data).rstrip(b"=")
