@@ -1,6 +1,7 @@
 """Bundles the handlers for all kinds of cluster objects, for the daemon's routes."""
 
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 
 from swarmd.api.cluster import CallHandler, Cluster
 from swarmd.api.docker import logs, networks, nodes, services, swarm, tasks
@@ -29,6 +30,7 @@ from swarmd.api.extensions import (
 from swarmd.api.extensions.logins import Logins
 from swarmd.api.extensions.plan import Planning
 from swarmd.api.extensions.receivers import Receivers
+from swarmd.api.extensions.reveal import reveal_secret
 from swarmd.api.extensions.saved_plans import SavedPlans
 from swarmd.api.extensions.time_reset import TimeResets
 from swarmd.api.leader import ALONE, Forwarder, Leadership
@@ -89,6 +91,7 @@ class ClusterHandlers:
             **Receivers(crypto).handlers(),
             **TimeResets(crypto).handlers(),
             **payloads,
+            "secret_reveal": partial(reveal_secret, crypto),
             **planning.handlers(),
             **whatif.Forecasting(planning).handlers(),
             **SavedPlans(planning, crypto).handlers(),

@@ -94,6 +94,7 @@ _OURS = """
     GET    /secrets/{id}                           secret_inspect       deploy      secret
     DELETE /secrets/{id}                           secret_remove        deploy      secret
     POST   /secrets/{id}/update                    secret_update        deploy      secret
+    POST   /swarmd/secrets/{id}/reveal             secret_reveal        administer  swarm
     GET    /configs                                config_list          deploy      own
     POST   /configs/create                         config_create        deploy      own
     GET    /configs/{id}                           config_inspect       deploy      config

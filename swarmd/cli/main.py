@@ -245,6 +245,7 @@ secret = LazyGroup(
         "list": ("swarmd.cli.commands.secret:ls", ""),
         "ls": ("swarmd.cli.commands.secret:ls", "List secrets"),
         "remove": ("swarmd.cli.commands.secret:rm", ""),
+        "reveal": ("swarmd.cli.commands.secret:reveal", "Print the value of a generated secret"),
         "rm": ("swarmd.cli.commands.secret:rm", "Remove one or more secrets"),
         "update": ("swarmd.cli.commands.secret:update", "Give a secret new data"),
     },

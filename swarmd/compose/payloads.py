@@ -38,6 +38,13 @@ class StackPayloads:
     #: full name → where it is declared; services use these, so they must exist before
     external: Mapping[str, Place]
 
+    @property
+    def generators(self) -> dict[str, str]:
+        """The generator of each generated secret, by full name."""
+        return {
+            name: str(spec["Generator"]) for name, spec in self.specs.items() if "Generator" in spec
+        }
+
 
 def stack_payloads(loaded: Loaded, stack: str, kind: Kind, read_data: ReadData) -> StackPayloads:
     """The secrets or configs of a stack whose services are already validated.

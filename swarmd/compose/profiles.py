@@ -8,6 +8,7 @@ are left out with them.
 from collections.abc import Iterable, Mapping, Sequence
 
 from swarmd.compose.document import Json
+from swarmd.compose.generated import get_key_name
 
 VARIABLE = "COMPOSE_PROFILES"
 _USED = ("secrets", "configs")
@@ -45,6 +46,7 @@ def without(file: Mapping[str, Json], names: Sequence[str]) -> dict[str, Json]:
         gone = _used([services[name] for name in names], section) - _used(kept.values(), section)
         if gone:
             entries = _mapping(file.get(section))
+            gone -= {get_key_name(_mapping(entries[name])) for name in entries.keys() - gone}
             found[section] = {name: entries[name] for name in entries if name not in gone}
     return found
 

@@ -4,6 +4,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Any, cast
 
+from swarmd.compose.generated import get_key_name
 from swarmd.compose.load import Loaded
 from swarmd.compose.model import Model
 from swarmd.compose.payloads import SECTIONS
@@ -44,6 +45,9 @@ def only(loaded: Loaded, names: Collection[str]) -> Loaded:
     model: dict[str, Any] = {**loaded.model, "services": services}
     for section in SECTIONS.values():
         used = {use.get("source") for one in services.values() for use in one.get(section, ())}
+        used |= {
+            get_key_name(entry) for name, entry in loaded.model[section].items() if name in used
+        }
         model[section] = {name: one for name, one in loaded.model[section].items() if name in used}
     return replace(
         loaded,

@@ -15,6 +15,7 @@
     tasks     how `swarmd up` runs tasks, and which stopped servers it starts
     writers   refuses `swarmd up` while another container writes to the project's data
     take_over replaces a project's containers of Docker Compose, and keeps their data
+    generated keeps generated secrets as long as their data
     grants    names all grants that a caller lacks for a deployment
     messages  where progress and warnings go
     git       fetches one commit of a repository

@@ -21,6 +21,7 @@ from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen, only
 from swarmd.deploy.builds import prefer_pulls, skip_builds
 from swarmd.deploy.folders import FolderPlanner
+from swarmd.deploy.generated import check_generated
 from swarmd.deploy.grants import find_missing_grants, name_missing_grants
 from swarmd.deploy.image_volumes import VolumePlanner, look_up_volumes, read_built_volumes
 from swarmd.deploy.messages import SILENT, Messages
@@ -288,6 +289,7 @@ def plan_project(
     specs = data.specs(data.files.loaded)
     check_data_nodes(specs.services, data.groups, swarm)
     check_writers(client, data, specs, warn)
+    check_generated(client, specs, warn, is_take_over=take_over is not None)
     with _explain_refusal(client, data, request):
         rollout = plan_rollout(client, data, specs, request.pull, request.logins, warn)
     return ProjectPlan(

@@ -12,9 +12,15 @@ def name_of(found: Json) -> str:
 
 
 def remove_all(client: Client, kind: str, found: Sequence[Json], messages: Messages) -> int:
-    """Remove the objects in order of name, and return the number of failures."""
+    """Remove the objects in order of name, and return the number of failures.
+
+    Generated secrets stay, as the volumes do.
+    """
     failures = 0
     for item in sorted(found, key=name_of):
+        if item.get("Spec", {}).get("Generator"):
+            messages.progress(f"Keeping generated secret {name_of(item)}: data may depend on it")
+            continue
         object_id = item.get("ID") or item["Id"]
         messages.progress(f"Removing {kind} {name_of(item)}")
         try:

@@ -56,6 +56,10 @@ def prepare(
     for note in (*loaded.notes, *start_notes(loaded)):
         messages.warn(in_lines(str(note)))
     specs = compose.specs(loaded, stack, read_data=read_data)
+    if specs.secrets.generators:
+        from swarmd.deploy.generated import check_generated  # noqa: PLC0415 - slow to import
+
+        check_generated(client, specs, messages.warn)
     notes = placement_notes(specs)
     if notes and client.get("/info")["Swarm"].get("Nodes", 0) > 1:
         for note in notes:

@@ -99,9 +99,7 @@ def of_payload(payload: Payload | PayloadSummary) -> Fields:
     labels = dict(_labels("labels", payload.spec.labels))
     templating = payload.spec.templating
     driver = {("template_driver", ""): templating.name} if templating else {}
-    # The claims of a token are most of its value.
-    kind = ":".join(payload.spec.generator.split(":")[:2])
-    generator = {("generator", ""): kind} if kind else {}
+    generator = {("generator", ""): payload.spec.generator} if payload.spec.generator else {}
     return {("content", ""): f"revision {payload.revision}", **driver, **generator, **labels}
 
 

@@ -77,6 +77,7 @@ class Cause(StrEnum):
     TERMINAL = "terminal"
     EXEC = "exec"
     BACKUP = "backup"
+    REVEAL = "reveal"
     VOLUME = "volume"
     REFUSAL = "refusal"
     CERTIFICATE = "certificate"
@@ -88,7 +89,14 @@ class Cause(StrEnum):
     @property
     def is_access(self) -> bool:
         """Whether somebody reached for an object or its data, and changed no record of it."""
-        reached = (Cause.TERMINAL, Cause.EXEC, Cause.BACKUP, Cause.VOLUME, Cause.REFUSAL)
+        reached = (
+            Cause.TERMINAL,
+            Cause.EXEC,
+            Cause.BACKUP,
+            Cause.REVEAL,
+            Cause.VOLUME,
+            Cause.REFUSAL,
+        )
         news = (Cause.CERTIFICATE, Cause.LOGIN, Cause.IMAGE, Cause.RECEIVER, Cause.TIME_RESET)
         return self in reached or self in news
 

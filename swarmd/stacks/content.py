@@ -112,6 +112,12 @@ def content_at(view: View, stack: str, number: int) -> Content:
     return {key: newest[key] for key in sorted(newest) if newest[key].object_id}
 
 
+def is_empty_at(view: View, stack: str, number: int) -> bool:
+    """Whether a revision has nothing but generated secrets, which outlive their stack."""
+    content = content_at(view, stack, number).values()
+    return all(member.secret and member.secret.spec.generator for member in content)
+
+
 def changed_in(view: View, revision: StackRevision) -> list[StackObject]:
     """The objects that a revision created, changed or removed."""
     versions = view.stack_objects(revision.stack).values()

@@ -5,7 +5,7 @@ from swarmd.model.sameness import is_same_work
 from swarmd.model.service import CheckState, Service, UpdateState
 from swarmd.model.stack import StackRevision
 from swarmd.model.task import TaskState
-from swarmd.stacks.content import AUTOMATIC_ROLLBACK, changed_in, content_at, revisions
+from swarmd.stacks.content import AUTOMATIC_ROLLBACK, changed_in, content_at, is_empty_at, revisions
 from swarmd.store.view import View
 
 #: Services named in one outcome.
@@ -18,7 +18,7 @@ def outcome(view: View, revision: StackRevision) -> str:
         return revision.outcome
     changed = changed_in(view, revision)
     is_removal = not any(one.object_id for one in changed)
-    if is_removal and not content_at(view, revision.stack, revision.number):
+    if is_removal and is_empty_at(view, revision.stack, revision.number):
         return "removed"
     problems = []
     for one in changed:

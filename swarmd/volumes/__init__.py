@@ -7,6 +7,7 @@ Decide (no I/O):
     requests    checks what a client asks for, and queues it
     archive_requests  finds the volume and the node of an import or export
     schedule    queues the backups, prunes and trial restores that are due
+    passwords   saves generated secrets before the data that depends on them
     failover    grants leases, and queues the restore of a slot whose host has died
     phases      takes each operation through its phases
     scratch     the service into which a dump is loaded

@@ -52,6 +52,7 @@ from swarmd.volumes import scratch
 from swarmd.volumes.archive_requests import check_unmounted
 from swarmd.volumes.failover import record_lost_writes
 from swarmd.volumes.mirrors.plan import restart_mirror
+from swarmd.volumes.passwords import check_passwords_saved
 from swarmd.volumes.requests import (
     HomeServingError,
     WaitError,
@@ -178,6 +179,7 @@ def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
     if not operation.service:
         return replace(operation, node_id=leader, mode=Mode.DUMP, ahead=(Phase.ONLINE,))
     operation = _plan(view, operation, now)
+    check_passwords_saved(view, operation)
     if operation.mode is Mode.STOPPED and not operation.is_unmounted:
         service, _ = find_slot(view, operation.subject)
         if problem := _find_stop_obstacle(view, operation, service):

@@ -18,6 +18,7 @@ from swarmd.store.entry import Change, Delete, Kind, PutOperation, level_of
 from swarmd.store.homes import homes_of
 from swarmd.store.marks import former_home_mark
 from swarmd.store.view import View
+from swarmd.volumes.passwords import are_passwords_due
 from swarmd.volumes.repository import last_good, location_of
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import bound_slots, follows_schedule
@@ -106,7 +107,12 @@ def _list_due_for_state(view: View, now: Timestamp) -> Iterator[Action]:
     if not location_of(view):
         return
     state = _find_latest(view, "", 0, Action.BACKUP)
-    if state is None or now - state.queued_at > _DAY or _is_retry_due(view, state, now):
+    if (
+        state is None
+        or now - state.queued_at > _DAY
+        or _is_retry_due(view, state, now)
+        or are_passwords_due(view, state)
+    ):
         yield Action.BACKUP
         return
     backups = [

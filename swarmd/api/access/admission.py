@@ -77,7 +77,7 @@ _NARROWER_GRANTS = {
     f"{_CONTAINER}.Labels.{label}": f"label={label}" for label in (options.PID, options.IPC)
 }
 #: A probe stays in the task's network, and the host's network needs a grant of its own.
-_FREE_OPTIONS = frozenset((options.READY, options.LIVE, options.SHM_SIZE))
+_FREE_OPTIONS = frozenset((options.READY, options.LIVE, options.SHM_SIZE, options.COMMAND_SECRETS))
 #: `_routes` judges their hosts and secrets.
 _ROUTING = frozenset(label for label, one in routes.SETTINGS.items() if one.of == "service")
 _SLOT = "-{{.Task.Slot}}"

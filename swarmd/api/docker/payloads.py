@@ -3,6 +3,8 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 
+from msgspec.structs import replace
+
 from swarmd.api import respond
 from swarmd.api.access.ownership import sees
 from swarmd.api.cluster import Call, CallHandler, Decide
@@ -12,6 +14,7 @@ from swarmd.api.read import Filters, read_filters, read_json, read_object_versio
 from swarmd.api.writes import payload as decide_payload
 from swarmd.api.writes.generated import fill_secret
 from swarmd.errors import BadRequestError
+from swarmd.model.generators import parse_generator
 from swarmd.model.ids import ConfigID, SecretID
 from swarmd.model.payload import KEY_BYTES, Config, Payload, PayloadSpec, Secret, has_data, seal
 from swarmd.model.user import Rights
@@ -108,6 +111,9 @@ class Payloads:
             raise BadRequestError(
                 f"{self._kind} templating is not supported on the specified API version: {version}"
             )
+        if generator := asked.spec.generator:
+            spec = replace(asked.spec, generator=str(parse_generator(generator)))
+            return replace(asked, spec=spec)
         return asked
 
     def _made(self, call: Call, asked: Asked) -> Payload:

@@ -23,6 +23,7 @@ http_routes    the HTTP routes, and their faults
 usage metrics  what nodes and services use, as JSON and for Prometheus
 state_index    tells pollers whether anything has changed
 users tokens   accounts, and the credentials of the remote API
+reveal         shows the value of a generated secret
 doctor         diagnoses hosts, also outside a swarm
 node_logs      the log of a node's daemon
 vacate         stops this node's tasks before its engine or host stops

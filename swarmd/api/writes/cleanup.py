@@ -7,7 +7,7 @@ from swarmd.errors import PreconditionError
 from swarmd.model.spec import SECOND
 from swarmd.model.stack import StackRevision
 from swarmd.ports import Timestamp
-from swarmd.stacks.content import content_at, revisions
+from swarmd.stacks.content import is_empty_at, revisions
 from swarmd.stacks.recording import Author, purged, recorded
 from swarmd.store.entry import Change, Delete, Kind
 from swarmd.store.view import View
@@ -46,4 +46,4 @@ def _newest(view: View) -> Iterator[StackRevision]:
 
 def _is_empty(view: View, last: StackRevision) -> bool:
     has_removals = not all(one.object_id for one in view.stack_objects(last.stack).values())
-    return has_removals and not content_at(view, last.stack, last.number)
+    return has_removals and is_empty_at(view, last.stack, last.number)

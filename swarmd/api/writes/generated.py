@@ -46,7 +46,7 @@ def fill_secret(
 
 
 def _read_signing_key(view: View, token: Secret, name: str, crypto: Crypto) -> bytes:
-    """Return the key as a variable has it.  The refusal tells nothing of other stacks' secrets."""
+    """Return the key as a variable has it.  Raises InvalidArgumentError."""
     secret = find_newest(view, Kind.SECRET, name)
     if (
         not isinstance(secret, Secret)

@@ -20,7 +20,6 @@ from swarmd.errors import (
     UnsupportedError,
 )
 from swarmd.model.features import GENERATED_SECRETS_LEVEL, PAYLOADS_LEVEL
-from swarmd.model.generators import parse_generator
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem
@@ -59,10 +58,8 @@ def _check_content(kind: Kind, asked: Asked, *, needs_data: bool) -> None:
         raise UnsupportedError(
             "secret drivers are not supported: create the secret with its data and without a driver"
         )
-    if asked.spec.generator:
-        if kind is not Kind.SECRET or asked.spec.templating:
-            raise InvalidArgumentError("a config or a template cannot have a generator: remove it")
-        parse_generator(asked.spec.generator)
+    if asked.spec.generator and (kind is not Kind.SECRET or asked.spec.templating):
+        raise InvalidArgumentError("a config or a template cannot have a generator: remove it")
     problem = payload_problem(kind, len(asked.data))
     if problem and (asked.data or needs_data):
         raise InvalidArgumentError(problem)
@@ -106,6 +103,11 @@ def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Cr
         if is_same and templating == newest.spec.templating:
             return [] if spec == newest.spec else [put(msgspec.structs.replace(newest, spec=spec))]
         _check_stack(kind, newest.spec, spec)
+        if newest.spec.generator and not generator:
+            raise InvalidArgumentError(
+                f"secret '{spec.name}' is generated, and data may depend on its value, so no "
+                f"deployment replaces it. To replace it anyway: swarmd secret update {spec.name} FILE"
+            )
         check_new(view, kind, wanted.id)
         revision = msgspec.structs.replace(
             newest if is_same else wanted,

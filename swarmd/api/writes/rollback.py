@@ -22,7 +22,13 @@ from swarmd.model.autoscale import policy_of
 from swarmd.model.features import CANARY_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
-from swarmd.model.payload import Payload, PayloadReference, payload_references, with_ids
+from swarmd.model.payload import (
+    Payload,
+    PayloadReference,
+    PayloadSpec,
+    payload_references,
+    with_ids,
+)
 from swarmd.model.route_guards import describe_openings
 from swarmd.model.routes import with_traefik
 from swarmd.model.sameness import is_same_work
@@ -165,6 +171,9 @@ class RollbackDecision:
         view, name = self._view, former.spec.name
         payload = view.secret(former.id) if kind is Kind.SECRET else former
         newest = find_newest(view, kind, name)
+        if newest and newest.spec.generator and not former.spec.generator:
+            # Its file may be gone by now, so `down` must still keep it.
+            former = replace(former, spec=replace(former.spec, generator=newest.spec.generator))
         if payload is None:
             self._lost(kind, name)
         elif newest is None:
@@ -311,6 +320,8 @@ class RollbackDecision:
         for (kind, name), one in self._extra.items():
             if kind == Kind.NETWORK:
                 self._remove_network(one.id, name)
+            elif isinstance(one.spec, PayloadSpec) and one.spec.generator:
+                continue  # the volumes stay too
             elif kind == Kind.CONFIG or (kind == Kind.SECRET and not self._keeps_secrets):
                 try:
                     self._write.add(

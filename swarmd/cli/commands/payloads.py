@@ -106,7 +106,7 @@ def rm_command(kind: str) -> Command:
     return rm
 
 
-def post(
+def post(  # noqa: PLR0913 - a released signature
     client: Client,
     kind: str,
     name: str,
@@ -114,10 +114,12 @@ def post(
     *,
     labels: Sequence[str],
     drivers: Mapping[str, str],
+    generator: str = "",
 ) -> None:
     """Create a secret or config (`kind`) and print its id; `drivers`: member → name or ""."""
     spec: Json = {"Name": name, "Labels": key_values(labels), "Data": _encoded(data)}
     spec |= {member: {"Name": driver} for member, driver in drivers.items() if driver}
+    spec |= {"Generator": generator} if generator else {}
     _check_template(kind, spec, data)
     try:
         answer = client.post(f"/{kind}s/create", spec)

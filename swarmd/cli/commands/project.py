@@ -32,6 +32,7 @@ from swarmd.deploy.down import (
     own_volumes,
     remove_volumes,
 )
+from swarmd.deploy.generated import list_generated, may_leave_data, remove_generated
 from swarmd.deploy.messages import SILENT
 from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project, plan_pull
 from swarmd.deploy.project import Asked, Project, find
@@ -262,8 +263,8 @@ def pull(session: Session, names: list[str], /, **flags: Any) -> None:
 def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     """Remove the services, networks, secrets and configs of a Compose project.
 
-    Its data stays, and `swarmd up` finds it again.  What the files call external stays, and so do
-    data directories, even with --volumes.
+    Its data and generated secrets stay, and `swarmd up` finds them again.  What the files call
+    external stays, and so do data directories, even with --volumes.
     """
     project, client = _open_project(session, flags, needs_files=False)
     try:
@@ -276,7 +277,6 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     external = external_objects(loaded)
     if not flags["volumes"]:
         stop_following(client, project.name)
-        remove_stacks(session, [project.name], detach=False, purge=False, kept=external)
         return
     swarm = look_at(client, project.name)
     are_its_files = bool(flags["file"]) or not flags["project_name"]  # as in Compose
@@ -285,7 +285,9 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     volumes = [one for one in listed["Volumes"] if is_own(one["Name"])]
     check_may_remove(client, project.name, swarm, volumes)
     stop_following(client, project.name)
-    remove_stacks(session, [project.name], detach=False, purge=False, kept=external)
+    generated = list_generated(client, project.name, external)
+    spared = external | {("secret", name) for name in generated}
+    remove_stacks(session, [project.name], detach=False, purge=False, kept=spared)
     kept, problems = remove_volumes(client, project.name, volumes, PRINTED)
     for node in listed["Missing"]:
         kept.add(node["NodeID"])
@@ -295,5 +297,8 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         )
     names = [name_in(project.name, name) for name in (loaded.model["services"] if loaded else ())]
     forget_homes(client, swarm, names, volumes, kept)
+    if generated:
+        has_data = may_leave_data(project.name, swarm, loaded if are_its_files else None, volumes)
+        remove_generated(client, generated, PRINTED, has_data=has_data or bool(kept))
     if problems:
         raise SeveralError(problems)

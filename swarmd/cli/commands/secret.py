@@ -4,10 +4,12 @@ from collections.abc import Sequence
 
 import click
 
-from swarmd.cli.command import Parsed, Session, command, repeated
+from swarmd.cli.command import Parsed, Session, command, repeated, switch
 from swarmd.cli.commands import payloads
 from swarmd.cli.flags.parse import label as label_value
 from swarmd.cli.format.tables import Json
+from swarmd.cli.remove import remove_each
+from swarmd.client.http import path
 from swarmd.errors import InvalidArgumentError
 
 _COLUMNS = "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.CreatedAt}}\t{{.UpdatedAt}}"
@@ -27,10 +29,19 @@ Updated at:        {{.UpdatedAt}}
 
 @command("create", "SECRET [file|-]", count=(1, 2))
 @click.option("-d", "--driver", default="", help="Secret driver")
+@click.option(
+    "--generate", default="", help='Let the swarm make the data ("password", "hex:64", "uuid")'
+)
 @repeated("-l", "--label", type=Parsed("list", label_value), text="Secret labels")
 @click.option("--template-driver", default="", help="Template driver")
 def create(
-    session: Session, args: list[str], *, driver: str, label: Sequence[str], template_driver: str
+    session: Session,
+    args: list[str],
+    *,
+    driver: str,
+    label: Sequence[str],
+    template_driver: str,
+    generate: str = "",
 ) -> None:
     """Create a secret from a file or STDIN as content."""
     from swarmd.client.files import payload_data  # noqa: PLC0415 - keep `ls` lean
@@ -38,11 +49,34 @@ def create(
     name, *files = args
     if driver and files:
         raise InvalidArgumentError("When using secret driver secret data must be empty")
-    if not driver and not files:
+    if generate and files:
+        raise InvalidArgumentError("--generate and a file exclude each other: remove one")
+    if not (driver or files or generate):
         raise InvalidArgumentError("secret file is required")
     data = payload_data(files[0], "secret") if files else b""
     drivers = {"Driver": driver, "Templating": template_driver}
-    payloads.post(session.client, "secret", name, data, labels=label, drivers=drivers)
+    payloads.post(
+        session.client, "secret", name, data, labels=label, drivers=drivers, generator=generate
+    )
+
+
+@command("reveal", "SECRET", count=(1, 1))
+def reveal(session: Session, args: list[str]) -> None:
+    """Print the value of a generated secret.
+
+    It needs the role administer, and the history records it.
+    """
+    response = session.client.post(path("swarmd", "secrets", args[0], "reveal"))
+    assert isinstance(response, dict)
+    click.echo(response["Value"])
+
+
+@command("rm", "SECRET [SECRET...]", count=(1, None))
+@switch("--force", text="Remove a generated secret, although data may depend on it")
+def rm(session: Session, args: list[str], *, force: bool) -> None:
+    """Remove one or more secrets."""
+    query = {"force": "1"} if force else None
+    remove_each(args, lambda reference: session.client.delete(path("secrets", reference), query))
 
 
 def _pretty(found: Json) -> str:
@@ -58,4 +92,3 @@ def _pretty(found: Json) -> str:
 ls = payloads.ls_command("secret", _COLUMNS)
 inspect = payloads.inspect_command("secret", _pretty)
 update = payloads.update_command("secret")
-rm = payloads.rm_command("secret")

@@ -88,6 +88,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "stack schema": ("swarmd stack schema > swarmd.schema.json",),
     "secret create": ("swarmd secret create db_password password.txt",),
     "secret update": ("swarmd secret update db_password new-password.txt",),
+    "secret reveal": ("swarmd secret reveal blog_admin_password",),
     "secret ls": ("swarmd secret ls --filter name=shop",),
     "config create": ("swarmd config create site nginx.conf",),
     "config update": ("swarmd config update site nginx.conf",),

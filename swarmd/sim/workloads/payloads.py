@@ -24,6 +24,8 @@ from swarmd.wire.payload_files import payload_files
 #: Name → what it is.
 PAYLOADS = {"site": "config", "pw": "secret"}
 MARK = b"top-secret-"
+#: Stands for data that the swarm has made, which no client knows.
+_GENERATED = b"generated"
 #: Only to open seals.
 _CRYPTO = SimCrypto(bytes)
 
@@ -35,6 +37,8 @@ class PayloadClients:
         self._client, self._wishes = client, wishes
         self._chance = Random(f"payloads {world.seed}")
         self._number = 0
+        #: what the secret's requests add to their body, in the runs that generate it
+        self._generator = {"Generator": "password:32"} if world.seed % 5 == 4 else {}
 
     async def once(self, name: str) -> None:
         """Create, update or remove a secret or config.  Raises SwarmError or UnansweredError."""
@@ -44,23 +48,29 @@ class PayloadClients:
             try:
                 found = await self._client.read(f"{kind}_inspect", name)
             except NotFoundError:
-                wishes[name] = await self._write(f"{kind}_create", name, "")
+                wishes[name] = await self._write(f"{kind}_create", name, "") or _GENERATED
                 return
             if self._chance.random() < 0.1:
-                await self._client.write(f"{kind}_remove", "DELETE", name)
+                force = {"force": "1"} if self._generator else {}
+                await self._client.write(f"{kind}_remove", "DELETE", name, **force)
                 wishes[name] = b""
                 return
             version = str(found.version["Index"])
-            wishes[name] = await self._write(f"{kind}_update", name, found.id, version=version)
+            data = await self._write(f"{kind}_update", name, found.id, version=version)
+            wishes[name] = data or before
         except SwarmError:
             wishes[name] = before
             raise
 
     async def _write(self, handler: str, name: str, reference: str, **query: str) -> bytes:
-        """New data; what it is."""
+        """Send new data and return it, or declare the secret again and return nothing."""
         self._number += 1
         data = (MARK if PAYLOADS[name] == "secret" else b"") + str(self._number).encode()
-        body = {"Name": name, "Labels": {}, "Data": base64.b64encode(data).decode()}
+        body: dict[str, object] = {"Name": name, "Labels": {}}
+        if self._generator and PAYLOADS[name] == "secret":
+            body |= {**self._generator, "Labels": {"request": str(self._number)}}
+            data = data if reference and self._chance.random() < 0.3 else b""
+        body["Data"] = base64.b64encode(data).decode()
         await self._client.write(handler, "POST", reference, json.dumps(body).encode(), **query)
         return data
 
@@ -80,6 +90,8 @@ def differs(view: View, wishes: Wishes) -> str:
     for name, data in wishes.payloads.items():
         newest = _newest(view, name)
         has = b"" if newest is None else data_of(newest)
+        if isinstance(newest, Secret) and newest.is_generated:
+            has = _GENERATED
         if data is not None and has != data:
             return f"{PAYLOADS[name]} {name} was acknowledged as {data!r} and is {has!r}"
     return ""
@@ -116,6 +128,8 @@ class PayloadChecks:
         for secret in view.secrets().values():
             if secret.key and secret.id not in self._data:
                 self._data[secret.id] = data_of(secret)
+                if secret.is_generated and secret.revision > 1:
+                    self._world.violate(f"secret {secret.spec.name} was generated again")
         for config in view.configs().values():
             self._data[config.id] = config.data
 

@@ -103,6 +103,30 @@ def test_a_variable_gets_a_secret_and_its_next_revision(swarm: RealSwarm, tmp_pa
         swarm.docker(1, "service", "update", "--secret-rm", "env_pw", "env_app")
 
 
+def test_a_generated_secret_reaches_commands_and_outlasts_its_stack(
+    swarm: RealSwarm, tmp_path: Path
+) -> None:
+    (tmp_path / "stack.yml").write_text("""
+        services:
+          app:
+            image: busybox
+            labels: {swarmd.command-secrets: "yes"}
+            command: [sh, -c, 'echo {{secret "pw"}} > /seen; exec sleep 1000']
+            healthcheck: {test: 'grep -qx {{secret "pw"}} /run/secrets/pw', interval: 1s}
+            stop_grace_period: 0s
+            secrets: [pw]
+            deploy: {update_config: {monitor: 1s}}
+        secrets: {pw: {x-swarmd-generate: password}}
+    """)
+    swarmd(swarm, "stack", "deploy", "--detach=false", "-c", str(tmp_path / "stack.yml"), "gen")
+    password = swarm.docker(1, "exec", "gen_app.1", "cat", "/seen")
+    assert password.strip() not in swarmd(swarm, "service", "inspect", "gen_app")
+    with pytest.raises(DockerError, match="is kept, because it is generated"):
+        swarm.docker(1, "stack", "rm", "gen")
+    assert swarmd(swarm, "secret", "reveal", "gen_pw") == password
+    swarmd(swarm, "secret", "rm", "--force", "gen_pw")
+
+
 def test_files_are_beside_what_else_a_container_has(swarm: RealSwarm, tmp_path: Path) -> None:
     """All of it works in Docker: a program as a config, volumes at and below /run/secrets."""
     (tmp_path / "start").write_text("#!/bin/sh\necho $1 > /run/secrets/own/said\nexec sleep 1000\n")

@@ -441,3 +441,13 @@ def test_an_image_without_a_registry_is_found_after_a_drain_and_down(
         (task,) = (c for c in engine.containers.values() if c.status == "running")
         assert (task.image, set(engine.sources[task.id])) == (IMAGE_ID, set(VOLUMES))
     blog.user.ok(blog.manager, "swarmd up --dry-run")
+
+
+def test_the_former_password_is_supplied_instead_of_generated(blog: Blog) -> None:
+    blog.write_file(secrets=["pw"])
+    Path("compose.override.yaml").write_text("secrets: {pw: {x-swarmd-generate: password}}")
+    Path("former").write_text("sesame")
+    supply, _ = find_commands(blog.user.refused(blog.manager, TAKE_OVER), FILE="former")
+    blog.check_is_back()
+    blog.user.ok(blog.manager, supply)
+    blog.take_over()

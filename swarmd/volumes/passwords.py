@@ -1,0 +1,60 @@
+"""Saves the swarm's state before any data that depends on its new generated secrets.  Pure.
+
+Nobody else has those secrets, so a rebuilt swarm could not open such a backup.
+"""
+
+from collections.abc import Iterator
+
+from swarmd.errors import PreconditionError
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.payload import Secret, payload_ids
+from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
+from swarmd.store.view import View
+from swarmd.volumes.repository import last_good
+from swarmd.volumes.requests import WaitError
+
+_STATE_BACKUP_ID = operation_id("", 0, Action.BACKUP)
+
+
+def check_passwords_saved(view: View, operation: Operation) -> None:
+    """Raise WaitError while a backup's secrets are unsaved; PreconditionError if saving failed."""
+    if not _needs_unsaved_secret(view, operation):
+        return
+    state = view.operations().get(_STATE_BACKUP_ID)
+    if state and state.phase is Phase.FAILED and state.queued_at >= operation.queued_at:
+        raise PreconditionError(
+            "its generated secrets are in no backup, because that of the swarm's state has failed: "
+            "`swarmd status` tells an administrator why"
+        )
+    raise WaitError("the swarm's state is saved first, because it has new generated secrets")
+
+
+def are_passwords_due(view: View, state: Operation) -> bool:
+    """Whether to save the state now.  After a failure, only a waiting backup hastens the retry."""
+    if state.phase is not Phase.FAILED:
+        return any(_find_unsaved_secrets(view))
+    return any(
+        operation.queued_at > state.queued_at and _needs_unsaved_secret(view, operation)
+        for operation in view.open_operations().values()
+    )
+
+
+def _needs_unsaved_secret(view: View, operation: Operation) -> bool:
+    """All secrets of the stack count: one service may encrypt what another one stores."""
+    service = view.service_named(operation.service)
+    if service is None or operation.action is not Action.BACKUP:
+        return False
+    spec = view.spec(service)
+    return any(
+        secret.id in payload_ids(spec)
+        or secret.spec.labels.get(NAMESPACE_LABEL) == spec.labels.get(NAMESPACE_LABEL)
+        for secret in _find_unsaved_secrets(view)
+    )
+
+
+def _find_unsaved_secrets(view: View) -> Iterator[Secret]:
+    state = view.operations().get(_STATE_BACKUP_ID)
+    backup = last_good(view, state) if state else None
+    for secret in view.secrets().values():
+        if secret.spec.generator and (backup is None or backup.at <= secret.meta.created_at):
+            yield secret

@@ -1,0 +1,81 @@
+"""Who may generate and reveal a secret, and what older managers get."""
+
+import pytest
+from msgspec.structs import replace
+
+from swarmd.api.leader import REQUEST_ID_HEADER
+from swarmd.store.entry import PutCluster
+from tests.unit.api.access.parts import Client, owned, spec
+from tests.unit.api.fake_cluster import request
+
+CREATE, REVEAL = "POST /secrets/create", "POST /swarmd/secrets/shop_pw/reveal"
+PASSWORD = owned("shop_pw", Generator="password")
+IN_COMMANDS = {"Labels": {"swarmd.command-secrets": "yes"}}
+
+
+async def test_a_deployer_generates_but_does_not_reveal(root: Client) -> None:
+    await root.of().ok(CREATE, PASSWORD)
+    await root.of().ok("POST /services/create", spec(container=IN_COMMANDS))
+    await root.of().refused(REVEAL)
+    await root.of(stacks="").refused(REVEAL)
+    assert len((await root.ok(REVEAL))["Value"]) == 32
+
+
+async def test_a_second_deployment_does_not_replace_the_value(root: Client) -> None:
+    await root.ok(CREATE, PASSWORD)
+    first = await root.ok(REVEAL)
+    assert (await root.ask(CREATE, PASSWORD)).status == 409
+    for body in (PASSWORD, owned("shop_pw")):
+        await root.ok("POST /secrets/shop_pw/update", body, version=root.version)
+    assert (await root.ask("DELETE /secrets/shop_pw")).status == 400
+    assert await root.ok(REVEAL) == first
+
+
+async def test_supplied_data_is_never_revealed(root: Client) -> None:
+    await root.ok(CREATE, PASSWORD)
+    for body in (owned("shop_key", Generator="hex"), {**PASSWORD, "Data": "bmV3"}):
+        await root.ok(f"POST /secrets/{body['Name']}/update", body, version=root.version)
+        answer = await root.ask(f"POST /swarmd/secrets/{body['Name']}/reveal")
+        assert "did not generate" in answer.text
+
+
+async def test_each_reveal_is_recorded(root: Client) -> None:
+    await root.ok(CREATE, PASSWORD)
+    repeated = request(id="shop_pw", body={}, headers={REQUEST_ID_HEADER: "same"})
+    for _ in range(2):
+        assert (await root.api.front.answer("secret_reveal", repeated)).status == 200
+    planned = {"Requests": [dict(zip(("Method", "Path"), REVEAL.split(), strict=True))]}
+    assert "cannot be planned" in (await root.ask("POST /swarmd/plan", planned)).text
+    events = (await root.ok("GET /swarmd/history", limit=1000))["Events"]
+    assert [event["Text"] for event in events].count("secret shop_pw revealed") == 2
+
+
+async def test_a_stack_neither_signs_with_nor_adopts_a_foreign_secret(root: Client) -> None:
+    answer = await root.of().ask(CREATE, owned("shop_jwt", Generator="jwt:bank_key:{}"))
+    assert "of the same stack" in answer.text
+    await root.of().refused(CREATE, owned("bank_jwt", Generator="jwt:bank_key:{}"))
+    await root.of().ok(CREATE, owned("shop_jwt", Generator="jwt:shop_key:{}"))
+    adopted = {**PASSWORD, "Name": "bank_key"}
+    answer = await root.ask("POST /secrets/bank_key/update", adopted, version=root.version)
+    assert "belongs to stack bank" in answer.text
+
+
+async def test_a_command_is_a_template_only_with_the_label(root: Client) -> None:
+    command = {"Args": ['{{secret "missing"}}']}
+    answer = await root.ask("POST /services/create", spec(container=command | IN_COMMANDS))
+    assert "secret target missing not found" in answer.text
+    await root.ok("POST /services/create", spec(container=command))
+
+
+@pytest.mark.parametrize(
+    ("line", "body"),
+    [
+        (CREATE, PASSWORD),
+        ("POST /secrets/shop_key/update", owned("shop_key", Generator="hex")),
+        ("POST /services/create", spec(container=IN_COMMANDS)),
+    ],
+)
+async def test_older_managers_must_be_upgraded_first(root: Client, line: str, body: dict) -> None:
+    cluster = root.api.cluster
+    await cluster.commit(PutCluster(record=replace(cluster.view().cluster, feature_level=8)))
+    assert "too old" in (await root.ask(line, body, version=root.version)).text
