@@ -84,7 +84,7 @@ class ClusterHandlers:
         }
         planned = {**nodes.HANDLERS, **services.HANDLERS, **payloads, **networks.PLANNED}
         planning = Planning({**planned, **nodes.PLANNED, **job_runs.HANDLERS, **steering.HANDLERS})
-        self._routed = {
+        self._routed: dict[str, CallHandler] = {
             **_ROUTED,
             **Settings(crypto, get_calls).handlers(),
             **Logins(crypto).handlers(),

@@ -38,9 +38,7 @@ class RandomGenerator(NamedTuple):
         if self.kind == "base64":
             return base64.b64encode(random_bytes(self.length))
         if self.kind == "uuid":
-            import uuid  # noqa: PLC0415 - slow to import, and rarely needed
-
-            return str(uuid.UUID(bytes=random_bytes(16), version=4)).encode()
+            return _format_uuid4(random_bytes(16).hex()).encode()
         alphabet, characters = _ALPHABETS[self.kind], []
         number = int.from_bytes(random_bytes(self.length + _SPARE_BYTES))
         for _ in range(self.length):
@@ -92,6 +90,11 @@ def _normalize_claims(text: str) -> str:
             f"the claims of a token must be a JSON object of at most {_MAX_JWT_CHARS} characters"
         )
     return canonical
+
+
+def _format_uuid4(digits: str) -> str:
+    variant = "89ab"[int(digits[16], 16) % 4]
+    return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-{variant}{digits[17:20]}-{digits[20:]}"
 
 
 def _base64url(data: bytes) -> bytes:

@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from swarmd.api.docker import services
+from swarmd.api.writes import generated
 from swarmd.dispatcher import server
 from swarmd.dispatcher.assignments import AssignmentFeed
 from swarmd.dispatcher.control import jobs
@@ -80,6 +81,11 @@ def newer_data_than_the_spec_names(patch: pytest.MonkeyPatch) -> None:
         return PayloadData(data=data_of(view.newest(payload)), templating="")
 
     patch.setattr(server, "payload_for", newest)
+
+
+@breaks("a secret is generated once", Seed(4, CALM), "was generated again")
+def a_new_password_at_each_deployment(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(generated, "find_newest", lambda *_: None)
 
 
 @breaks(

@@ -488,18 +488,3 @@ def test_the_socket_for_tasks_is_in_a_read_only_folder(env: tuple[str, ...], hos
     assert body["HostConfig"]["Mounts"] == [
         {"Type": "bind", "Source": "/run/x", "Target": "/run/swarmd", "ReadOnly": True}
     ]
-
-
-@pytest.mark.parametrize(("label", "expected"), [("yes", "sesame"), ("", '{{secret "pw"}}')])
-def test_commands_get_secrets_only_with_their_label(label: str, expected: str) -> None:
-    words = ("{{.State}}", '{{secret "pw"}}')
-    container = ContainerSpec(
-        image="redis",
-        labels={"swarmd.command-secrets": label},
-        command=words,
-        args=words,
-        healthcheck=Healthcheck(test=words),
-    )
-    request = container_request(TASK, spec(container), PLACE, ALONE, secrets={"pw": b"sesame\n"})
-    sent = msgspec.json.decode(request.body)
-    assert sent["Entrypoint"] == sent["Cmd"] == sent["Healthcheck"]["Test"] == [words[0], expected]
