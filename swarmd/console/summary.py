@@ -11,7 +11,7 @@ import msgspec
 
 from swarmd.console.client import Json
 from swarmd.model import settings
-from swarmd.model.names import NAMESPACE_LABEL, short_image, shorten_built_images
+from swarmd.model.names import NAMESPACE_LABEL, match_stack, short_image, shorten_built_images
 from swarmd.model.networking.port_addresses import bracketed
 from swarmd.model.storage.volumes import home_slot
 from swarmd.model.task import NOT_READY, TaskState
@@ -109,7 +109,9 @@ def summarize(lists: Mapping[str, Sequence[Json]], tasks: Sequence[ListedTask]) 
 def limited(tables: Tables, stacks: Collection[str]) -> Tables:
     """The rows of some stacks, and the nodes without what other stacks have on them."""
     own = {
-        name: {key: row for key, row in tables[name].items() if row["stack"] in stacks}
+        name: {
+            key: row for key, row in tables[name].items() if match_stack(stacks, row["stack"] or "")
+        }
         for name in ("services", "networks", "secrets", "configs")
     }
     services, nodes = own["services"], tables["nodes"]

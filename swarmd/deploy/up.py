@@ -28,7 +28,7 @@ from swarmd.deploy.ship.recipes import recipes
 from swarmd.deploy.ship.steps import with_images
 from swarmd.errors import PreconditionError
 from swarmd.model.features import FOLDERS_LEVEL
-from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name
+from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name, match_stack
 from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
 from swarmd.model.settings import home_label, home_service, is_one_off
@@ -58,6 +58,8 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
             return ""
         caller = client.get("/swarmd/caller")
         if not caller["Stacks"] or name.startswith(tuple(f"{own}_" for own in caller["Stacks"])):
+            return ""
+        if "_" in name and match_stack(caller["Stacks"], name.partition("_")[0]):
             return ""
         if not any(fnmatchcase(f"volume={name}", grant) for grant in caller["Grants"]):
             return f"you may not see volume {name}: ask for the grant volume={name}"

@@ -190,7 +190,7 @@ class Cluster(Record, frozen=True, kw_only=True):
     rotation: RootRotation | None = None
     #: by name; from `model.features.USERS_LEVEL` on
     users: tuple[User, ...] = ()
-    #: by stack, which need not exist; from `model.features.QUOTAS_LEVEL` on
+    #: by pattern or stack, which need not exist; from `model.features.QUOTAS_LEVEL` on
     quotas: Mapping[str, Quota] = {}
     #: by name; from `model.features.RIGHTS_LEVEL` on
     tokens: tuple[Token, ...] = ()

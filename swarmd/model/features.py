@@ -145,6 +145,8 @@ COMPOSE_LEVEL = 9
 ORDERS_LEVEL = 9
 #: Adds one-off services.  A node closes the input of their containers when the client does.
 ONE_OFF_LEVEL = 9
+#: Adds patterns of stacks, and stacks that expire.  A node reports the stack of each volume.
+PREVIEWS_LEVEL = 9
 #: A node connects a manager to a port of a task.
 FORWARD_LEVEL = 9
 #: A node answers SRV queries for named ports.

@@ -1,6 +1,7 @@
 """Names: of services, secrets, configs, images and stacks, and names for services without one."""
 
 import re
+from collections.abc import Iterable
 from typing import NamedTuple
 
 #: Names the stack of whatever `stack deploy` makes.
@@ -114,6 +115,33 @@ def tag_of(image: str) -> str:
     if ":" in name.rpartition("/")[2]:
         return name
     return "" if digest else f"{name}:latest"
+def is_stack_pattern(text: str) -> bool:
+    """Whether the text stands for many stacks, as `pr-*` does."""
+    return text.endswith("*") and _is_plain_stack(text[:-1])
+
+
+def match_stack(scopes: Iterable[str], stack: str) -> str:
+    """Return the first of these names and patterns that covers the stack; empty if none does."""
+    for scope in scopes:
+        if scope == stack or (
+            is_stack_pattern(scope) and stack.startswith(scope[:-1]) and _is_plain_stack(stack)
+        ):
+            return scope
+    return ""
+
+
+def _is_plain_stack(name: str) -> bool:
+    """Patterns cover no underscore: `pr-1` and `pr-1_x` could both have a volume `pr-1_x_data`."""
+    return len(name) <= MAX_DNS_NAME and bool(re.fullmatch("[a-zA-Z0-9][-a-zA-Z0-9]*", name))
+
+
+def find_scope_problem(scope: str) -> str:
+    """Return why the text is neither a stack's name nor a pattern; empty if it is one."""
+    if "*" not in scope:
+        return dns_name_problem(scope) or ""
+    if is_stack_pattern(scope):
+        return ""
+    return "a pattern has letters, digits or hyphens and then one *, such as pr-*"
 
 
 def built_prefix(stack: str) -> str:

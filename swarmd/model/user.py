@@ -5,6 +5,7 @@ import enum
 from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
 from swarmd.model.branch import FollowedBranch
+from swarmd.model.names import match_stack
 from swarmd.ports import Timestamp
 
 
@@ -29,7 +30,7 @@ class Rights(Record, frozen=True, kw_only=True):
     """A role, the stacks that it is limited to, and what its specs may ask of the hosts."""
 
     role: UserRole
-    #: empty: all
+    #: names, and from `model.features.PREVIEWS_LEVEL` on patterns; empty: all
     stacks: tuple[str, ...] = ()
     #: as `api.access.grants` reads them
     grants: tuple[str, ...] = ()
@@ -46,7 +47,7 @@ class Rights(Record, frozen=True, kw_only=True):
 
     def sees(self, stack: str) -> bool:
         """Whether the objects of a stack are shown.  An empty name stands for those of no stack."""
-        return not self.stacks or stack in self.stacks
+        return not self.stacks or bool(match_stack(self.stacks, stack))
 
     def sees_problem(self, kind: str, stack: str) -> bool:
         """Whether a problem is shown: as much as the lists of its objects show."""

@@ -19,7 +19,14 @@ from swarmd.model import routes, settings
 from swarmd.model.capabilities import capabilities
 from swarmd.model.constraints import OF_ANOTHER, spread_keys, topology_terms
 from swarmd.model.dependencies import dependencies
-from swarmd.model.names import BUILT, NAMESPACE_LABEL, PREDEFINED_NETWORKS, built_prefix
+from swarmd.model.names import (
+    BUILT,
+    NAMESPACE_LABEL,
+    PREDEFINED_NETWORKS,
+    built_prefix,
+    is_stack_pattern,
+    match_stack,
+)
 from swarmd.model.network import ENCRYPTED, MTU_OPTION, NetworkSpec
 from swarmd.model.payload import payload_references
 from swarmd.model.project import container_name
@@ -35,7 +42,7 @@ from swarmd.model.spec import (
 from swarmd.model.storage.volumes import OLD_COPY, SHARED_HOME
 from swarmd.model.user import Rights
 from swarmd.routes.secrets import find_secret, named_secrets
-from swarmd.stacks.content import live
+from swarmd.stacks.content import everything, live
 from swarmd.store.entry import Kind
 from swarmd.store.usage import reservations
 from swarmd.store.view import View
@@ -81,6 +88,8 @@ _FREE_OPTIONS = frozenset((options.READY, options.LIVE, options.SHM_SIZE, option
 #: `_routes` judges their hosts and secrets.
 _ROUTING = frozenset(label for label, one in routes.SETTINGS.items() if one.of == "service")
 _SLOT = "-{{.Task.Slot}}"
+#: Without it, a pattern would lift the limits on the objects of a stack.
+_MAX_MATCHES = 100
 
 
 class Need(NamedTuple):
@@ -98,6 +107,11 @@ def object_needs(view: View, rights: Rights, kind: Kind, spec: Spec) -> Iterator
     """What the name of a new object needs: it must begin with its stack's."""
     if not _is_own(view, rights, spec, spec.name):
         yield Need(f"Name (it does not begin with {stack_of(spec)}_)", f"{kind}={spec.name}")
+    scope = match_stack(rights.stacks, stack_of(spec))
+    if is_stack_pattern(scope) and not view.services_in(stack_of(spec)):
+        others = {member.stack for _, member in everything(view)} - {stack_of(spec)}
+        if sum(bool(match_stack([scope], other)) for other in others) >= _MAX_MATCHES:
+            yield Need(f"having over {_MAX_MATCHES} stacks that match {scope}", "")
 
 
 def payload_needs(spec: Spec) -> Iterator[Need]:
@@ -448,7 +462,8 @@ def _may_answer_to(
     In a shared network, a name with a dot would catch the others' calls to the internet.
     """
     lowered = name.lower().removeprefix("tasks.")
-    others = (one for one in known_stacks(view) if not rights.owns(one))
+    stacks = known_stacks(view) | {stack_of_name(view, lowered)}
+    others = (stack for stack in stacks if stack and not rights.owns(stack))
     if _is_own(view, rights, spec, name):
         return lowered not in (taken or ())
     if any(lowered.startswith(f"{one.lower()}_") for one in others):

@@ -15,7 +15,7 @@ from swarmd.api.message import Request
 from swarmd.api.routes import BY_NAME, Scope
 from swarmd.errors import AmbiguousError, NotFoundError, SwarmError
 from swarmd.model.history import Event
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.names import NAMESPACE_LABEL, match_stack
 from swarmd.model.network import NetworkSpec
 from swarmd.model.node import Node
 from swarmd.model.payload import PayloadSpec
@@ -44,11 +44,14 @@ def stack_of_name(view: View, name: str, own: tuple[str, ...] = ()) -> str:
     known = known_stacks(view).union(own)
     lowered = {stack.lower(): stack for stack in sorted(known)}  # names conflict in any case
     found = (prefix if prefix in known else lowered.get(prefix.lower()) for prefix in prefixes)
-    return next(filter(None, found), "")
+    if stack := next(filter(None, found), ""):
+        return stack
+    first, separator, _ = name.partition("_")
+    return first if separator and match_stack(known, first) else ""
 
 
 def known_stacks(view: View) -> set[str]:
-    """Those that have revisions, and those that somebody is limited to."""
+    """Those that have revisions, and the names and patterns that somebody is limited to."""
     users, tokens = (view.cluster.users, view.cluster.tokens) if view.cluster else ((), ())
     return {
         *view.stacks(),

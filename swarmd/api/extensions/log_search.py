@@ -107,7 +107,8 @@ def _limit(view: View, rights: Rights) -> Limit | None:
     if not rights.stacks:
         return None
     own = (i for i, one in view.services().items() if rights.sees(stack_of(view.spec(one))))
-    return Limit(stacks=frozenset(rights.stacks), service_ids=frozenset(own))
+    stacks = {*rights.stacks, *filter(rights.sees, view.stacks_with_services())}
+    return Limit(stacks=frozenset(stacks), service_ids=frozenset(own))
 
 
 def _nodes(view: View, query: Query) -> Sequence[Node]:

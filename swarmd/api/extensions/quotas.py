@@ -11,10 +11,18 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.quota import changed
-from swarmd.dispatcher.scheduler.quota import booked, quota_of, unlimited
+from swarmd.dispatcher.scheduler.quota import (
+    booked,
+    find_quota_scope,
+    list_scope_services,
+    quota_of,
+    stack_of,
+    unlimited,
+)
 from swarmd.errors import BadRequestError
 from swarmd.model.base import docker_name
 from swarmd.model.cluster import Quota
+from swarmd.model.user import Rights
 from swarmd.store.view import View
 
 _Number = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
@@ -36,13 +44,17 @@ async def list_(call: Call) -> Response:
     view = call.view
     assert view.cluster is not None
     return respond.json(
-        [_shown(view, stack) for stack in filter(call.rights.sees, view.cluster.quotas)]
+        [
+            _shown(view, call.rights, stack)
+            for stack in filter(call.rights.sees, view.cluster.quotas)
+        ]
     )
 
 
 async def inspect(call: Call) -> Response:
     """One stack's quota.  Neither the stack nor its quota has to exist."""
-    return respond.json(_shown(call.view, call.request.params["id"]))
+    scope = find_quota_scope(call.view, call.request.params["id"])
+    return respond.json(_shown(call.view, call.rights, scope))
 
 
 async def update(call: Call) -> Response:
@@ -56,14 +68,15 @@ async def update(call: Call) -> Response:
     return respond.empty()
 
 
-def _shown(view: View, stack: str) -> Mapping[str, object]:
-    quota, services = quota_of(view, stack) or Quota(), view.services_in(stack)
+def _shown(view: View, rights: Rights, stack: str) -> Mapping[str, object]:
+    quota, services = quota_of(view, stack) or Quota(), list_scope_services(view, stack)
+    seen = (spec for spec in map(view.spec, services) if rights.sees(stack_of(spec)))
     return {
         "Stack": stack,
         "Quota": _named(msgspec.structs.asdict(quota)),
         "Booked": _named(booked(view, stack)._asdict()),
         "Services": len(services),
-        "Unlimited": sorted(one.name for one in services if unlimited(quota, view.spec(one))),
+        "Unlimited": sorted(spec.name for spec in seen if unlimited(quota, spec)),
     }
 
 

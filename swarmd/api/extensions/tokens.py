@@ -14,7 +14,7 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.extensions.users import check_name, checked_rights
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level
+from swarmd.api.writes.levels import check_level, check_stack_patterns
 from swarmd.ca.api_certificates import client_digest
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
 from swarmd.model.cluster import HOUR
@@ -84,6 +84,7 @@ async def create(call: Call) -> Response:
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         check_level(view, RIGHTS_LEVEL, "tokens")
+        check_stack_patterns(view, body.stacks)
         assert view.cluster is not None
         tokens = view.cluster.tokens
         if body.user and all(user.name != body.user for user in view.cluster.users):
@@ -145,6 +146,7 @@ async def update(call: Call) -> Response:
         )
         if token.follows and (rights.role, rights.stacks) != (old.role, old.stacks):
             raise ConflictError(f"token {token.name} follows a branch: change only its grants")
+        check_stack_patterns(view, rights.stacks)
         return _stored(view, [*others, replace(token, rights=rights)])
 
     await call.write(decide)

@@ -10,10 +10,10 @@ from swarmd.api.access.grants import parse_grant
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
-from swarmd.api.writes.levels import check_level
+from swarmd.api.writes.levels import check_level, check_stack_patterns
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
 from swarmd.model.features import RIGHTS_LEVEL, USER_VERSIONS_LEVEL, USERS_LEVEL
-from swarmd.model.names import dns_name_problem
+from swarmd.model.names import find_scope_problem
 from swarmd.model.user import Rights, User, UserRole
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutCluster, level_of
@@ -122,7 +122,7 @@ def checked_rights(role: UserRole, stacks: Sequence[str], grants: Sequence[str])
             "grant may end with *, and a port may be a range"
         )
     for stack in stacks:
-        if problem := dns_name_problem(stack):
+        if problem := find_scope_problem(stack):
             raise BadRequestError(f"invalid stack {stack[:80]!r}: {problem}")
     if role is UserRole.ADMINISTER and (stacks or grants):
         raise BadRequestError(
@@ -150,6 +150,7 @@ def _check_level(view: View, user: User) -> None:
     is_new_role = user.role in (UserRole.DISCOVER, UserRole.DEPLOY)
     if is_new_role or user.stacks or user.grants or not user.password_hash:
         check_level(view, RIGHTS_LEVEL, "such a user")
+    check_stack_patterns(view, user.stacks)
 
 
 def _read(call: Call) -> _Body:

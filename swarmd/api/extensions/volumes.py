@@ -257,7 +257,8 @@ def _show_writers(view: View, rights: Rights, writers: Sequence[Writer]) -> Iter
 def _own_task_names(view: View, rights: Rights) -> set[str]:
     return {
         task.short_name(service.name)
-        for stack in rights.stacks
+        for stack in view.stacks_with_services()
+        if rights.stacks and rights.sees(stack)
         for service in view.services_in(stack)
         for task in view.tasks_of(service.id).values()
         if sees_task(view, rights, task)

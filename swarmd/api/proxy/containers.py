@@ -71,8 +71,8 @@ class MergedContainers:
             await self._refuse_compose(request, given.get("label", ()))
         if is_task is False:
             listed = [container for container in listed if TASK_ID_LABEL not in _labels(container)]
-        if stacks := request.rights.stacks:
-            listed = [one for one in listed if _labels(one).get(NAMESPACE_LABEL) in stacks]
+        if (rights := request.rights).stacks:
+            listed = [one for one in listed if rights.sees(_labels(one).get(NAMESPACE_LABEL, ""))]
         return respond.json(listed[: int(count)] if count.isdecimal() and int(count) else listed)
 
     async def _refuse_compose(self, request: Request, labels: Sequence[str]) -> None:

@@ -1,7 +1,10 @@
 """Refuse what the cluster's older managers cannot read."""
 
+from collections.abc import Iterable
+
 from swarmd.errors import ErrorCode, PreconditionError
-from swarmd.model.features import PORT_ADDRESSES_LEVEL
+from swarmd.model.features import PORT_ADDRESSES_LEVEL, PREVIEWS_LEVEL
+from swarmd.model.names import is_stack_pattern
 from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
@@ -33,6 +36,12 @@ def check_level(view: View, needed: int, what: str) -> None:
     raise PreconditionError(
         f"the last manager that was too old for {what} has just been upgraded: try again in a minute"
     ).with_code(ErrorCode.UPGRADING)
+
+
+def check_stack_patterns(view: View, scopes: Iterable[str]) -> None:
+    """An older manager would take a pattern for a name.  Raises PreconditionError."""
+    if any(map(is_stack_pattern, scopes)):
+        check_level(view, PREVIEWS_LEVEL, "patterns of stacks")
 
 
 def check_port_addresses(view: View) -> None:

@@ -4,11 +4,12 @@ The leader's own writes are not checked, so nothing here blocks an automatic rol
 """
 
 import math
+import shlex
 from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from swarmd.api.writes.levels import check_level
+from swarmd.api.writes.levels import check_level, check_stack_patterns
 from swarmd.dispatcher.scheduler.quota import (
     CPUS,
     MEMORY,
@@ -17,7 +18,9 @@ from swarmd.dispatcher.scheduler.quota import (
     booked,
     booking,
     exceeded,
+    find_quota_scope,
     limits_of,
+    list_scope_services,
     planned_tasks,
     quota_of,
     size_of,
@@ -29,6 +32,7 @@ from swarmd.errors import BadRequestError, ConflictError
 from swarmd.model.autoscale import policy_of
 from swarmd.model.cluster import Quota
 from swarmd.model.features import QUOTAS_LEVEL
+from swarmd.model.names import find_scope_problem, match_stack
 from swarmd.model.sameness import is_same_work
 from swarmd.model.schedule import overlaps_runs
 from swarmd.model.service import Service
@@ -52,11 +56,30 @@ def changed(view: View, stack: str, fields: Mapping[str, int]) -> Sequence[Chang
     assert view.cluster is not None
     quota = replace(quota_of(view, stack) or Quota(), **fields)
     _check_form(quota)
+    if stack not in view.cluster.quotas:
+        _check_new_scope(view, stack)
     quotas = {**view.cluster.quotas, stack: quota}
     quotas = {name: quotas[name] for name in sorted(quotas) if quotas[name] != Quota()}
     if len(quotas) > MAX_QUOTAS:
         raise ConflictError(f"a swarm has at most {MAX_QUOTAS} quotas: remove one first")
     return [PutCluster(record=replace(view.cluster, quotas=quotas))]
+
+
+def _check_new_scope(view: View, scope: str) -> None:
+    """Refuse an invalid pattern, and a second quota for any stack."""
+    assert view.cluster is not None
+    if "*" in scope and (problem := find_scope_problem(scope)):
+        raise BadRequestError(problem)
+    check_stack_patterns(view, [scope])
+    for other in view.cluster.quotas:
+        if any(
+            wider.endswith("*") and match_stack([wider], narrower.removesuffix("*"))
+            for wider, narrower in ((scope, other), (other, scope))
+        ):
+            raise ConflictError(
+                f"{scope} overlaps with {other}, and a stack has only one quota: change or remove "
+                f"that of {other}"
+            )
 
 
 def _check_form(quota: Quota) -> None:
@@ -123,7 +146,8 @@ def check_quotas(view: View, changes: Sequence[Change], now: Timestamp) -> None:
     after = forked(view, changes, now)
     stacks: dict[str, list[Service]] = {}
     for service in filter(None, map(after.service, written)):
-        stacks.setdefault(stack_of(after.spec(service)), []).append(service)
+        scope = find_quota_scope(view, stack_of(after.spec(service)))
+        stacks.setdefault(scope, []).append(service)
     for stack, services in stacks.items():
         if quota := quota_of(view, stack):
             for service in services:
@@ -132,7 +156,7 @@ def check_quotas(view: View, changes: Sequence[Change], now: Timestamp) -> None:
 
 
 def _check_limits(quota: Quota, before: View, spec: ServiceSpec) -> None:
-    old, stack = before.service_named(spec.name), stack_of(spec)
+    old, stack = before.service_named(spec.name), find_quota_scope(before, stack_of(spec))
     if old and _asks_no_more(before.spec(old), spec):
         return
     for resource in unlimited(quota, spec):
@@ -140,26 +164,27 @@ def _check_limits(quota: Quota, before: View, spec: ServiceSpec) -> None:
         raise ConflictError(
             f"service {spec.name} has no {name} limit, and stack {stack} has a quota of "
             f"{Amount.allowed_by(quota).text(resource)}. Set deploy.resources.limits.{key} or {flag}, "
-            f"or have an administrator set a default: swarmd stack limit {stack} --default-{key} …"
+            "or have an administrator set a default: "
+            f"swarmd stack limit {shlex.quote(stack)} --default-{key} …"
         )
 
 
 def _check_room(quota: Quota, before: View, after: View, services: Sequence[Service]) -> None:
-    stack = stack_of(after.spec(services[0]))
+    stack = find_quota_scope(before, stack_of(after.spec(services[0])))
     had, needs = booked(before, stack), booked(after, stack)
     for resource in exceeded(quota, total([needs, had.times(-1)]), needs):
         shares = {one.name: booking(after, one) for one in services}
         name = max(shares, key=lambda one: shares[one][resource])
         is_changing = any(
             booking(after, one)[resource] > _at_rest(after, one)[resource]
-            for one in after.services_in(stack)
+            for one in list_scope_services(after, stack)
         )
         hint = " That includes old tasks, until their update or run has ended." * is_changing
         raise ConflictError(
             f"stack {stack} would need {needs.text(resource)}, and its quota is "
             f"{Amount.allowed_by(quota).text(resource)}.{hint} Service {name} would take "
             f"{shares[name].text(resource)}. Shrink a service, or have an administrator raise the "
-            f"quota: swarmd stack limit {stack} --{_FLAGS[resource]} …"
+            f"quota: swarmd stack limit {shlex.quote(stack)} --{_FLAGS[resource]} …"
         )
 
 

@@ -41,7 +41,9 @@ def new_rights_flags(function: Function) -> Function:
     return _with(
         function,
         click.option("--role", type=_ROLES, help='Role to give (default "read")'),
-        repeated("--stack", text="Limit access to this stack; may be repeated"),
+        repeated(
+            "--stack", text="Limit access to this stack, or a pattern (pr-*); may be repeated"
+        ),
         repeated("--grant", text=f"Grant an extra permission ({_GRANTS}); may be repeated"),
     )
 

@@ -66,7 +66,7 @@ export function Deploy({ files, stacks, onFiles, onClose }) {
       <label hidden=${candidates.length < 2}>Compose file
         <select name="main">${candidates.map(({ path }) => html`<option value=${path}>${path}</option>`)}</select>
       </label>
-      <label>Stack name${stacks.length
+      <label>Stack name${stacks.length && !stacks.some((name) => name.endsWith("*"))
         ? html`<select name="stack">${stacks.toSorted((a, b) => (b === suggested) - (a === suggested))
             .map((name) => html`<option value=${name}>${name}</option>`)}</select>`
         : html`<input name="stack" required autofocus defaultValue=${suggested} />`}</label>

@@ -5,6 +5,8 @@ the bookings within the quota.  The scheduler guards what they cannot know: a ta
 covers gets only room that nobody has booked, and a task that is stopping keeps its room until it ends.
 
 A slot counts once while its task is replaced.  So an update needs no spare room.
+
+The stacks that match a pattern with a quota count as one stack, whose name is the pattern.
 """
 
 from collections import defaultdict
@@ -19,7 +21,7 @@ from swarmd.lib.golang import size_text
 from swarmd.model.autoscale import policy_of, scaled
 from swarmd.model.cluster import Quota
 from swarmd.model.ids import TaskID
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.names import NAMESPACE_LABEL, is_stack_pattern, match_stack
 from swarmd.model.schedule import overlaps_runs
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.spec import FailureAction, Limits, ServiceSpec
@@ -88,9 +90,23 @@ def stack_of(spec: ServiceSpec) -> str:
     return spec.labels.get(NAMESPACE_LABEL, "")
 
 
+def find_quota_scope(view: View, stack: str) -> str:
+    """Return the pattern whose quota the stack shares, or else the stack."""
+    quotas = view.cluster.quotas if view.cluster else {}
+    return stack if stack in quotas else match_stack(quotas, stack) or stack
+
+
+def list_scope_services(view: View, scope: str) -> list[Service]:
+    """Return the services of a stack, or of all stacks that match a pattern."""
+    if not is_stack_pattern(scope):
+        return list(view.services_in(scope))
+    stacks = (stack for stack in view.stacks_with_services() if match_stack([scope], stack))
+    return [service for stack in stacks for service in view.services_in(stack)]
+
+
 def quota_of(view: View, stack: str) -> Quota | None:
-    """The stack's quota, if it has one."""
-    return view.cluster.quotas.get(stack) if view.cluster else None
+    """The stack's quota, if it has or shares one."""
+    return view.cluster.quotas.get(find_quota_scope(view, stack)) if view.cluster else None
 
 
 def limits_of(spec: ServiceSpec) -> Limits:
@@ -130,7 +146,7 @@ def planned_tasks(view: View, spec: ServiceSpec) -> int:
 
 def booked(view: View, stack: str) -> Amount:
     """The room that the stack's services have booked."""
-    return total(booking(view, service) for service in view.services_in(stack))
+    return total(booking(view, service) for service in list_scope_services(view, stack))
 
 
 def booking(view: View, service: Service) -> Amount:
@@ -147,7 +163,7 @@ class Room(NamedTuple):
 
 def room_for(view: View, service: Service) -> Room | None:
     """The room of an autoscaled service, never less than it has; None if no quota bounds it."""
-    stack = stack_of(view.spec(service))
+    stack = find_quota_scope(view, stack_of(view.spec(service)))
     if (quota := quota_of(view, stack)) is None:
         return None
     size = _max_amount(*map(size_of, _possible_specs(view, service)))
@@ -289,7 +305,9 @@ def _total_usage(view: View, tasks: Iterable[Task]) -> Amount:
 def _removed_services_usage(view: View, stack: str) -> list[Amount]:
     """The usage of each removed service of the stack whose tasks are still stopping."""
     return [
-        _total_usage(view, (t for t in tasks.values() if stack_of(view.spec_of(t)) == stack))
+        _total_usage(
+            view, (t for t in tasks.values() if match_stack([stack], stack_of(view.spec_of(t))))
+        )
         for service_id, tasks in view.services_with_tasks().items()
         if view.service(service_id) is None
     ]
@@ -297,10 +315,10 @@ def _removed_services_usage(view: View, stack: str) -> list[Amount]:
 
 def waiting_for_room(view: View, service: Service, pending: Sequence[Task]) -> dict[TaskID, str]:
     """The pending tasks for which the stack's quota has no room now, each with the reason."""
-    stack = stack_of(view.spec(service))
+    stack = find_quota_scope(view, stack_of(view.spec(service)))
     if not pending or (quota := quota_of(view, stack)) is None:
         return {}
-    others = [other for other in view.services_in(stack) if other.id != service.id]
+    others = [other for other in list_scope_services(view, stack) if other.id != service.id]
     bookings = [_Booking(view, other, counts_nodes=False).amount for other in others]
     usages = [_total_usage(view, view.tasks_of(other.id).values()) for other in others]
     removed = _removed_services_usage(view, stack)
@@ -343,6 +361,7 @@ def is_shut_out(task: Task) -> bool:
 
 def summary(view: View, stack: str) -> str:
     """Format a stack's bookings: "stack shop has booked 6 of 8 CPUs"; empty without a bound."""
+    stack = find_quota_scope(view, stack)
     bounds = Amount.allowed_by(quota_of(view, stack) or Quota())
     if not any(bounds):
         return ""

@@ -59,6 +59,7 @@ def limit(
     """Show or change the quota of a stack.
 
     A flag changes only its own value, and "none" removes that.  Without a stack, list all quotas.
+    All stacks that match a pattern such as 'pr-*' share its quota.
     """
     body = {_FIELDS[flag]: value for flag, value in amounts.items() if value is not None}
     if rm and body:
@@ -101,7 +102,9 @@ def _listed(quotas: list[Json]) -> str:
 
 def _notes(found: Json) -> Iterator[str]:
     stack, quota = found["Stack"], found["Quota"]
-    if not found["Services"]:
+    if stack.endswith("*"):
+        yield f"All stacks that match {stack} share this quota."
+    elif not found["Services"]:
         yield f"Stack {stack} has no services."
     if over := [n for f, (n, _) in _RESOURCES.items() if 0 < quota[f] < found["Booked"][f]]:
         yield (
