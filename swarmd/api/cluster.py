@@ -34,6 +34,7 @@ from swarmd.ports.dns_zones import DnsZones
 from swarmd.ports.notifier import Notifier
 from swarmd.ports.registries import Registries
 from swarmd.stacks.branches import add_suspensions
+from swarmd.stacks.expiring import track_expiries
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change
 from swarmd.store.sequencer import Write
@@ -202,6 +203,7 @@ class Call:
             changes = self.permitted(view, decide(view, now), now)
             check_quotas(view, changes, now)
             changes = add_suspensions(view, changes, self.author, self.request.caller)
+            changes = track_expiries(view, changes, self.author)
             return recorded(view, add_inherited_backups(view, changes, now), now, self.author)
 
         write = Write(
@@ -244,6 +246,7 @@ def _author(request: Request) -> Author:
         atomic=atomic,
         timeout=timeout,
         is_guarded="guarded" in terms,
+        is_expiring="expiring" in terms,
     )
 
 

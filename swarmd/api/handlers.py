@@ -27,12 +27,14 @@ from swarmd.api.extensions import (
     users,
     whatif,
 )
+from swarmd.api.extensions.expiries import ExpiryHandlers
 from swarmd.api.extensions.logins import Logins
 from swarmd.api.extensions.plan import Planning
 from swarmd.api.extensions.receivers import Receivers
 from swarmd.api.extensions.reveal import reveal_secret
 from swarmd.api.extensions.saved_plans import SavedPlans
 from swarmd.api.extensions.time_reset import TimeResets
+from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.leader import ALONE, Forwarder, Leadership
 from swarmd.api.message import Handler
 from swarmd.ports import Crypto
@@ -77,6 +79,7 @@ class ClusterHandlers:
         crypto: Crypto,
         get_calls: Callable[[], ProxyCalls] | None = None,
         events: EventLog | None = None,
+        volumes: VolumeHandlers | None = None,
     ) -> None:
         payloads = {
             **Payloads(Kind.SECRET, crypto).handlers(),
@@ -89,6 +92,7 @@ class ClusterHandlers:
             **Settings(crypto, get_calls).handlers(),
             **Logins(crypto).handlers(),
             **Receivers(crypto).handlers(),
+            **ExpiryHandlers(volumes).handlers(),
             **TimeResets(crypto).handlers(),
             **payloads,
             "secret_reveal": partial(reveal_secret, crypto),

@@ -166,12 +166,14 @@ _OURS = """
     POST   /swarmd/stacks/{id}/branch/resume       branch_resume        administer  swarm
     GET    /swarmd/stacks/{id}/quota               stack_quota          read        stack
     POST   /swarmd/stacks/{id}/quota               stack_quota_update   administer  swarm
+    POST   /swarmd/stacks/{id}/expiry              stack_expiry_update  deploy      stack
     GET    /swarmd/stacks/{id}/installations       stack_installations  deploy      stack
     POST   /swarmd/stacks/{id}/take-over           stack_take_over      administer  swarm
     POST   /swarmd/stacks/{id}/pull                stack_pull           deploy      stack
     GET    /swarmd/stacks/{id}/layers              stack_layers         deploy      stack
     GET    /swarmd/stacks/{id}/images              stack_image_nodes    deploy      stack
     POST   /swarmd/stacks/{id}/images              stack_image          deploy      stack
+    GET    /swarmd/expiries                        expiry_list          discover    own
     GET    /swarmd/quotas                          quota_list           read        own
     POST   /swarmd/transfer-leadership             transfer_leadership  administer  swarm
     GET    /swarmd/reset-time                      reset_time           administer  swarm

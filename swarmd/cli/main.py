@@ -226,6 +226,7 @@ stack = LazyGroup(
         ),
         "schema": ("swarmd.cli.commands.stack.schema:schema", "Print a JSON Schema for editors"),
         "services": ("swarmd.cli.commands.stack.manage:services", "List the services in the stack"),
+        "ttl": ("swarmd.cli.commands.stack.ttl:ttl", "Change when a stack of `up --ttl` expires"),
         "up": ("swarmd.cli.commands.stack.deploy:deploy", ""),
     },
     "Manage Swarm stacks",

@@ -34,13 +34,18 @@ class ManagerApi:
 
     def __init__(self, daemon: _Daemon, ports: Ports, managing: Callable[[], Node]) -> None:
         self._managing = managing
-        self.nouns = ClusterHandlers(
-            daemon, daemon, ports.crypto, self._make_proxy_calls, events=daemon.events
-        )
         self.usage = UsageHandlers(daemon.view, lambda: managing().collector)
         self.take_overs = TakeOverHandlers(daemon.view, lambda: managing().take_overs)
         self.volumes = VolumeHandlers(
             daemon.view, lambda: managing().volumes, Catalog(ports), daemon.now
+        )
+        self.nouns = ClusterHandlers(
+            daemon,
+            daemon,
+            ports.crypto,
+            self._make_proxy_calls,
+            events=daemon.events,
+            volumes=self.volumes,
         )
         self.images = ImageHandlers(daemon.view, lambda: managing().images)
         self.routes = RouteHandlers(

@@ -57,9 +57,8 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
         if name.startswith(f"{stack}_") or not client.is_limited():
             return ""
         caller = client.get("/swarmd/caller")
-        if not caller["Stacks"] or name.startswith(tuple(f"{own}_" for own in caller["Stacks"])):
-            return ""
-        if "_" in name and match_stack(caller["Stacks"], name.partition("_")[0]):
+        owners = (name[:at] for at, letter in enumerate(name) if letter == "_")
+        if not caller["Stacks"] or any(match_stack(caller["Stacks"], owner) for owner in owners):
             return ""
         if not any(fnmatchcase(f"volume={name}", grant) for grant in caller["Grants"]):
             return f"you may not see volume {name}: ask for the grant volume={name}"

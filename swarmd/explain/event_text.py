@@ -98,6 +98,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.LOGIN: "{0}",
     Cause.IMAGE: "{0}",
     Cause.RECEIVER: "{0}",
+    Cause.EXPIRY: "{0}",
 }
 #: The texts of events that change nothing, with the object's name and its node's.
 _ACCESSES = {
@@ -111,6 +112,7 @@ _ACCESSES = {
     Cause.LOGIN: "{0}",
     Cause.IMAGE: "{0}",
     Cause.RECEIVER: "{0}",
+    Cause.EXPIRY: "{0}",
 }
 
 

@@ -19,6 +19,7 @@ images       followed tags that cannot be checked, and new images that wait
 jobs         failed and missed runs
 upkeep       backups, certificates, logins and receivers
 tokens       tokens in use that expire
+expiries     stacks that do not expire as their TTL says
 writers      containers outside the swarm that write to a task's data
 shortages    names what waiting tasks lack
 survey       the leader's facts beside the records: disks, writers, and which managers answer

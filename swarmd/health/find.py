@@ -9,6 +9,7 @@ from swarmd.health import deployments, hosts, jobs, upkeep
 from swarmd.health.answers import find_failed_answers
 from swarmd.health.branches import find_branch_problems
 from swarmd.health.clocks import find_wrong_clocks
+from swarmd.health.expiries import find_stalled_expiries
 from swarmd.health.failovers import find_failover_problems
 from swarmd.health.floating import find_floating_problems
 from swarmd.health.losses import find_doubts, find_losses
@@ -122,6 +123,7 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
     yield from find_branch_problems(view, now)  # a failed commit has the same key, and wins
     yield from upkeep.backups(view, now)
     yield from upkeep.routes(view, crypto, now)
+    yield from find_stalled_expiries(view, now)
     yield from find_expiring_tokens(view, now)
     yield from upkeep.find_leftover_txt_records(view)
     yield from upkeep.logins(view)

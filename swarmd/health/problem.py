@@ -56,6 +56,7 @@ class Topic(StrEnum):
     NETWORK = "network"
     DAEMON = "daemon"
     MEMORY = "memory"
+    EXPIRY = "expiry"
     TOKEN = "token"  # noqa: S105
 
 

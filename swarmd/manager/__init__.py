@@ -25,5 +25,6 @@ Only on the leader:
     release_verdicts    judges ordinary updates by the answers of their routes
     atomic_deployments  watches them, and takes failed ones back
     branch_following    has the new commits of git branches deployed
+    stack_expiry        counts TTLs down, and removes expired stacks with their volumes
     stack_cleanup       deletes expired plans and the revisions of removed stacks
 """

@@ -15,6 +15,7 @@ from swarmd.ports import Credentials
 from swarmd.raft.interface import Believes
 from swarmd.routes.samples import ProxyCalls, ReadSamples
 from swarmd.store.store import Store
+from swarmd.volumes.report import VolumeReports
 
 
 class ApiHooks(msgspec.Struct, frozen=True, kw_only=True):
@@ -57,6 +58,7 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     on_change: Callable[[], None]
     writers: CollectWriters | None = None
     proxies: ProxyCalls | None = None
+    volumes: VolumeReports | None = None
 
 
 class ManagerHooks(msgspec.Struct, frozen=True, kw_only=True):

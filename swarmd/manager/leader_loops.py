@@ -20,7 +20,7 @@ from swarmd.manager.hooks import RoleWatcherHooks
 from swarmd.manager.raft_membership import Membership
 from swarmd.manager.release_verdicts import ReleaseVerdicts
 from swarmd.manager.root_rotation import RootRotation
-from swarmd.manager.stack_cleanup import clean_up
+from swarmd.manager.stack_cleanup import ExpiryStarter, clean_up
 from swarmd.ports.bundle import Ports
 from swarmd.raft.member import RaftDriver
 from swarmd.routes.feed import RouteFeed
@@ -82,6 +82,7 @@ class LeaderLoops:
         self.announcer = LeaderAnnouncer(store, self.dispatcher.has_session, node.announce)
         self.autoscaling = Autoscaler(store, node.usage, ports.prometheus)
         self.pre_pulls = PrePulls(store, node.pull_on, ports.crypto)
+        self._expiry = ExpiryStarter(store, node.volumes)
         self._renewal = Renewal(store, ports)
         self._follower = LazyFollower(store, ports, self.dispatcher.is_silent)
         self.operations = Operations(store, ports.crypto)
@@ -109,8 +110,17 @@ class LeaderLoops:
         logins = self._store.ringing(Kind.LOGIN, self._need.ring)
         receivers = self._store.ringing(Kind.RECEIVER, self._need.ring)
         branches = self._store.ringing(Kind.CLUSTER, self._branches.check_need)
+        expiries = self._store.ringing(Kind.EXPIRY, self._need.ring)
         tags = self._follower.watching(self._need.ring)
-        with self.routes.watching(), self._ordering.watching(), logins, receivers, branches, tags:
+        with (
+            self.routes.watching(),
+            self._ordering.watching(),
+            logins,
+            receivers,
+            branches,
+            expiries,
+            tags,
+        ):
             await self._run()
 
     async def _run(self) -> None:
@@ -139,6 +149,7 @@ class LeaderLoops:
         """Most swarms never have work for these loops."""
         idle: dict[str, _OnDemand] = {
             "certificates": self._ordering,
+            "stack expiry": self._expiry,
             "git branches": self._branches,
             "registry logins": self._renewal,
             "followed images": self._follower,

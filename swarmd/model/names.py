@@ -115,6 +115,8 @@ def tag_of(image: str) -> str:
     if ":" in name.rpartition("/")[2]:
         return name
     return "" if digest else f"{name}:latest"
+
+
 def is_stack_pattern(text: str) -> bool:
     """Whether the text stands for many stacks, as `pr-*` does."""
     return text.endswith("*") and _is_plain_stack(text[:-1])

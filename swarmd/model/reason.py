@@ -85,6 +85,7 @@ class Cause(StrEnum):
     IMAGE = "image"
     RECEIVER = "receiver"
     TIME_RESET = "time-reset"
+    EXPIRY = "expiry"
 
     @property
     def is_access(self) -> bool:
@@ -97,7 +98,14 @@ class Cause(StrEnum):
             Cause.VOLUME,
             Cause.REFUSAL,
         )
-        news = (Cause.CERTIFICATE, Cause.LOGIN, Cause.IMAGE, Cause.RECEIVER, Cause.TIME_RESET)
+        news = (
+            Cause.CERTIFICATE,
+            Cause.LOGIN,
+            Cause.IMAGE,
+            Cause.RECEIVER,
+            Cause.TIME_RESET,
+            Cause.EXPIRY,
+        )
         return self in reached or self in news
 
 

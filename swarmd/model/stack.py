@@ -8,6 +8,7 @@ object up to N.  All of these records need `features.STACKS_LEVEL`.
 from enum import StrEnum
 
 from swarmd.model.base import Record
+from swarmd.model.ids import NodeID
 from swarmd.model.network import NetworkSpec
 from swarmd.model.payload import Config, Secret
 from swarmd.model.service import StoredSpec
@@ -129,6 +130,30 @@ class SavedPlan(Record, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         return f"SavedPlan({self.id}, {self.stack})"
+
+
+class Expiry(Record, frozen=True, kw_only=True):
+    """The TTL of a stack that was created with one.  From `features.PREVIEWS_LEVEL` on."""
+
+    #: the stack's name
+    id: str
+    #: nanoseconds, and how many of them were left at `counted_at`
+    ttl: int = 0
+    remaining: int = 0
+    counted_at: Timestamp = 0
+    #: `Cluster.begun_at` when the TTL was last given
+    epoch: int = 0
+    #: the nodes that were seen without any volume of the stack
+    clean_nodes: tuple[NodeID, ...] = ()
+    #: its volumes that another stack has mounted, or it has as external ones; `*` may end a name
+    shared: tuple[str, ...] = ()
+    #: it could write to a host's path, or to a volume without its name
+    has_outside_data: bool = False
+
+    @property
+    def has_expired(self) -> bool:
+        """Whether its services are gone, and the leader deletes the rest."""
+        return self.ttl > 0 and self.remaining == 0
 
 
 def stack_in(record_id: str) -> str:

@@ -185,6 +185,7 @@ class Node:
             announce=self._announce,
             usage=self.collector.current,
             writers=self.volumes.collect_writers,
+            volumes=self.volumes,
             samples=partial(read_samples, self._own, self.peers, self.planes.proxy.samples),
             proxies=ProxyCalls(self._own, self.peers, self.planes.proxy.traffic.handlers),
             pull_on=self.images.pull_on,

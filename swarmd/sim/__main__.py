@@ -45,6 +45,7 @@ from swarmd.sim.world import World
 )
 @click.option("--tenant", is_flag=True, help="Ask for more than the quota of a stack")
 @click.option("--followers", is_flag=True, help="Push images to a tag that services follow")
+@click.option("--previews", is_flag=True, help="Create, renew and keep stacks that expire")
 @click.option("--ledger", is_flag=True, help="Judge status and messages by what clients get")
 @click.option("--floating", is_flag=True, help="With --ledger: clients know only one address")
 @click.option("--logins", is_flag=True, help="With --tenant: let the swarm log in to a registry")
@@ -59,10 +60,10 @@ def main(seed: int, seeds: int | None, jobs: int, story: str | None, **mix: Any)
     """Boot the real daemons on simulated ports, break them, heal them, check the invariants."""
     chosen = Mix(**mix)
     workloads = (chosen.fleet, chosen.application, chosen.tenant, chosen.canaries, chosen.ledger)
-    if sum(workloads) + chosen.followers + chosen.only_managers > 1:
+    if sum(workloads) + chosen.followers + chosen.previews + chosen.only_managers > 1:
         raise click.UsageError(
             "choose one of --fleet, --application, --tenant, --canaries, --followers, "
-            "--ledger and --only-managers"
+            "--previews, --ledger and --only-managers"
         )
     for fault in chosen.faults:
         if fault in Outages.KINDS and not chosen.ledger:

@@ -38,6 +38,8 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
     floating: bool = False
     #: the workload of `followers` instead of the usual one
     followers: bool = False
+    #: the workload of `previews` instead of the usual one
+    previews: bool = False
 
     def command(self, seed: int) -> str:
         """The command line that runs `seed` with these settings."""

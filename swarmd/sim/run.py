@@ -26,6 +26,7 @@ from swarmd.sim.workloads.fleet import FLEET_S, Fleet
 from swarmd.sim.workloads.followers import FOLLOWERS_S, FollowerChecks, Followers
 from swarmd.sim.workloads.operators import Operator
 from swarmd.sim.workloads.outages import Outages
+from swarmd.sim.workloads.previews import Previews
 from swarmd.sim.workloads.releases import Canaries, CanaryChecks
 from swarmd.sim.workloads.rivals import Rivals
 from swarmd.sim.workloads.tenant import Tenant, TenantChecks
@@ -84,7 +85,7 @@ class _Run:
         self._world, self._mix = world, mix
         self._client = Client(world)
         self._wishes = Wishes()
-        self._workload: Application | Canaries | Fleet | Followers | Tenant | Workload
+        self._workload: Application | Canaries | Fleet | Followers | Previews | Tenant | Workload
         checks: (
             type[ApplicationChecks | CanaryChecks | FleetChecks | FollowerChecks | TenantChecks]
             | None
@@ -97,6 +98,8 @@ class _Run:
             self._workload, checks = Canaries(world, self._client, mix.routes), CanaryChecks
         elif mix.followers:
             self._workload, checks = Followers(world, self._client), FollowerChecks
+        elif mix.previews:
+            self._workload = Previews(world, self._client)
         elif mix.tenant:
             self._workload, checks = Tenant(world, self._client, mix.logins), TenantChecks
         else:
@@ -165,7 +168,14 @@ class _Run:
 
     async def _break(self) -> None:
         mix = self._mix
-        is_usual = not (mix.fleet or mix.application or mix.tenant or mix.canaries or mix.followers)
+        is_usual = not (
+            mix.fleet
+            or mix.application
+            or mix.tenant
+            or mix.canaries
+            or mix.followers
+            or mix.previews
+        )
         special_s = FLEET_S if mix.fleet else FOLLOWERS_S if mix.followers else APPLICATION_S
         end = self._world.loop.now + (SAFETY_S if is_usual else special_s)
         async with asyncio.TaskGroup() as group:
@@ -215,6 +225,8 @@ class _Run:
         if view is None:
             return "no manager has a state"
         if self._own_checks and (problem := self._own_checks.unsettled(view)):
+            return problem
+        if isinstance(self._workload, Previews) and (problem := self._workload.unsettled(view)):
             return problem
         if self._mix.routes and (problem := uncertified(view, self._world)):
             return problem

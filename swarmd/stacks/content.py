@@ -26,6 +26,8 @@ KINDS = (Kind.NETWORK, Kind.SECRET, Kind.CONFIG, Kind.SERVICE)
 REMOVE, AUTOMATIC_ROLLBACK = "remove", "automatic rollback"
 #: How the action of a rollback by hand begins.
 ROLLBACK = "rollback"
+#: The action of the revision that removes a stack at the end of its TTL.
+EXPIRE = "expire"
 
 #: The kind and name of an object.
 Key: TypeAlias = tuple[str, str]

@@ -73,6 +73,8 @@ class Author(NamedTuple):
     timeout: int = 0
     #: see `Atomic.is_guarded`
     is_guarded: bool = False
+    #: the client means the stack to have a TTL
+    is_expiring: bool = False
 
 
 def recorded(

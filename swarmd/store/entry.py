@@ -25,7 +25,7 @@ from swarmd.model.payload import Config, Secret
 from swarmd.model.reason import Reason
 from swarmd.model.receiver import Receiver
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.stack import SavedPlan, StackObject, StackRevision
+from swarmd.model.stack import Expiry, SavedPlan, StackObject, StackRevision
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
@@ -59,6 +59,7 @@ class Kind(StrEnum):
     STACK = "stack"
     STACK_OBJECT = "stack object"
     PLAN = "plan"
+    EXPIRY = "expiry"
     OPERATION = "operation"
     CERTIFICATE = "certificate"
     LOGIN = "login"
@@ -144,6 +145,13 @@ class PutStackObject(_Change, frozen=True, kw_only=True, tag="so"):
     """An object version in a stack revision.  From `model.features.STACKS_LEVEL` on."""
 
     record: StackObject
+
+
+class PutExpiry(_Change, frozen=True, kw_only=True, tag="ex"):
+    """The TTL of a stack.  From `model.features.PREVIEWS_LEVEL` on."""
+
+    record: Expiry
+    reason: Reason | None = None
 
 
 class PutPlan(_Change, frozen=True, kw_only=True, tag="sp"):
@@ -234,6 +242,7 @@ Put = (
     | PutStackRevision
     | PutStackObject
     | PutPlan
+    | PutExpiry
     | PutOperation
     | PutCertificate
     | PutLogin

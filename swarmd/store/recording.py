@@ -126,7 +126,7 @@ def _record_on_owner(tables: Tables, entry: Entry, change: Change, kind: Kind) -
         _record_operation(tables, entry, change.record)
     elif isinstance(change, PutCertificate):
         _record_certificate(tables, entry, change)
-    elif kind in (Kind.LOGIN, Kind.RECEIVER) and (reason := reason_of(change)):
+    elif kind in (Kind.LOGIN, Kind.RECEIVER, Kind.EXPIRY) and (reason := reason_of(change)):
         _record_access(tables, entry, Kind.CLUSTER, tables.cluster, reason)
 
 

@@ -29,6 +29,7 @@ from swarmd.store.entry import (
     PutCluster,
     PutConfig,
     PutContainer,
+    PutExpiry,
     PutFailover,
     PutLogin,
     PutLoss,
@@ -200,6 +201,14 @@ ROWS: tuple[Row[Any], ...] = (
         each=lambda view: view.plans().values(),
         write=Tables.put_plan,
         delete=Tables.delete_plan,
+    ),
+    Row(
+        kind=Kind.EXPIRY,
+        put=PutExpiry,
+        find=lambda view, object_id: view.expiries().get(object_id),
+        each=lambda view: view.expiries().values(),
+        write=Tables.put_expiry,
+        delete=Tables.delete_expiry,
     ),
     Row(
         kind=Kind.OPERATION,

@@ -21,7 +21,7 @@ from swarmd.model.node import NodeStatus
 from swarmd.model.payload import Config, Secret
 from swarmd.model.receiver import Incident, Receiver
 from swarmd.model.service import AnswerCheck, Following, JobStatus, StoredSpec, Trial, UpdateStatus
-from swarmd.model.stack import Atomic, SavedPlan, StackRevision
+from swarmd.model.stack import Atomic, Expiry, SavedPlan, StackRevision
 from swarmd.model.storage.failover import LostWrites
 from swarmd.model.storage.mirror import MirrorCopy
 from swarmd.model.storage.operation import Backup, Operation
@@ -49,6 +49,7 @@ _EVENTS: Mapping[type, str] = {
     Config: "ahead_since",
     StackRevision: "created_at changed_at",
     Atomic: "failed_at",
+    Expiry: "counted_at",
     Operation: "queued_at since owed_since",
     LostWrites: "copied_at down_at fenced_at",
     MirrorCopy: "at",

@@ -29,7 +29,7 @@ from swarmd.model.node import Node
 from swarmd.model.payload import Config, Payload, Secret, payload_ids
 from swarmd.model.receiver import Receiver
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.stack import SavedPlan, StackObject, StackRevision, stack_in
+from swarmd.model.stack import Expiry, SavedPlan, StackObject, StackRevision, stack_in
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
@@ -278,6 +278,16 @@ class Tables(View):
         """Delete an object version that no revision needs."""
         self._unshare("_stack_objects")
         self._remove(self._stack_objects, stack_in(identity), identity)
+
+    def put_expiry(self, expiry: Expiry) -> None:
+        """Add or replace the TTL of a stack."""
+        self._unshare("_expiries")
+        self._expiries[expiry.id] = expiry
+
+    def delete_expiry(self, stack: str) -> None:
+        """Delete the TTL of a stack."""
+        self._unshare("_expiries")
+        self._expiries.pop(stack, None)
 
     def put_plan(self, plan: SavedPlan) -> None:
         """Add a saved plan."""

@@ -34,7 +34,7 @@ from swarmd.model.payload import Config, Payload, Secret
 from swarmd.model.receiver import Receiver
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import Replicated, ServiceMode, ServiceSpec
-from swarmd.model.stack import SavedPlan, StackObject, StackRevision
+from swarmd.model.stack import Expiry, SavedPlan, StackObject, StackRevision
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
@@ -73,7 +73,7 @@ class Contact(NamedTuple):
 class View:
     """An immutable view of the cluster at one index of the log."""
 
-    def __init__(self) -> None:
+    def __init__(self) -> None:  # noqa: PLR0915 - one statement for each table
         #: index and cluster time of the last entry applied
         self.index = Version(0)
         self.time: Timestamp = 0
@@ -102,6 +102,7 @@ class View:
         self._receivers: dict[str, Receiver] = {}
         self._operations: MutableMapping[str, Operation] = {}
         self._open_operations: MutableMapping[str, Operation] = {}
+        self._expiries: MutableMapping[str, Expiry] = {}
         self._losses: MutableMapping[str, Loss] = {}
         self._failovers: MutableMapping[str, Failover] = {}
         self._mirrors: MutableMapping[str, Mirror] = {}
@@ -250,6 +251,10 @@ class View:
     def stack_objects(self, stack: str) -> Mapping[str, StackObject]:
         """The object versions in all revisions of a stack, by id."""
         return self._stack_objects.get(stack, {})
+
+    def expiries(self) -> Mapping[str, Expiry]:
+        """The TTLs of stacks, by stack."""
+        return self._expiries
 
     def plans(self) -> Mapping[str, SavedPlan]:
         """The saved plans by id, oldest first."""

@@ -18,6 +18,7 @@ from swarmd.model.features import (
 )
 from swarmd.model.ids import NodeID
 from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.storage.merge import FolderQuery, FolderState
 from swarmd.peers import methods
@@ -198,7 +199,11 @@ class VolumeReports:
                             sizes.pop(volume.name, None)
                             sizes[volume.name] = await self._files.size(volume.path)
         return [
-            msgspec.structs.replace(volume, labels={}, size_bytes=sizes.get(volume.name))
+            msgspec.structs.replace(
+                volume,
+                labels={key: text for key, text in volume.labels.items() if key == NAMESPACE_LABEL},
+                size_bytes=sizes.get(volume.name),
+            )
             for volume in volumes
         ]
 

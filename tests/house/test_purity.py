@@ -88,7 +88,8 @@ IO = {
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "
-        "branch_following leader_loops manager raft_membership role_watcher secret_keys stack_cleanup timekeeper"
+        "branch_following leader_loops manager raft_membership role_watcher secret_keys "
+        "stack_cleanup stack_expiry timekeeper"
     ),
     "manager.following": "loop",
     "net": "caller contexts datagrams https serve streams tls",

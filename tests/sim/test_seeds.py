@@ -34,6 +34,7 @@ RUNS = {
     **{f"routes {seed}": partial(run, seed, mix=Mix(routes=True)) for seed in range(2)},
     **{f"tenant {seed}": partial(run, seed, mix=Mix(tenant=True)) for seed in range(2)},
     "logins 0": partial(run, 0, mix=Mix(tenant=True, logins=True)),
+    "previews 0": partial(run, 0, mix=Mix(previews=True)),
     **{f"canaries {seed}": partial(run, seed, mix=Mix(canaries=True)) for seed in range(2)},
     **{f"verdicts {n}": partial(run, n, mix=Mix(canaries=True, routes=True)) for n in range(2)},
     **{f"followers {n}": partial(run, n, mix=Mix(followers=True, workers=0)) for n in (1, 2)},

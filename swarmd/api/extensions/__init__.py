@@ -12,6 +12,7 @@ branches       the git branches that stacks follow
 logins         the swarm's logins at registries
 take_over      a project's containers under Docker Compose, and their take-over
 quotas         what stacks may take, and what they have booked
+expiries       when stacks expire
 saved_plans    saves plans, and applies each in one write
 steering       pauses, resumes, promotes and aborts updates
 job_runs       runs a job with other arguments

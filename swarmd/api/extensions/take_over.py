@@ -11,7 +11,7 @@ from swarmd.api.access.ownership import scoped
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
-from swarmd.errors import BadRequestError
+from swarmd.errors import BadRequestError, ConflictError
 from swarmd.model.features import TAKE_OVER_LEVEL
 from swarmd.model.storage.take_over import Order
 from swarmd.store.find import find_node
@@ -48,6 +48,8 @@ class TakeOverHandlers:
         """Pass an order to the node in `node`, and respond with its status."""
         view, stack = self._view(), request.params["id"]
         check_level(view, TAKE_OVER_LEVEL, "a take-over from Compose")
+        if stack in view.expiries():
+            raise ConflictError(f"data that is taken over must not expire: end the TTL of {stack}")
         order = read_json(request, msgspec.json.Decoder(Order).decode, Order())
         if not _RUN.fullmatch(order.run):
             raise BadRequestError("Run must be 8 to 64 lowercase letters and digits")

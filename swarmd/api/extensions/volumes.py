@@ -15,6 +15,7 @@ from swarmd.api.writes.levels import check_level
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
 from swarmd.model.features import OPERATIONS_LEVEL
+from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.storage.folders import is_folder_volume
 from swarmd.model.storage.merge import FolderQuery
@@ -78,6 +79,10 @@ class VolumeHandlers:
             "backup_list": self.backups,
             "backup_repository": self.create_repository,
         }
+
+    async def collect(self) -> Mapping[NodeID, Sequence[Volume]]:
+        """Return the volumes of the nodes that answer."""
+        return (await self._reports().collect(self._view(), with_sizes=False))[0]
 
     async def of_nodes(self, request: Request) -> Response:
         """Respond with each node's volumes; with their `sizes` and foreign `writers` if those are set."""

@@ -8,6 +8,8 @@ swarm_secrets               finds the secrets that the swarm's settings name
 backups                     lets backups follow a renamed service
 subnet_checks               checks the subnets of a new network
 quota                       sets a stack's quota, and holds writes to it
+ttl                         which stack may get a TTL; counts it down
+expired                     what an expired stack takes along
 steering                    pauses, resumes, promotes and aborts an update
 following                   refuses to follow an image that cannot change; warns of one that was taken back
 route_options               refuses options of routes that lack another, or that a node is too old for

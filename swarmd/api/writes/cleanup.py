@@ -7,7 +7,7 @@ from swarmd.errors import PreconditionError
 from swarmd.model.spec import SECOND
 from swarmd.model.stack import StackRevision
 from swarmd.ports import Timestamp
-from swarmd.stacks.content import is_empty_at, revisions
+from swarmd.stacks.content import EXPIRE, is_empty_at, revisions
 from swarmd.stacks.recording import Author, purged, recorded
 from swarmd.store.entry import Change, Delete, Kind
 from swarmd.store.view import View
@@ -30,6 +30,9 @@ def cleanup(view: View, now: Timestamp) -> Sequence[Change]:
     removed = sorted(
         (last.changed_at, last.stack) for last in _newest(view) if _is_empty(view, last)
     )
+    expired = [stack for _, stack in removed if revisions(view, stack)[-1].action == EXPIRE]
+    if expired and len(removed) > REMOVED_STACKS:
+        return purged(view, expired[0])  # previews must not push out a stack that a user removed
     if removed and (len(removed) > REMOVED_STACKS or removed[0][0] + REMOVED_FOR <= now):
         return purged(view, removed[0][1])
     return ()

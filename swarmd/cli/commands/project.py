@@ -14,6 +14,7 @@ from swarmd.cli.command import Parsed, Session, SeveralError, command, repeated,
 from swarmd.cli.commands.stack.follow import stop_following
 from swarmd.cli.commands.stack.manage import remove_stacks
 from swarmd.cli.commands.stack.messages import PRINTED
+from swarmd.cli.commands.stack.ttl import TtlPlan, ttl_flag
 from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.commands.status import describe_missing_backups
 from swarmd.cli.commands.swarms.release import deploy_in_order
@@ -71,6 +72,7 @@ def _warn(text: str) -> None:
 @switch("--dry-run", text="Show what would change, without building or changing anything")
 @repeated("--ignore-node", text="Assume that this unreachable node has none of the volumes")
 @click.option("--node", help='Run the whole project on this node from now on; "" ends that')
+@ttl_flag
 @repeated("--scale", text="Run this many replicas, whatever the file says (SERVICE=NUM)")
 @repeated(
     "--keep-files", text="At this mounted path, keep the volume's files and drop your changes"
@@ -132,9 +134,13 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
     is_for_run = flags.get("is_for_run", False)
     if not is_for_run or _changes_services(plan):
         _print_plan(plan)
+    ttl = TtlPlan(client, project.name, flags["ttl"], is_deployed=bool(plan.data.swarm.services))
+    ttl.check(is_take_over=request.take_over)
     if flags["dry_run"]:
         return _show_preview(plan)
     plan.rehearse(plan.specs)
+    ttl.start()
+    terms += ttl.terms
     specs = plan.prepare(PRINTED, is_build_quiet=flags["quiet_build"])
     handover = Switch(client, plan.take_over, PRINTED) if plan.take_over else None
     timeout = flags["timeout"] or flags["wait_timeout"] * SECOND
@@ -145,6 +151,7 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
             handover.mark_deployed()
         wait_for(client, sent, is_quiet=False, timeout=timeout, is_start_enough=is_detached)
     plan.folders.check_arrival()
+    ttl.finish()
     unknown = plan.volumes.unknown if plan.volumes else ()  # of the others, the plan has told
     _tell_result(client, sent, replace(specs, services={n: specs.services[n] for n in unknown}))
     if not is_for_run:

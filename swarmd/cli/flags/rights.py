@@ -17,14 +17,15 @@ _GRANTS = '"port=8000-8099", "network=proxy", "managers"'
 _LISTS = {"stack": "Stacks", "grant": "Grants"}
 
 
-def _lifetime(text: str) -> int:
+def parse_lifetime(text: str) -> int:
+    """Parse a duration, which may be in days, into nanoseconds."""
     days = re.fullmatch("([1-9][0-9]{0,4})d", text)
     return int(days[1]) * _DAY if days else parse.positive_duration(text)
 
 
 ttl_flag = click.option(
     "--ttl",
-    type=Parsed("duration", _lifetime),
+    type=Parsed("duration", parse_lifetime),
     default="90d",
     help='Validity period, also in days (default "90d")',
 )

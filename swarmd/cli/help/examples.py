@@ -83,6 +83,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "stack rollback": ("swarmd stack rollback --dry-run shop 3",),
     "stack limit": ("swarmd stack limit --cpus 4 --memory 8G shop",),
     "stack follow": ("swarmd stack follow shop", "swarmd stack follow --resume shop"),
+    "stack ttl": ("swarmd stack ttl pr-12 7d", "swarmd stack ttl pr-12 none"),
     "stack check": ("swarmd stack check stack.yml",),
     "stack config": ("swarmd stack config -c stack.yml -c prod.yml",),
     "stack schema": ("swarmd stack schema > swarmd.schema.json",),

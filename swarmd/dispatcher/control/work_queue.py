@@ -84,6 +84,7 @@ class WorkQueue:
                     | Kind.STACK
                     | Kind.STACK_OBJECT
                     | Kind.PLAN
+                    | Kind.EXPIRY
                     | Kind.CERTIFICATE
                     | Kind.LOGIN
                     | Kind.RECEIVER

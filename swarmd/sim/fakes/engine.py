@@ -53,11 +53,18 @@ class _Binding(msgspec.Struct, rename="pascal", frozen=True):
     host_port: str = ""
 
 
+class _VolumeOptions(msgspec.Struct, rename="pascal", frozen=True):
+    """What a volume gets if its mount creates it."""
+
+    labels: dict[str, str] | None = None
+
+
 class _Mount(msgspec.Struct, rename="pascal", frozen=True):
     """A part of the host's files."""
 
     source: str = ""
     target: str = ""
+    volume_options: _VolumeOptions = _VolumeOptions()
 
 
 class _HostConfig(msgspec.Struct, rename="pascal", frozen=True):
@@ -178,8 +185,9 @@ class SimEngine:
             ),
         )
         state.sources[container.id] = sources
+        labels = {mount.source: mount.volume_options.labels for mount in parsed.host_config.mounts}
         for volume in state.volumes_of(container.id):
-            state.volume(volume, {})
+            state.volume(volume, labels.get(volume) or {})
         state.put(container, "create")
         state.on_act("create", container)
         return container.id

@@ -8,6 +8,7 @@ Modules:
     data         moves, backs up and restores their data: one writer, on the newest copy
     application  deploys releases of one stack that uses all features at once
     tenant       asks for more than the quota of its stack; its invariants
+    previews     creates, renews and keeps stacks that expire; their invariants
     outages      gives a site lasting faults and planned work
     visitors     send it requests, and keep the ledger
     operators    changes nodes

@@ -37,7 +37,13 @@ PAUSE_S = 3.0
 REPEATED = 0.15
 #: Sent without a request id: one is part of a request that also covers the engine's networks, and
 #: the others may have nothing to write.
-NAMELESS = ("cluster_network_remove", "stack_report", "operation_cancel", "loss_accept")
+NAMELESS = (
+    "cluster_network_remove",
+    "stack_report",
+    "operation_cancel",
+    "loss_accept",
+    "stack_expiry_update",
+)
 
 
 class Found(msgspec.Struct, rename="pascal"):

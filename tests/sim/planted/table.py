@@ -8,6 +8,7 @@ from tests.sim.planted import (
     disk,
     fleet,
     placing,
+    previews,
     quotas,
     raft,
     released,
@@ -28,6 +29,7 @@ FAMILIES = (
     traffic,
     fleet,
     deployments,
+    previews,
     quotas,
     alarms,
 )

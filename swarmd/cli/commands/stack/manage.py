@@ -16,6 +16,7 @@ from swarmd.cli.command import (
 from swarmd.cli.format.listing import filter_value, listed, parsed_filters
 from swarmd.cli.format.progress import RUNNING, STATES
 from swarmd.cli.format.tables import natural_key, utc_now
+from swarmd.client.expiries import fetch_expiries, format_expiry
 from swarmd.client.http import Client, filters, path
 from swarmd.client.nodes import list_down_nodes
 from swarmd.client.polling import poll, retry
@@ -24,7 +25,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
 
 _POLL_S = 0.2
-_HEADINGS = {"Name": "NAME", "Services": "SERVICES"}
+_HEADINGS = {"Name": "NAME", "Services": "SERVICES", "Expires": "EXPIRES"}
 
 
 @command("ls")
@@ -36,10 +37,15 @@ def ls(session: Session, args: list[str], *, format_: str) -> None:
     for service in session.client.list("/services", filters({"label": [NAMESPACE_LABEL]})):
         name = service["Spec"]["Labels"][NAMESPACE_LABEL]
         counts[name] = counts.get(name, 0) + 1
+    expiries = fetch_expiries(session.client)
+    counts = dict.fromkeys(expiries, 0) | counts
     rows = [
         {"Name": name, "Services": str(counts[name])} for name in sorted(counts, key=natural_key)
     ]
     default = "{{.Name}}\t{{.Services}}"
+    if expiries or ".Expires" in format_:  # otherwise the output is Docker's
+        default += "\t{{.Expires}}"
+        rows = [{**row, "Expires": format_expiry(expiries.get(row["Name"]))} for row in rows]
     text = listed(rows, _HEADINGS, format_=format_, default=default, is_quiet=False)
     click.echo(text, nl=False)
 

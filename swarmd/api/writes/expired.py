@@ -1,0 +1,142 @@
+"""Decides what an expired stack takes along.  Pure.  In doubt, data stays."""
+
+import contextlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
+from typing import TypeAlias
+
+from swarmd.api.access.ownership import stack_of, stack_of_name
+from swarmd.api.writes import network, payload, service
+from swarmd.api.writes.transaction import Transaction
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.model.ids import NodeID
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.node import NodeState
+from swarmd.model.settings import home_service
+from swarmd.model.stack import Expiry
+from swarmd.model.storage.folders import STORE_SUFFIX, is_store
+from swarmd.model.storage.volumes import OLD_COPY
+from swarmd.ports import Timestamp, Volume
+from swarmd.stacks.content import EXPIRE, KINDS, everything
+from swarmd.stacks.expiring import end_expiry
+from swarmd.stacks.recording import Author, recorded
+from swarmd.store.entry import Change, Delete, Kind, PutNode
+from swarmd.store.homes import relabelled
+from swarmd.store.view import View
+from swarmd.volumes.states import node_volumes
+
+#: The volumes of the nodes that have answered.
+Inventory: TypeAlias = Mapping[NodeID, Sequence[Volume]]
+
+PRINCIPAL = "stack expiry"
+_MAX_NAMED_VOLUMES = 5
+
+
+def is_stack_volume(view: View, stack: str, volume: Volume) -> bool:
+    """Whether the volume's label, or else its name, is that of the stack."""
+    creator = volume.labels.get(NAMESPACE_LABEL)
+    return creator == stack if creator else _is_stack_name(view, stack, volume.name)
+
+
+def _is_stack_name(view: View, stack: str, name: str) -> bool:
+    return name.startswith(f"{stack}_") and stack_of_name(view, name, (stack,)) == stack
+
+
+def list_data_labels(view: View, stack: str, labels: Iterable[str]) -> Iterator[str]:
+    """Yield the labels that mark an old copy of the stack, or a home of its removed services."""
+    for label in labels:
+        name = label.removeprefix(OLD_COPY) if label.startswith(OLD_COPY) else home_service(label)
+        if _is_stack_name(view, stack, name) and not view.service_named(name):
+            yield label
+
+
+def is_busy(view: View, stack: str) -> bool:
+    """Whether a task or an operation of the expired stack may still create a volume."""
+    operations = view.open_operations().values()
+    return any(_is_stack_name(view, stack, operation.service) for operation in operations) or any(
+        task.takes_room and stack_of(view.spec_of(task)) == stack
+        for service_id, tasks in view.services_with_tasks().items()
+        if view.service(service_id) is None
+        for task in tasks.values()
+        if (node := view.node(task.node_id)) and node.status.state is NodeState.READY
+    )
+
+
+def is_disposable(view: View, expiry: Expiry, node_id: NodeID, volume: Volume) -> bool:
+    """Whether the stack has created this volume, and nobody else has used it.
+
+    The engine labels a volume only when it creates it, and a clean node had none from an earlier
+    stack of that name.  A folder's store has no label, but only `swarmd up` makes one.
+    """
+    is_created = (
+        volume.name.startswith(f"{expiry.id}_")
+        and (NAMESPACE_LABEL in volume.labels or is_store(volume.name))
+        and is_stack_volume(view, expiry.id, volume)
+        and node_id in expiry.clean_nodes
+    )
+    if not is_created or volume.driver != "local" or volume.options or not view.node(node_id):
+        return False
+    if any(fnmatchcase(volume.name.removesuffix(STORE_SUFFIX), name) for name in expiry.shared):
+        return False
+    without_containers = Volume(name=volume.name, driver=volume.driver)
+    actual, by_specs = node_volumes(view, {node_id: [volume, without_containers]})
+    return not (actual.foreign_containers or by_specs.used_by)
+
+
+def remove_objects(
+    view: View, expiry: Expiry, now: Timestamp, *, keeps_generated: bool
+) -> Sequence[Change]:
+    """Return the removal of the stack's objects that nothing else uses, as one revision."""
+    write = Transaction(view, now)
+    own = [(Kind(key[0]), member) for key, member in everything(view) if member.stack == expiry.id]
+    for kind, member in sorted(own, key=lambda item: -KINDS.index(item[0])):  # services first
+        if kind is Kind.SERVICE:
+            decide = service.remove(member.id)
+        elif kind is Kind.NETWORK:
+            decide = network.remove(member.id)
+        else:
+            decide = payload.remove(kind, member.id, force=not keeps_generated)
+        with contextlib.suppress(InvalidArgumentError, PreconditionError):  # in use, or kept
+            write.add(decide(write.view, now))
+    return recorded(
+        view, write.changes, now, Author(PRINCIPAL, f"expiry {expiry.counted_at}", EXPIRE)
+    )
+
+
+def finish(expiry: Expiry, inventory: Inventory, view: View, now: Timestamp) -> Sequence[Change]:
+    """Return the last changes of an expired stack; none while a node may have a volume to delete."""
+    stack, nodes, kept = expiry.id, view.nodes().values(), []
+    if view.expiries().get(stack) != expiry:
+        return []
+    for node in nodes:
+        if node.id not in inventory:
+            if node.id in expiry.clean_nodes and not node.status.has_left:
+                return []
+            if any(list_data_labels(view, stack, node.spec.labels)):
+                kept.append(f"its volumes on {node.hostname}")
+        for volume in inventory.get(node.id, ()):
+            if is_disposable(view, expiry, node.id, volume):
+                return []
+            if is_stack_volume(view, stack, volume):
+                kept.append(f"volume {volume.name} on {node.hostname}")
+    changes = remove_objects(
+        view, expiry, now, keeps_generated=bool(kept) or expiry.has_outside_data
+    )
+    if kept:
+        more = " and more" if kept[_MAX_NAMED_VOLUMES:] else ""
+        event = f"was removed, except for {', '.join(kept[:_MAX_NAMED_VOLUMES])}{more}"
+        return [*changes, end_expiry(stack, event)]
+    return [
+        *changes,
+        *_forget_homes(view, stack, now),
+        end_expiry(stack, "was removed with its volumes"),
+    ]
+
+
+def _forget_homes(view: View, stack: str, now: Timestamp) -> Iterator[Change]:
+    for node in view.nodes().values():
+        if obsolete := set(list_data_labels(view, stack, node.spec.labels)):
+            labels = {key: value for key, value in node.spec.labels.items() if key not in obsolete}
+            yield PutNode(record=relabelled(view, node, labels, now))
+    for label in list_data_labels(view, stack, view.losses()):
+        yield Delete(kind=Kind.LOSS, id=label)

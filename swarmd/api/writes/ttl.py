@@ -1,0 +1,128 @@
+"""Decides which stack may get a TTL, and counts it down.  Pure.
+
+Cluster time can jump when all managers start with a wrong clock.  So the record has no deadline,
+but the time that remains, and a gap between two counts is not subtracted.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.api.writes.expired import Inventory, is_stack_volume, list_data_labels, remove_objects
+from swarmd.api.writes.levels import check_level
+from swarmd.errors import BadRequestError, ConflictError
+from swarmd.lib.golang import duration_text
+from swarmd.model.features import PREVIEWS_LEVEL
+from swarmd.model.names import dns_name_problem
+from swarmd.model.spec import SECOND
+from swarmd.model.stack import Expiry
+from swarmd.ports import Timestamp
+from swarmd.stacks.content import everything
+from swarmd.stacks.expiring import (
+    check_not_expired,
+    end_expiry,
+    is_suspended,
+    make_reason,
+    note_mounts,
+)
+from swarmd.store.entry import Change, PutExpiry
+from swarmd.store.view import View
+
+_MAX_TTL_DAYS = 3650
+#: Each write of a spec is compared with all of them.
+_MAX_EXPIRIES = 1000
+_MIN_COUNT_INTERVAL, _MAX_COUNT_INTERVAL = 30 * SECOND, 600 * SECOND
+_COUNTS_PER_TTL = 20
+
+
+def set_ttl(
+    view: View, stack: str, ttl: int | None, inventory: Inventory, now: Timestamp
+) -> Sequence[Change]:
+    """Start a stack's TTL anew.  None keeps its length, and 0 ends it.  Raises SwarmError."""
+    assert view.cluster is not None
+    expiry = view.expiries().get(stack)
+    if ttl == 0:
+        return [end_expiry(stack, "was made permanent")] if expiry else []
+    if ttl is None:
+        if expiry is None or is_suspended(view, expiry):
+            return []
+        ttl = expiry.ttl
+    if not SECOND <= ttl <= _MAX_TTL_DAYS * 86_400 * SECOND:
+        raise BadRequestError(f"give a TTL of at least a second, and at most {_MAX_TTL_DAYS} days")
+    if expiry is None:
+        _check_new(view, stack, inventory)
+        expiry = note_mounts(Expiry(id=stack), map(view.spec, view.services().values()))
+    check_not_expired(expiry)
+    clean_nodes = {*expiry.clean_nodes} | {
+        node_id
+        for node_id, volumes in inventory.items()
+        if not any(volume.name.startswith(f"{stack}_") for volume in volumes)
+    }
+    renewed = replace(
+        expiry,
+        ttl=ttl,
+        remaining=ttl,
+        counted_at=now,
+        epoch=view.cluster.begun_at,
+        clean_nodes=tuple(sorted(clean_nodes & view.nodes().keys())),
+    )
+    is_event = ttl != expiry.ttl or is_suspended(view, expiry)
+    reason = make_reason(stack, f"expires {duration_text(ttl)} after its last `up`")
+    return [PutExpiry(record=renewed, reason=reason if is_event else None)]
+
+
+def _check_new(view: View, stack: str, inventory: Inventory) -> None:
+    check_level(view, PREVIEWS_LEVEL, "stacks that expire")
+    if dns_name_problem(stack) or "_" in stack:
+        raise BadRequestError(
+            "give a stack that expires a name of letters, digits and hyphens: with an underscore, "
+            "its volumes could be taken for those of another stack"
+        )
+    if trace := next(_find_traces(view, stack, inventory), ""):
+        raise ConflictError(
+            f"only a new stack can get a TTL, and the name {stack} is in use by {trace}: choose "
+            "another name, or leave out the TTL"
+        )
+    if len(view.expiries()) >= _MAX_EXPIRIES:
+        raise ConflictError(f"at most {_MAX_EXPIRIES} stacks can have a TTL: let some expire first")
+
+
+def _find_traces(view: View, stack: str, inventory: Inventory) -> Iterator[str]:
+    """Yield what shows that the stack exists, or has left data."""
+    yield from (" ".join(key) for key, member in everything(view) if member.stack == stack)
+    for node in view.nodes().values():
+        for volume in inventory.get(node.id, ()):
+            if is_stack_volume(view, stack, volume):
+                yield f"volume {volume.name} on {node.hostname}"
+            elif volume.name.startswith(f"{stack}_"):
+                yield f"a volume of another stack on {node.hostname}"
+        for label in list_data_labels(view, stack, node.spec.labels):
+            yield f"the label {label} of {node.hostname}"
+    for label in list_data_labels(view, stack, view.losses()):
+        if not (loss := view.losses()[label]).is_accepted:
+            yield f"the lost data of {loss.subject}"
+
+
+def count_down(stack: str, view: View, now: Timestamp) -> Sequence[Change]:
+    """Return the count that is due, if any.  The last one removes the stack's services."""
+    expiry = view.expiries().get(stack)
+    if expiry is None:
+        return []
+    if is_suspended(view, expiry):
+        # Since the backup, a new stack may have taken the name of one that had expired.
+        return (
+            [end_expiry(stack, "keeps what is left after a restore")] if expiry.has_expired else []
+        )
+    interval = min(max(expiry.ttl // _COUNTS_PER_TTL, _MIN_COUNT_INTERVAL), _MAX_COUNT_INTERVAL)
+    elapsed = now - expiry.counted_at
+    if expiry.has_expired or 0 <= elapsed < min(interval, expiry.remaining):
+        return []
+    if not 0 <= elapsed <= 2 * interval:
+        elapsed = 0
+    counted = replace(expiry, remaining=max(0, expiry.remaining - elapsed), counted_at=now)
+    if not counted.has_expired:
+        return [PutExpiry(record=counted)]
+    return [
+        PutExpiry(record=counted, reason=make_reason(stack, "has expired")),
+        *remove_objects(view, counted, now, keeps_generated=True),
+    ]

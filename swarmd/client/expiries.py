@@ -1,0 +1,34 @@
+"""Reads and changes when stacks expire."""
+
+from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.errors import ErrorCode, PreconditionError
+
+
+def fetch_expiries(client: Client) -> Json:
+    """Return the expiries by stack.  Docker and older managers have none."""
+    try:
+        return client.find("/swarmd/expiries") or {}
+    except ApiError as error:
+        if not error.is_too_old:
+            raise
+        return {}
+
+
+def send_ttl(client: Client, stack: str, ttl: int | None, *, is_dry_run: bool = False) -> None:
+    """Start a stack's TTL anew.  None keeps its length, and 0 makes the stack permanent."""
+    query = {"dry-run": "1"} if is_dry_run else {}
+    try:
+        client.post(path("swarmd", "stacks", stack, "expiry"), {"TTL": ttl}, query=query)
+    except ApiError as error:
+        if error.code is not ErrorCode.UNKNOWN_CALL:
+            raise
+        raise PreconditionError("a TTL needs swarmd 0.4: upgrade all managers") from error
+
+
+def format_expiry(expiry: Json | None) -> str:
+    """Return the time of an expiry, or its state if no TTL is running."""
+    if expiry is None:
+        return "never"
+    if expiry["State"] != "running":
+        return str(expiry["State"])
+    return f"{expiry['ExpiresAt'][:16].replace('T', ' ')} UTC"

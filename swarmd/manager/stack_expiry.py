@@ -1,0 +1,91 @@
+"""The leader's loop that removes expired stacks.  The next leader needs only their records."""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from functools import partial
+
+from swarmd.api.cluster import Decide
+from swarmd.api.writes.expired import PRINCIPAL, finish, is_busy, is_disposable
+from swarmd.api.writes.ttl import count_down
+from swarmd.errors import SwarmError, UnavailableError
+from swarmd.model.ids import NodeID, RequestID
+from swarmd.model.stack import Expiry
+from swarmd.ports import Seconds, Volume
+from swarmd.stacks.expiring import is_suspended
+from swarmd.store.sequencer import Write, nothing
+from swarmd.store.store import Store
+from swarmd.volumes.report import VolumeReports
+
+log = logging.getLogger(__name__)
+
+_POLL_INTERVAL_S: Seconds = 2.0
+#: Each attempt asks all nodes, and one may be away for days.
+_MAX_RETRY_INTERVAL_S: Seconds = 60.0
+
+
+class ExpiryLoop:
+    """Counts TTLs down and deletes volumes, in two tasks so that a slow node delays no count."""
+
+    def __init__(self, store: Store, volumes: VolumeReports) -> None:
+        self._store, self._volumes = store, volumes
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._count())
+            group.create_task(self._clean_up())
+
+    async def _count(self) -> None:
+        while True:
+            await asyncio.sleep(_POLL_INTERVAL_S)
+            for stack in list(self._store.glance().expiries()):
+                await self._commit(partial(count_down, stack))
+
+    async def _clean_up(self) -> None:
+        interval_s = _POLL_INTERVAL_S
+        while True:
+            await asyncio.sleep(interval_s)
+            view = self._store.glance()
+            expired = [
+                expiry
+                for expiry in view.expiries().values()
+                if expiry.has_expired
+                and not (is_suspended(view, expiry) or is_busy(view, expiry.id))
+            ]
+            interval_s = (
+                min(1.5 * interval_s, _MAX_RETRY_INTERVAL_S) if expired else _POLL_INTERVAL_S
+            )
+            if expired:
+                await self._sweep(expired)
+
+    async def _sweep(self, expired: Sequence[Expiry]) -> None:
+        inventory, _ = await self._volumes.collect(self._store.view(), with_sizes=False)
+        for expiry in expired:
+            for node_id, volumes in inventory.items():
+                for volume in volumes:
+                    if is_disposable(self._store.glance(), expiry, node_id, volume):
+                        await self._delete(expiry, node_id, volume)
+            await self._commit(partial(finish, expiry, inventory))
+
+    async def _delete(self, expiry: Expiry, node_id: NodeID, volume: Volume) -> None:
+        extra = {"stack": expiry.id, "volume": volume.name, "node": node_id}
+        try:
+            await self._write(nothing)  # a deposed leader must not act on its old records
+            view = self._store.view()
+            if view.expiries().get(expiry.id) == expiry and (node := view.node(node_id)):
+                await self._volumes.remove(node, volume.name)
+                log.info("deleted a volume of an expired stack", extra=extra)
+        except SwarmError as error:
+            extra["reason"] = str(error)
+            log.info("could not delete a volume of an expired stack, trying again", extra=extra)
+
+    async def _commit(self, decide: Decide) -> None:
+        try:
+            if decide(self._store.view(), self._store.now()):
+                await self._write(decide)
+        except UnavailableError as error:
+            log.info("could not commit an expiry, trying again", extra={"reason": str(error)})
+
+    async def _write(self, decide: Decide) -> None:
+        await self._store.write(Write(request_id=RequestID(""), principal=PRINCIPAL, decide=decide))

@@ -1,0 +1,132 @@
+"""The preview workload: stacks that get a TTL, are renewed, made permanent, or lend their volume.
+
+A volume may vanish only if its stack was given a TTL that has run out, and nobody else has used it.
+"""
+
+import json
+import math
+from dataclasses import dataclass, field
+from random import Random
+
+from swarmd.errors import SwarmError
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.spec import SECOND
+from swarmd.sim.checks.history import UnansweredError
+from swarmd.sim.workloads.client import Client
+from swarmd.sim.world import World
+from swarmd.store.clock import SLEW
+from swarmd.store.view import View
+
+_TTL_S = 20
+#: Managers tolerate this difference between their times.
+_CLOCK_ERROR_S = 2
+
+
+@dataclass(slots=True)
+class _Stack:
+    """What the clients were promised about one stack."""
+
+    name: str
+    #: the loop's time before which its volumes must stay
+    safe_until: float = math.inf
+    #: a request to keep its data was sent, with whatever outcome
+    may_stay: bool = False
+    #: the hosts on which its volume was seen
+    hosts: set[str] = field(default_factory=set)
+    #: the nodes on which the leader has undertaken to delete it
+    clean_nodes: tuple[str, ...] = ()
+    has_expired: bool = False
+
+    @property
+    def volume(self) -> str:
+        """The name of its one volume."""
+        return f"{self.name}_data"
+
+
+class Previews:
+    """The clients, and the checks of what they were promised."""
+
+    def __init__(self, world: World, client: Client) -> None:
+        self._world, self._client = world, client
+        self._chance = Random(f"previews {world.seed}")
+        self._stacks: list[_Stack] = []
+        self._count = 0
+        world.on_newer.append(self._check)
+
+    async def once(self) -> None:
+        """Create a stack, or ask something of a recent one."""
+        roll = self._chance.random()
+        try:
+            if roll < 0.2 or not self._stacks:
+                await self._create(has_ttl=self._chance.random() < 0.8)
+                return
+            stack = self._chance.choice(self._stacks[-8:])
+            if roll < 0.3:
+                await self._keep(stack, by_mount=roll < 0.26)
+            elif roll < 0.5:
+                safe_until = await self._set_ttl(stack, _TTL_S)
+                stack.safe_until = max(stack.safe_until, safe_until * (not stack.has_expired))
+        except UnansweredError:
+            pass
+        except SwarmError as error:
+            self._world.trace("refused", type(error).__name__, str(error))
+
+    async def _create(self, *, has_ttl: bool) -> None:
+        self._count += 1
+        stack = _Stack(f"pr-{self._count}")
+        if has_ttl:
+            stack.safe_until = await self._set_ttl(stack, _TTL_S)
+        await self._deploy(stack.name, stack.volume, 2, "up; expiring" if has_ttl else "")
+        self._stacks.append(stack)
+
+    async def _keep(self, stack: _Stack, *, by_mount: bool) -> None:
+        stack.may_stay = True
+        borrower = f"user-of-{stack.name}"
+        await (self._deploy(borrower, stack.volume, 0, "") if by_mount else self._set_ttl(stack, 0))
+        if not stack.has_expired:
+            stack.safe_until = math.inf
+        if by_mount:
+            await self._client.write("service_remove", "DELETE", f"{borrower}_db")
+
+    async def _set_ttl(self, stack: _Stack, ttl_s: int) -> float:
+        """Return the earliest time at which that TTL may end."""
+        sent_at, body = self._world.loop.now, json.dumps({"TTL": ttl_s * SECOND}).encode()
+        await self._client.write("stack_expiry_update", "POST", stack.name, body)
+        return sent_at + ttl_s * (1 - SLEW) - _CLOCK_ERROR_S
+
+    async def _deploy(self, stack: str, volume: str, replicas: int, deployment: str) -> None:
+        labels = {"Labels": {NAMESPACE_LABEL: stack}}
+        mount = {"Type": "volume", "Source": volume, "Target": "/data", "VolumeOptions": labels}
+        spec = {
+            "Name": f"{stack}_db",
+            **labels,
+            "TaskTemplate": {"ContainerSpec": {"Image": "busybox", "Mounts": [mount]}},
+            "Mode": {"Replicated": {"Replicas": replicas}},
+        }
+        await self._client.write(
+            "service_create", "POST", "", json.dumps(spec).encode(), deployment=deployment
+        )
+
+    def _check(self, _before: View | None, view: View, _touched: object) -> None:
+        world = self._world
+        for stack in self._stacks:
+            if (expiry := view.expiries().get(stack.name)) and expiry.has_expired:
+                stack.has_expired, stack.clean_nodes = True, expiry.clean_nodes
+            hosts = {host.name for host in world.machines if stack.volume in host.engine.volumes}
+            if (lost := stack.hosts - hosts) and world.loop.now < stack.safe_until:
+                world.violate(f"volume {stack.volume} had to stay, and is gone from {min(lost)}")
+            stack.hosts = hosts
+
+    def unsettled(self, view: View) -> str:
+        """The first problem in the final state; empty if there is none."""
+        if view.expiries():
+            return f"stack {min(view.expiries())} still has a TTL"
+        for stack in self._stacks:
+            if stack.may_stay or stack.safe_until == math.inf:
+                continue
+            if view.services_in(stack.name):
+                return f"stack {stack.name} has not expired"
+            for host in self._world.machines:
+                if host.node_id in stack.clean_nodes and stack.volume in host.engine.volumes:
+                    return f"{host.name} still has volume {stack.volume}"
+        return ""

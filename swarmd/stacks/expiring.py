@@ -1,0 +1,105 @@
+"""What the writes of clients mean for stacks that expire."""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.errors import ConflictError
+from swarmd.model.container_options import options_of
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.settings import is_one_off
+from swarmd.model.spec import ContainerSpec, ServiceSpec
+from swarmd.model.stack import Expiry
+from swarmd.stacks.content import forked, live
+from swarmd.stacks.recording import Author, touched_stacks
+from swarmd.store.entry import Change, Delete, Kind, PutExpiry, PutSpec
+from swarmd.store.view import View
+
+#: With more shared volumes than this, a stack keeps all of its volumes.
+_MAX_SHARED = 100
+
+
+def is_suspended(view: View, expiry: Expiry) -> bool:
+    """Whether a restore may have lost a renewal, or that the stack was made permanent."""
+    return view.cluster is None or view.cluster.begun_at != expiry.epoch
+
+
+def make_reason(stack: str, event: str) -> Reason:
+    """Return the reason that puts an event of the stack's expiry into the history."""
+    return Reason(Cause.EXPIRY, f"stack {stack} {event}")
+
+
+def end_expiry(stack: str, event: str) -> Change:
+    """Return the change after which the leader deletes nothing of the stack."""
+    return Delete(kind=Kind.EXPIRY, id=stack, reason=make_reason(stack, event))
+
+
+def check_not_expired(expiry: Expiry) -> None:
+    """Raise ConflictError while the leader deletes the stack."""
+    if expiry.has_expired:
+        raise ConflictError(
+            f"stack {expiry.id} has expired, and its removal needs all nodes: try again later, or "
+            f"keep what is left with `swarmd stack ttl {expiry.id} none`"
+        )
+
+
+def track_expiries(view: View, changes: Sequence[Change], author: Author) -> Sequence[Change]:
+    """Return the changes, and those of expiries that follow from them.  Raises ConflictError."""
+    if not (view.expiries() or author.is_expiring):
+        return changes
+    growing = set(_list_growing_stacks(view, changes))
+    if author.is_expiring and (gone := growing - view.expiries().keys()):
+        raise ConflictError(f"the TTL of stack {min(gone)} has ended meanwhile: deploy it again")
+    specs = [change.record.spec for change in changes if isinstance(change, PutSpec)]
+    tracked = list(changes)
+    for stack, expiry in view.expiries().items():
+        if stack in growing:
+            check_not_expired(expiry)
+        if stack in growing and not (author.is_expiring or view.services_in(stack)):
+            tracked.append(end_expiry(stack, "was created again without a TTL, and is permanent"))
+        elif (noted := note_mounts(expiry, specs)) != expiry:
+            tracked.append(PutExpiry(record=noted))
+    return tracked
+
+
+def _list_growing_stacks(view: View, changes: Sequence[Change]) -> Iterator[str]:
+    """Yield the stack of each new object.  Raises ConflictError if a label would let one expire."""
+    for stack, key in touched_stacks(view, changes):
+        if (old := live(view, key)) is None:
+            yield stack
+        elif old.stack != stack and stack in view.expiries():
+            new = live(forked(view, changes, view.time), key)
+            if new and new.stack == stack:
+                raise ConflictError(
+                    f"the existing {' '.join(key)} cannot join stack {stack}, which expires: "
+                    "create one with another name"
+                )
+
+
+def note_mounts(expiry: Expiry, specs: Iterable[ServiceSpec]) -> Expiry:
+    """Return the record with what these specs, of any stack, show about the stack's data."""
+    prefix, shared, has_outside_data = f"{expiry.id}_", set(expiry.shared), expiry.has_outside_data
+    for spec in specs:
+        is_member = spec.labels.get(NAMESPACE_LABEL) == expiry.id
+        if not is_member and any(name.startswith(prefix) for name in options_of(spec).shared):
+            shared.add(f"{prefix}*")  # it may have the mounts of its partner
+        for source, creator, is_writable in _list_mounts(spec):
+            if not source.startswith(prefix):
+                has_outside_data |= is_member and is_writable
+            elif not is_member or not (creator == expiry.id or is_one_off(spec.labels)):
+                shared.add(source)
+    names = sorted(shared) if len(shared) <= _MAX_SHARED else [f"{prefix}*"]
+    return replace(expiry, shared=tuple(names), has_outside_data=has_outside_data)
+
+
+def _list_mounts(spec: ServiceSpec) -> Iterator[tuple[str, str, bool]]:
+    """Yield each source with `*` for its templates, the stack that declares it, and if it is written."""
+    for mount in (spec.task_template.container_spec or ContainerSpec()).mounts:
+        if mount.source:
+            fixed, template, _ = mount.source.replace("{{.Service.Name}}", spec.name).partition(
+                "{{"
+            )
+            labels = mount.volume_options.labels if mount.volume_options else {}
+            source = f"{fixed.rstrip()}*" if template else fixed
+            yield source, labels.get(NAMESPACE_LABEL, ""), not mount.read_only

@@ -1,0 +1,203 @@
+"""`swarmd up --ttl` against a simulated swarm: what expires, when, and what stays."""
+
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from swarmd.api.writes.ttl import count_down
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.spec import SECOND
+from swarmd.model.time_reset import TimeReset
+from swarmd.sim.workloads.client import answer
+from swarmd.stacks.content import forked
+from swarmd.store.entry import PutExpiry
+from swarmd.store.sequencer import Write
+from swarmd.store.stored_times import shift_times
+from tests.unit.cli.conftest import Ran
+from tests.unit.stacks import simulated
+from tests.unit.stacks.simulated import Shop
+
+pytestmark = pytest.mark.slow
+
+YEAR = 365 * 86_400 * SECOND
+
+
+@pytest.fixture(autouse=True)
+def _list_volumes(shop: Shop, monkeypatch) -> None:
+    monkeypatch.setattr(simulated, "_no_volumes", shop.swarm.second.daemon.volumes.of_nodes)
+
+
+def try_up(shop: Shop, flags: str = "", image: str = "busybox", **volumes: dict) -> Ran:
+    volumes = {"data": {}, **volumes}
+    db = {"image": image, "volumes": [f"{name}:/{name}" for name in volumes], "secrets": ["key"]}
+    secrets = {"key": {"x-swarmd-generate": "password"}}
+    file = shop.folder / "compose.yaml"
+    file.write_text(json.dumps({"services": {"db": db}, "volumes": volumes, "secrets": secrets}))
+    return shop(f"up -d -p shop --pull never -f {file} {flags}")
+
+
+def up(shop: Shop, flags: str = "", **parts) -> str:
+    ran = try_up(shop, flags, **parts)
+    assert ran.code == 0, ran
+    return ran.out
+
+
+def list_remains(shop: Shop) -> set[str]:
+    volumes = {name for host in shop.swarm.world.machines for name in host.engine.volumes}
+    return (volumes | shop.state().keys()) - {"ingress"}
+
+
+def test_a_stack_expires_with_all_that_it_made_and_frees_its_name(shop: Shop) -> None:
+    assert "deleted with its volumes 20s after" in try_up(shop, "--ttl 20s --dry-run").out
+    assert not shop.view.expiries()
+    assert "Stack shop expires at 2" in up(shop, "--ttl 20s")
+    assert shop.ok("stack ls").split()[2::5] == ["EXPIRES", "UTC"]
+    shop.wait(15)
+    assert "Stack shop expires at 2" in up(shop)
+    shop.wait(15)
+    assert list_remains(shop) == {"shop_db", "shop_data", "shop_key", "shop_default"}
+    shop.wait(20)
+    assert list_remains(shop) == set()
+    assert (shop.history("Action")[-1], shop.history("Outcome")[-1]) == ("expire", "removed")
+    history = shop.ok("history")
+    for event in ("expires 20s after its last `up`", "has expired", "was removed with its volumes"):
+        assert f"stack shop {event}" in history
+    up(shop, "--ttl 3d")
+
+
+def test_a_stack_that_exists_or_has_left_data_gets_no_ttl(shop: Shop) -> None:
+    up(shop)
+    assert "only a new stack" in try_up(shop, "--ttl 1h").err
+    assert "no stack shop has a TTL" in shop("stack ttl shop 1h").err
+    shop.ok("stack rm --purge --detach=false shop")
+    assert "in use by secret shop_key" in try_up(shop, "--ttl 1h").err
+    shop.ok("secret rm --force shop_key")
+    assert "in use by volume shop_data on" in try_up(shop, "--ttl 1h").err
+    assert "with an underscore" in try_up(shop, "--ttl 1h -p pr-1_x").err
+    for ttl, reason in (("0", "above 0"), ("1ms", "at least a second"), ("9999d", "at most")):
+        assert reason in try_up(shop, f"--ttl {ttl} -p new").err
+    assert not shop.view.expiries()
+
+
+@pytest.mark.parametrize("way", ["flag", "command", "new up", "new deployment"])
+def test_a_permanent_stack_stays_so_even_after_a_rollback(shop: Shop, way: str) -> None:
+    up(shop, "--ttl 1h")
+    if way.startswith("new"):
+        shop.ok("stack rm --detach=false shop")
+        assert shop.view.expiries()
+    if way == "command":
+        assert "no longer has a TTL" in shop.ok("stack ttl shop none")
+    elif way == "new deployment":
+        shop.deploy({"web": {}})
+    else:
+        assert "becomes permanent" in up(shop, "--ttl none" * (way == "flag"), image="busybox:2")
+    shop.ok("stack rollback -d --to 1 shop")
+    assert not shop.view.expiries()
+    assert "only a new stack" in try_up(shop, "--ttl 1h").err
+
+
+def test_a_failed_first_deployment_expires_too(shop: Shop) -> None:
+    assert try_up(shop, "--ttl 1h --wait", image="broken").code == 1
+    shop.ok("stack ttl shop 1s")
+    shop.wait(15)
+    assert list_remains(shop) == set()
+
+
+def test_volumes_that_are_not_its_alone_stay_with_the_generated_secret(shop: Shop) -> None:
+    engine, node = shop.swarm.first.engine, f"--node {shop.swarm.first.name}"
+    volumes = {"lent": {}, "held": {}, "given": {}, "named": {"name": "cache"}}
+    up(shop, f"--ttl 1h {node}", **volumes)
+    engine.volume("shop_manual", {})
+    engine.volume("shop_x_data", {NAMESPACE_LABEL: "shop_x"})
+    up(shop, **volumes | {"manual": {}, "given": {"external": True, "name": "shop_given"}})
+    engine.add_foreign("debugger", "shop_held", {})
+    shop.ok("service create -d --name other --replicas 0 --mount src=shop_lent,dst=/d busybox")
+    assert "cannot join" in shop(f"service update -d --label-add {NAMESPACE_LABEL}=shop other").err
+    shop.ok("service rm other")
+    shop.ok("stack ttl shop 1s")
+    shop.wait(15)
+    kept = {f"shop_{name}" for name in ("lent", "held", "given", "manual", "x_data", "key")}
+    assert list_remains(shop) == {"cache", *kept}
+    assert "stack shop was removed, except for volume" in shop.ok("history")
+
+
+def test_an_external_volume_keeps_the_generated_secret(shop: Shop) -> None:
+    shop.swarm.first.engine.volume("seed", {})
+    up(shop, "--ttl 10s", seed={"external": True})
+    shop.wait(25)
+    assert list_remains(shop) == {"seed", "shop_key"}
+
+
+def test_both_copies_of_a_moved_volume_go(shop: Shop) -> None:
+    up(shop, "--ttl 1h")
+    target = next(host for host in shop.swarm.world.machines if not host.engine.volumes)
+    shop.ok(f"volume move --to {target.name} shop_db")
+    shop.ok("stack ttl shop 1s")
+    shop.wait(15)
+    assert list_remains(shop) == set()
+    assert not any(node.spec.labels for node in shop.view.nodes().values())
+
+
+def test_a_node_that_was_away_at_the_start_keeps_its_older_volume(shop: Shop) -> None:
+    away = shop.swarm.third
+    away.engine.volume("shop_data", {NAMESPACE_LABEL: "shop"})
+    shop.swarm.world.kill(away, power=True)
+    shop.wait(20)
+    up(shop, f"--ttl 1h --ignore-node {away.name}")
+    shop.revive(away)
+    shop.wait(15)
+    shop.ok("stack ttl shop 1s")
+    shop.wait(15)
+    assert [host for host in shop.swarm.world.machines if host.engine.volumes] == [away]
+
+
+@pytest.mark.parametrize("is_rescued", [False, True])
+def test_the_next_leader_waits_for_the_node_with_the_data(shop: Shop, is_rescued: bool) -> None:
+    leader = shop.swarm.first
+    up(shop, f"--ttl 10s --node {leader.name}")
+    while shop.specs():
+        shop.wait(0.05)
+    shop.swarm.world.kill(leader, power=True)
+    shop.wait(30)
+    assert shop.ok("stack ls").split()[3:] == ["shop", "0", "expired"]
+    assert "`swarmd stack ttl shop none`" in shop("stack rollback -d shop").err
+    if is_rescued:
+        shop.ok("stack ttl shop none")
+    shop.revive(leader)
+    shop.wait(75)
+    assert list_remains(shop) - {"shop_default"} == (
+        {"shop_data", "shop_key"} if is_rescued else set()
+    )
+    assert not shop.view.expiries()
+
+
+def test_a_restore_suspends_the_ttl_until_it_is_given_again(shop: Shop) -> None:
+    up(shop, "--ttl 10s")
+    write = Write(
+        request_id="",
+        principal="",
+        decide=lambda view, _: [PutExpiry(record=replace(view.expiries()["shop"], epoch=-1))],
+    )
+    shop.swarm.loop.run_until_complete(
+        answer(shop.swarm.first, shop.swarm.first.daemon.write(write))
+    )
+    assert "suspended since a restore" in up(shop)
+    shop.wait(40)
+    assert "the TTL of stack shop is suspended" in shop("status").out
+    assert "shop_db" in list_remains(shop)
+    up(shop, "--ttl 5s")
+    shop.wait(20)
+    assert list_remains(shop) == set()
+
+
+def test_only_time_that_has_really_passed_counts(shop: Shop) -> None:
+    up(shop, "--ttl 3d")
+    view, expiry = shop.view, shop.view.expiries()["shop"]
+    start = expiry.counted_at
+    for step, counted in ((601 * SECOND, 601 * SECOND), (YEAR, 0), (-YEAR, 0)):
+        (change,) = count_down("shop", view, start + step)
+        assert change.record.remaining == expiry.ttl - counted
+    jumped = forked(view, count_down("shop", view, start + YEAR), start + YEAR)
+    shift_times(jumped, TimeReset(at=start + YEAR, step=-YEAR, right_until=start))
+    assert jumped.expiries()["shop"] == expiry
