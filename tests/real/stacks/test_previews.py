@@ -43,7 +43,7 @@ def test_a_preview_takes_along_only_what_it_made(swarm: RealSwarm, tmp_path: Pat
     }
 
     swarmd(swarm, "stack", "ttl", "pr-12", "1s")
-    swarm.eventually("the removal ends", lambda: not swarm.get(1, "/swarmd/expiries"))
+    swarm.eventually("the removal ends", lambda: "pr-12_" not in str(swarm.get(1, "/secrets")))
     assert list_volumes() == {"pr-seed"}
     for kind in ("services", "secrets", "networks", "nodes"):
         assert "pr-12_" not in str([found.get("Spec", found) for found in swarm.get(1, f"/{kind}")])

@@ -3,18 +3,16 @@
 import json
 
 import pytest
-from msgspec.structs import replace
 
 from swarmd.api.writes.ttl import count_down
+from swarmd.client.http import ApiError
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.spec import SECOND
 from swarmd.model.time_reset import TimeReset
-from swarmd.sim.workloads.client import answer
 from swarmd.stacks.content import forked
-from swarmd.store.entry import PutExpiry
-from swarmd.store.sequencer import Write
 from swarmd.store.stored_times import shift_times
 from tests.unit.cli.conftest import Ran
+from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
 from tests.unit.stacks import simulated
 from tests.unit.stacks.simulated import Shop
 
@@ -25,7 +23,9 @@ YEAR = 365 * 86_400 * SECOND
 
 @pytest.fixture(autouse=True)
 def _list_volumes(shop: Shop, monkeypatch) -> None:
-    monkeypatch.setattr(simulated, "_no_volumes", shop.swarm.second.daemon.volumes.of_nodes)
+    monkeypatch.setattr(
+        simulated, "_no_volumes", lambda request: shop.swarm.second.daemon.volumes.of_nodes(request)  # noqa: PLW0108 - daemons restart
+    )
 
 
 def try_up(shop: Shop, flags: str = "", image: str = "busybox", **volumes: dict) -> Ran:
@@ -73,7 +73,8 @@ def test_a_stack_that_exists_or_has_left_data_gets_no_ttl(shop: Shop) -> None:
     shop.ok("stack rm --purge --detach=false shop")
     assert "in use by secret shop_key" in try_up(shop, "--ttl 1h").err
     shop.ok("secret rm --force shop_key")
-    assert "in use by volume shop_data on" in try_up(shop, "--ttl 1h").err
+    with pytest.raises(ApiError, match="in use by volume shop_data on"):
+        shop.call("POST", "/swarmd/stacks/shop/expiry", body={"TTL": YEAR})
     assert "with an underscore" in try_up(shop, "--ttl 1h -p pr-1_x").err
     for ttl, reason in (("0", "above 0"), ("1ms", "at least a second"), ("9999d", "at most")):
         assert reason in try_up(shop, f"--ttl {ttl} -p new").err
@@ -92,7 +93,7 @@ def test_a_permanent_stack_stays_so_even_after_a_rollback(shop: Shop, way: str) 
         shop.deploy({"web": {}})
     else:
         assert "becomes permanent" in up(shop, "--ttl none" * (way == "flag"), image="busybox:2")
-    shop.ok("stack rollback -d --to 1 shop")
+    shop.ok("stack rollback -d shop 1")
     assert not shop.view.expiries()
     assert "only a new stack" in try_up(shop, "--ttl 1h").err
 
@@ -124,6 +125,7 @@ def test_volumes_that_are_not_its_alone_stay_with_the_generated_secret(shop: Sho
 
 def test_an_external_volume_keeps_the_generated_secret(shop: Shop) -> None:
     shop.swarm.first.engine.volume("seed", {})
+    up(shop, f"--ttl 1h --node {shop.swarm.first.name}")
     up(shop, "--ttl 10s", seed={"external": True})
     shop.wait(25)
     assert list_remains(shop) == {"seed", "shop_key"}
@@ -132,7 +134,7 @@ def test_an_external_volume_keeps_the_generated_secret(shop: Shop) -> None:
 def test_both_copies_of_a_moved_volume_go(shop: Shop) -> None:
     up(shop, "--ttl 1h")
     target = next(host for host in shop.swarm.world.machines if not host.engine.volumes)
-    shop.ok(f"volume move --to {target.name} shop_db")
+    shop.ok(f"volume move shop_db {target.name}")
     shop.ok("stack ttl shop 1s")
     shop.wait(15)
     assert list_remains(shop) == set()
@@ -173,15 +175,13 @@ def test_the_next_leader_waits_for_the_node_with_the_data(shop: Shop, is_rescued
 
 
 def test_a_restore_suspends_the_ttl_until_it_is_given_again(shop: Shop) -> None:
-    up(shop, "--ttl 10s")
-    write = Write(
-        request_id="",
-        principal="",
-        decide=lambda view, _: [PutExpiry(record=replace(view.expiries()["shop"], epoch=-1))],
-    )
-    shop.swarm.loop.run_until_complete(
-        answer(shop.swarm.first, shop.swarm.first.daemon.write(write))
-    )
+    swarm, run = shop.swarm, shop.swarm.loop.run_until_complete
+    up(shop, f"--ttl 20s --node {swarm.second.name}")
+    backup = run(taken(swarm.second))
+    shop.ok("stack ttl shop none")
+    run(empty(swarm, swarm.second))
+    run(bring_back(swarm.second, backup))
+    shop.wait(20)
     assert "suspended since a restore" in up(shop)
     shop.wait(40)
     assert "the TTL of stack shop is suspended" in shop("status").out

@@ -11,6 +11,7 @@ from tests.unit.api.fake_cluster import worker
 
 CREATE = "POST /services/create"
 TOKEN = {"Name": "ci", "Digest": "a" * 64, "Lifetime": 10**12, "Role": "deploy"}
+HASH = f"scrypt${32 * '0'}${64 * '0'}"
 TTL = {"TTL": 10**12}
 
 
@@ -36,7 +37,10 @@ async def test_other_patterns_are_refused(root: Client, pattern: str) -> None:
     ("line", "body"),
     [
         ("POST /swarmd/tokens/create", {**TOKEN, "Stacks": ["pr-*"]}),
-        ("POST /swarmd/users/create", {"Name": "ada", "Role": "deploy", "Stacks": ["pr-*"]}),
+        (
+            "POST /swarmd/users/create",
+            {"Name": "ada", "PasswordHash": HASH, "Role": "deploy", "Stacks": ["pr-*"]},
+        ),
         ("POST /swarmd/stacks/pr-*/quota", {"Tasks": 1}),
         ("POST /swarmd/stacks/pr-1/expiry", TTL),
     ],
@@ -93,6 +97,7 @@ async def test_all_matches_share_one_quota(root: Client) -> None:
     for scope in ("pr-1", "pr-1*", "p*"):
         answer = await root.ask(f"POST /swarmd/stacks/{scope}/quota", {"Tasks": 9})
         assert "overlaps with pr-*" in answer.text
+    await root.api.cluster.settle()
     await root.api.cluster.commit(PutNode(record=worker("n3")))
     await root.api.cluster.settle()
     errors = [task.status.err for task in root.api.cluster.view().tasks() if task.status.err]
