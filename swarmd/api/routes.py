@@ -173,7 +173,7 @@ _OURS = """
     GET    /swarmd/stacks/{id}/layers              stack_layers         deploy      stack
     GET    /swarmd/stacks/{id}/images              stack_image_nodes    deploy      stack
     POST   /swarmd/stacks/{id}/images              stack_image          deploy      stack
-    GET    /swarmd/expiries                        expiry_list          discover    own
+    GET    /swarmd/expiries                        expiry_list          read        own
     GET    /swarmd/quotas                          quota_list           read        own
     POST   /swarmd/transfer-leadership             transfer_leadership  administer  swarm
     GET    /swarmd/reset-time                      reset_time           administer  swarm

@@ -1,15 +1,17 @@
 """Reads and changes when stacks expire."""
 
+from http import HTTPStatus
+
 from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.errors import ErrorCode, PreconditionError
 
 
 def fetch_expiries(client: Client) -> Json:
-    """Return the expiries by stack.  Docker and older managers have none."""
+    """Return the expiries by stack.  Docker and older managers have none, and `discover` sees none."""
     try:
         return client.find("/swarmd/expiries") or {}
     except ApiError as error:
-        if not error.is_too_old:
+        if not (error.is_too_old or error.status == HTTPStatus.FORBIDDEN):
             raise
         return {}
 

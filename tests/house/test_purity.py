@@ -105,7 +105,7 @@ IO = {
     "sim": "faults host loop many run world",
     "sim.fakes": "chance disk dns_zones engine engine_state kernel memory_files net notifier probes proxy signers task_probes volumes vrrp",
     "sim.managers": "council members sitting writers",
-    "sim.workloads": "application bad_releases client data fleet followers jobs operators outages payloads releases rivals tenant visitors workload",
+    "sim.workloads": "application bad_releases client data fleet followers jobs operators outages payloads previews releases rivals tenant visitors workload",
     "store": "store",
     "usage": "collector",
     "volumes": "archives catalog images local loop report runner transfer restic volume_files",

@@ -14,6 +14,7 @@ Modules:
     net           streams and datagrams, with network faults
     engine        the calls to an engine
     engine_state  its containers, and the registry
+    engine_requests  what it reads of a request
     volumes       copies and backups of their volumes
     pool          trees and snapshots of mirrored volumes
     trees         single files in those volumes

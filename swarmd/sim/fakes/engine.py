@@ -25,62 +25,9 @@ from swarmd.ports import (
 )
 from swarmd.ports.compose import ComposeContainer
 from swarmd.ports.engine import EngineImage, Exec, Writer
+from swarmd.sim.fakes.engine_requests import CreateRequest
 from swarmd.sim.fakes.engine_state import BROKEN, EngineState, archive_of, fate_of, volume_path
 from swarmd.wire.bridge import BRIDGE_OPTION
-
-
-class _Address(msgspec.Struct, frozen=True):
-    """What a container asks for in a network."""
-
-    ipv4: str = msgspec.field(name="IPv4Address", default="")
-
-
-class _Endpoint(msgspec.Struct, frozen=True):
-    """Its place in a network."""
-
-    ipam: _Address | None = msgspec.field(name="IPAMConfig", default=None)
-
-
-class _Endpoints(msgspec.Struct, rename="pascal", frozen=True):
-    """The networks that a container is created in."""
-
-    endpoints_config: dict[str, _Endpoint] | None = None
-
-
-class _Binding(msgspec.Struct, rename="pascal", frozen=True):
-    """A port of the host."""
-
-    host_port: str = ""
-
-
-class _VolumeOptions(msgspec.Struct, rename="pascal", frozen=True):
-    """What a volume gets if its mount creates it."""
-
-    labels: dict[str, str] | None = None
-
-
-class _Mount(msgspec.Struct, rename="pascal", frozen=True):
-    """A part of the host's files."""
-
-    source: str = ""
-    target: str = ""
-    volume_options: _VolumeOptions = _VolumeOptions()
-
-
-class _HostConfig(msgspec.Struct, rename="pascal", frozen=True):
-    """Ports by `90/tcp`."""
-
-    mounts: tuple[_Mount, ...] = ()
-    port_bindings: dict[str, tuple[_Binding, ...]] | None = None
-
-
-class _Body(msgspec.Struct, rename="pascal"):
-    """What the simulator reads of a create."""
-
-    image: str = ""
-    labels: dict[str, str] = {}
-    networking_config: _Endpoints = _Endpoints()
-    host_config: _HostConfig = _HostConfig()
 
 
 class _NetworkBody(msgspec.Struct, rename="pascal"):
@@ -161,7 +108,7 @@ class SimEngine:
         state = await self._call(0.005, 0.05)
         if self._find(name) is not None:
             raise EngineError(409, f"Conflict. The container name {name} is already in use")
-        parsed = msgspec.json.decode(body, type=_Body)
+        parsed = msgspec.json.decode(body, type=CreateRequest)
         if parsed.image not in state.images:
             raise EngineError(404, f"No such image: {parsed.image}")
         sources = tuple(mount.source for mount in parsed.host_config.mounts)

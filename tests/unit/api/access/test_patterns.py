@@ -5,9 +5,8 @@ from msgspec.structs import replace
 
 from swarmd.api.access import admission
 from swarmd.model.names import match_stack
-from swarmd.store.entry import PutCluster, PutNode
+from swarmd.store.entry import PutCluster
 from tests.unit.api.access.parts import Client, spec
-from tests.unit.api.fake_cluster import worker
 
 CREATE = "POST /services/create"
 TOKEN = {"Name": "ci", "Digest": "a" * 64, "Lifetime": 10**12, "Role": "deploy"}
@@ -97,11 +96,6 @@ async def test_all_matches_share_one_quota(root: Client) -> None:
     for scope in ("pr-1", "pr-1*", "p*"):
         answer = await root.ask(f"POST /swarmd/stacks/{scope}/quota", {"Tasks": 9})
         assert "overlaps with pr-*" in answer.text
-    await root.api.cluster.settle()
-    await root.api.cluster.commit(PutNode(record=worker("n3")))
-    await root.api.cluster.settle()
-    errors = [task.status.err for task in root.api.cluster.view().tasks() if task.status.err]
-    assert errors == ["waiting for room: the quota of stack pr-* is 2 tasks"]
 
 
 async def test_a_ttl_needs_the_rights_to_remove_the_stack(root: Client) -> None:

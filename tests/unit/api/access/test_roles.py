@@ -20,7 +20,7 @@ OPEN = {
         container_logs container_stats history history_state* node_versions
         operation_list route_list service_explain service_logs service_usage service_versions
         service_runs service_timeline
-        stack_history stack_list quota_list stack_quota swarm_volumes task_explain task_logs usage*""",
+        stack_history stack_list quota_list expiry_list stack_quota swarm_volumes task_explain task_logs usage*""",
     "operate": """node_update* plan rebalance* service_rollback service_run service_update
         service_abort service_pause service_promote service_resume branch_inspect
         service_progress service_restart service_start service_stop
@@ -30,7 +30,7 @@ OPEN = {
         loss_accept archive_download archive_upload swarm_volume_files
         task_attach task_forward task_resize task_volume_name
         operation_cancel operation_create secret_create secret_inspect secret_list secret_remove
-        secret_update service_create service_remove stack_apply stack_diff stack_plan stack_report
+        secret_update service_create service_remove stack_apply stack_expiry_update stack_diff stack_plan stack_report
         stack_revision stack_rollback stack_rollback_plan task_terminal
         stack_image stack_image_nodes stack_layers stack_pull stack_installations""",
 }

@@ -189,3 +189,15 @@ def test_a_node_that_waits_for_room_does_not_hold_up_an_update(
     scene.pass_time(60)
     assert (scene.images(), scene.state()) == (["v2"] * running, UpdateState.COMPLETED)
     assert scene.tables.current(scene.service()).proven_at
+
+
+def test_a_task_waits_for_room_that_another_stack_of_its_pattern_has() -> None:
+    scene = Scene(sized("v1", 2))
+    scene.write(lambda view, _now: changed(view, "sho*", {"tasks": 4}))
+    agent = msgspec.structs.replace(
+        sized("v1", None), name="agent", labels={NAMESPACE_LABEL: "show"}
+    )
+    scene.write(decide_service.create(RequestID("new"), agent, ""))
+    scene.pass_time(5)
+    errors = [task.status.err for task in scene.tasks("agent") if task.state is TaskState.PENDING]
+    assert errors == ["waiting for room: the quota of stack sho* is 4 tasks"]

@@ -1,0 +1,57 @@
+"""What the simulated engine reads of a request to create a container."""
+
+import msgspec
+
+
+class _Address(msgspec.Struct, frozen=True):
+    """What a container asks for in a network."""
+
+    ipv4: str = msgspec.field(name="IPv4Address", default="")
+
+
+class _Endpoint(msgspec.Struct, frozen=True):
+    """Its place in a network."""
+
+    ipam: _Address | None = msgspec.field(name="IPAMConfig", default=None)
+
+
+class _Endpoints(msgspec.Struct, rename="pascal", frozen=True):
+    """The networks that a container is created in."""
+
+    endpoints_config: dict[str, _Endpoint] | None = None
+
+
+class _Binding(msgspec.Struct, rename="pascal", frozen=True):
+    """A port of the host."""
+
+    host_port: str = ""
+
+
+class _VolumeOptions(msgspec.Struct, rename="pascal", frozen=True):
+    """What a volume gets if its mount creates it."""
+
+    labels: dict[str, str] | None = None
+
+
+class _Mount(msgspec.Struct, rename="pascal", frozen=True):
+    """A part of the host's files."""
+
+    source: str = ""
+    target: str = ""
+    volume_options: _VolumeOptions = _VolumeOptions()
+
+
+class _HostConfig(msgspec.Struct, rename="pascal", frozen=True):
+    """Ports by `90/tcp`."""
+
+    mounts: tuple[_Mount, ...] = ()
+    port_bindings: dict[str, tuple[_Binding, ...]] | None = None
+
+
+class CreateRequest(msgspec.Struct, rename="pascal"):
+    """What the simulator reads of a create."""
+
+    image: str = ""
+    labels: dict[str, str] = {}
+    networking_config: _Endpoints = _Endpoints()
+    host_config: _HostConfig = _HostConfig()
