@@ -24,7 +24,9 @@ YEAR = 365 * 86_400 * SECOND
 @pytest.fixture(autouse=True)
 def _list_volumes(shop: Shop, monkeypatch) -> None:
     monkeypatch.setattr(
-        simulated, "_no_volumes", lambda request: shop.swarm.second.daemon.volumes.of_nodes(request)  # noqa: PLW0108 - daemons restart
+        simulated,
+        "_no_volumes",
+        lambda request: shop.swarm.second.daemon.volumes.of_nodes(request),  # noqa: PLW0108 - daemons restart
     )
 
 
@@ -201,3 +203,14 @@ def test_only_time_that_has_really_passed_counts(shop: Shop) -> None:
     jumped = forked(view, count_down("shop", view, start + YEAR), start + YEAR)
     shift_times(jumped, TimeReset(at=start + YEAR, step=-YEAR, right_until=start))
     assert jumped.expiries()["shop"] == expiry
+
+
+def test_a_route_can_have_the_name_of_its_preview(shop: Shop) -> None:
+    labels = {"swarmd.route": "${COMPOSE_PROJECT_NAME}.preview.test:80"}
+    file = shop.folder / "compose.yaml"
+    file.write_text(
+        json.dumps({"services": {"web": {"image": "busybox", "deploy": {"labels": labels}}}})
+    )
+    assert "https://pr-12.preview.test" in shop.ok(
+        f"up -d -p pr-12 --ttl 3d --pull never -f {file}"
+    )
