@@ -137,7 +137,7 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
     ttl = TtlPlan(client, project.name, flags["ttl"], is_deployed=bool(plan.data.swarm.services))
     ttl.check(is_take_over=request.take_over)
     if flags["dry_run"]:
-        return _show_preview(plan)
+        return _show_preview(plan, changes_ttl=ttl.is_change)
     plan.rehearse(plan.specs)
     ttl.start()
     terms += ttl.terms
@@ -206,9 +206,10 @@ def _print_addresses(client: Client, stack: str) -> None:
         click.echo(one_line(f"{name:<{max(len(one) for one, _ in found)}}  {address}"))
 
 
-def _show_preview(plan: ProjectPlan) -> int:
+def _show_preview(plan: ProjectPlan, *, changes_ttl: bool = False) -> int:
     outcome = plan.preview(PRINTED.warn).outcome()
-    if plan.tasks.starts_services and not any(found["Action"] for found in outcome["Differences"]):
+    has_other_changes = changes_ttl or plan.tasks.starts_services
+    if has_other_changes and not any(found["Action"] for found in outcome["Differences"]):
         click.echo("Nothing else would change.")
         return CHANGES
     return show(outcome, is_json=False)

@@ -66,6 +66,8 @@ def test_a_stack_expires_with_all_that_it_made_and_frees_its_name(shop: Shop) ->
     for event in ("expires 20s after its last `up`", "has expired", "was removed with its volumes"):
         assert f"stack shop {event}" in history
     up(shop, "--ttl 3d")
+    codes = [try_up(shop, f"--dry-run --ttl {ttl}").code for ttl in ("3d", "1d", "none")]
+    assert codes == [0, 2, 2]
 
 
 def test_a_stack_that_exists_or_has_left_data_gets_no_ttl(shop: Shop) -> None:

@@ -68,6 +68,13 @@ class TtlPlan:
         """The parameters that the deployment's header needs."""
         return ["expiring"] if self._expires else []
 
+    @property
+    def is_change(self) -> bool:
+        """Whether it does more than renew a running TTL."""
+        if self._old is None or self._requested is None:
+            return bool(self._requested)
+        return (self._old["TTL"], self._old["State"]) != (self._requested, "running")
+
     def check(self, *, is_take_over: bool) -> None:
         """Raise any refusal before something changes, and print the line of the plan."""
         if not self._is_relevant:
