@@ -5,7 +5,8 @@ Each package's `__init__.py` lists its modules.
 
     cli         the command line: commands, flags, and all that they print
     console     the web console
-    deploy      the steps of a deployment, for both of them
+    apps        applications from templates
+    deploy      the steps of a deployment, for all three
     client      their client of the daemon's API
     daemon      the daemon's process; `swarm init`, `join` and `leave`
     node        what runs on every host, such as the renewal of its certificate

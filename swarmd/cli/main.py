@@ -29,6 +29,7 @@ _GROUPS = {
     "config": ("swarmd.cli.main:config", "Manage Swarm configs"),
     "network": ("swarmd.cli.main:network", "Manage networks"),
     "volume": ("swarmd.cli.main:volume", "Move, back up and restore volumes"),
+    "app": ("swarmd.cli.commands.app_catalogue:app", "Install applications from templates"),
     "route": ("swarmd.cli.main:route", "Show HTTP routes"),
     "task": ("swarmd.cli.main:task", "Examine Swarm tasks"),
     "user": ("swarmd.cli.main:user", "Manage users"),

@@ -97,9 +97,9 @@ class PlannedClient(Client):
             if network["Name"] == name and name not in self._freed_networks:
                 raise ApiError(409, describe_taken_network(name, network.get("Labels") or {}))
 
-    def outcome(self) -> Json:
-        """The daemon's forecast for all recorded writes."""
-        return self._plan(self._written, {})
+    def outcome(self, needs_of: str = "") -> Json:
+        """The daemon's forecast for all recorded writes, with the new `Needs` of a named stack."""
+        return self._plan(self._written, {"needs-of": needs_of} if needs_of else {})
 
     def whatif(self, query: Mapping[str, str]) -> Json:
         """Where tasks would run after all recorded writes and the changes in `query`."""

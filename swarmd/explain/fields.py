@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, TypeAlias
 
 from swarmd.lib.golang import duration_text, number_text, size_text
+from swarmd.lib.redact import CONFIDENTIAL_NAME
 from swarmd.model.history import NetworkSummary, NodeSummary, PayloadSummary
 from swarmd.model.network import Network
 from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label
@@ -41,12 +42,6 @@ _WIDE = 10
 #: What `stack deploy` notes for itself.
 _OF_STACKS = "com.docker.stack."
 _WORD = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
-#: Names of variables that hold what is nobody's business, and passwords in addresses.
-_CONFIDENTIAL = re.compile(
-    r"passw|passphrase|secret|token|credential|(basic|digest)_?auth|(api|private|access)_?key|pwd?$"
-    r"|(?<![a-z])(keys?|pass)(?![a-z])|customrequestheaders\.",
-    re.IGNORECASE,
-)
 #: What comes before the password in a URL: `://USER:`, or `://` before a token.
 _BEFORE_PASSWORD = re.compile(r"://[^:/\s]*+:|https?://(?=[^:/@]++@)")
 #: What follows the password in an address of Go's MySQL driver, which has no scheme.
@@ -108,7 +103,7 @@ def shown(of: Fields, key: tuple[str, str]) -> str | None:
     if key not in of:
         return None
     name, item = key
-    if name.startswith(_FREE_NAMES) and of[key] and _CONFIDENTIAL.search(name):
+    if name.startswith(_FREE_NAMES) and of[key] and CONFIDENTIAL_NAME.search(name):
         return of[key] if _is_pointer(name, of[key]) else _HIDDEN
     text = re.sub(r"\S+", lambda word: _in_address(word[0]), item or of[key])
     return text if name.startswith("deploy.placement.") else _without_passwords(text)
@@ -133,7 +128,7 @@ def _without_passwords(text: str) -> str:
     parts, end = [], 0
     for name in _ASSIGNMENT.finditer(text):
         word = name[0].rstrip('=": ')
-        is_confidential = name.start() >= end and _CONFIDENTIAL.search(word)
+        is_confidential = name.start() >= end and CONFIDENTIAL_NAME.search(word)
         value = _VALUE.match(text, name.end()) if is_confidential else None
         if value and not _is_pointer(word, value[0]):
             parts += [text[end : name.end()], _HIDDEN]

@@ -41,10 +41,11 @@ IO = {
     "artifacts": "backups",
     "autoscale": "loop",
     "cli": "board main registry",
+    "apps": "catalogue install",
     "cli.bundle": "archive gist",
     "cli.commands": (
         "background backup completion console_run docker_cli doctor front importing pipe project rebuild "
-        "status token up_git user user_context"
+        "status token up_git user user_context app app_catalogue"
     ),
     "cli.commands.daily": "attach execute forward overrides run target terminal",
     "cli.commands.hosts": "checkout installed remote rolling source",

@@ -12,6 +12,7 @@ import msgspec
 from swarmd.api import respond, routes
 from swarmd.api.access.ownership import scoped, sees_named
 from swarmd.api.access.roles import check_role
+from swarmd.api.access.stack_needs import StackNeed, list_new_needs
 from swarmd.api.access.writes import check_own_needs
 from swarmd.api.cluster import Call, CallHandler, Cluster, Decide
 from swarmd.api.message import Request, Response
@@ -71,6 +72,8 @@ class Planned(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     differences: Sequence[Difference] = ()
     #: whether each task would be on the node that is named; else on one like it
     is_exact: bool = True
+    #: only with `needs-of`
+    needs: Sequence[StackNeed] | msgspec.UnsetType = msgspec.UNSET
 
 
 class _PlannedCall(Call):
@@ -132,9 +135,12 @@ class Planning:
                 await asyncio.sleep(0)
         if not is_whole:
             return respond.json(Planned(answers=answers))
+        needs = _list_needs(call, before, forecast)
         found, is_exact = await _outcome(before, now, forecast)
         seen = seen_differences(before, call.rights, found)
-        return respond.json(Planned(answers=answers, differences=seen, is_exact=is_exact))
+        return respond.json(
+            Planned(answers=answers, differences=seen, is_exact=is_exact, needs=needs)
+        )
 
     async def apply_requests(self, call: Call, forecast: Forecast) -> None:
         """Carry out the call's requests on the copy.  Raises the error of the first that fails."""
@@ -187,6 +193,16 @@ class Planning:
             return await self._parts[match.name](call)
 
         return handler, request
+
+
+def _list_needs(
+    call: Call, before: View, forecast: Forecast
+) -> list[StackNeed] | msgspec.UnsetType:
+    if not (stack := call.request.query.get("needs-of")):
+        return msgspec.UNSET
+    if not (call.rights.is_root or call.rights.owns(stack)):
+        raise NotPermittedError(f"needs-of takes a stack that you may deploy, and not {stack}")
+    return list_new_needs(before, forecast.view(), stack)
 
 
 def planned_id(seed: str, number: int) -> RequestID:

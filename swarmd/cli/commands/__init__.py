@@ -8,6 +8,7 @@ node network config secret user  the other groups
 node_logs                        the log of a node's daemon
 project                          up and down
 up_git                           `up --git`, and `--follow-branch`
+app app_catalogue                applications from templates
 status notify                    what is wrong now; who is told of it
 registry                         the swarm's logins at registries
 token user_context               credentials of the remote API

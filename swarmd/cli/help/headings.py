@@ -9,7 +9,7 @@ from collections.abc import Mapping
 COMMAND_HEADINGS: Mapping[str, Mapping[str, str]] = {
     "": {
         "Common commands": "up ps logs exec status down",
-        "Projects and tasks": "run start stop restart pull forward cp top stats",
+        "Projects and tasks": "app run start stop restart pull forward cp top stats",
         "Swarm objects": "node service stack route volume secret config network task",
         "Monitoring": "doctor history console notify whatif",
         "Administration": "swarm user token registry rebalance backup restore recover",
@@ -41,6 +41,11 @@ COMMAND_HEADINGS: Mapping[str, Mapping[str, str]] = {
 }
 
 _PROJECT = "file project-name project-directory env-file profile"
+_APP = {
+    "Common options": "domain set override allow catalogue dry-run",
+    "Images and data": "pull keep-files overwrite-files ignore-node",
+    "Waiting": "detach timeout",
+}
 _SERVICE = {
     "Common options": (
         "name image args replicas mode publish* route env* mount* network* secret* config* "
@@ -91,6 +96,8 @@ OPTION_HEADINGS: Mapping[str, Mapping[str, str]] = {
         "Images": "build pull",
         "Input and output": "interactive tty no-tty quiet*",
     },
+    "app install": _APP,
+    "app upgrade": _APP,
     "network create": {
         "Common options": "driver attachable internal opt label",
         "Addresses": "subnet gateway aux-address ip*",

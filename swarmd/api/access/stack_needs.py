@@ -1,0 +1,49 @@
+"""What a plan would give a stack beyond itself, whatever its caller may do.  Pure.
+
+An administrator asks for this before deploying a stranger's file.
+"""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from swarmd.api.access import admission
+from swarmd.api.access.grants import covers
+from swarmd.model.network import NetworkSpec
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.user import Rights, UserRole
+from swarmd.stacks.content import members
+from swarmd.store.entry import Kind
+from swarmd.store.view import View
+
+
+class StackNeed(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """An `admission.Need` of one object."""
+
+    #: its kind and name
+    object: str
+    field: str
+    grant: str
+
+
+def list_new_needs(before: View, after: View, stack: str) -> list[StackNeed]:
+    """List what a token of this stack would need for it afterwards, and did not need before."""
+    old = set(_list_needs(before, stack))
+    granted = {need.grant for need in old if need.grant and "*" not in need.grant}
+    needs = _list_needs(after, stack)
+    return [need for need in needs if need not in old and not covers(granted, need.grant)]
+
+
+def _list_needs(view: View, stack: str) -> Iterator[StackNeed]:
+    rights = Rights(role=UserRole.DEPLOY, stacks=(stack,))
+    for (kind, name), (_, spec) in members(view, stack).items():
+        needs = list(admission.object_needs(view, rights, Kind(kind), spec))
+        if isinstance(spec, ServiceSpec):
+            needs += admission.service_needs(view, rights, admission.with_safe_binds(spec, rights))
+            needs += admission.name_needs(view, rights, spec)
+        elif isinstance(spec, NetworkSpec):
+            needs += admission.network_needs(spec)
+        else:
+            needs += admission.payload_needs(spec)
+        for need in needs:
+            yield StackNeed(object=f"{kind} {name}", field=need.field, grant=need.grant)

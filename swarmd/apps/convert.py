@@ -1,0 +1,249 @@
+"""Converts a template to a plain Compose project.  Pure.
+
+The template is loaded in an imaginary folder that has only its inline files.  The result has no
+variables left, and each path of the client in it is one that was made here.
+"""
+
+import json
+import posixpath
+import re
+import zlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from swarmd import compose
+from swarmd.apps.catalogue import COMPOSE_FILE
+from swarmd.apps.record import RECORD_CONFIG, Record
+from swarmd.apps.secrets import find_marked, to_go_template
+from swarmd.apps.template import Template
+from swarmd.apps.values import DOMAIN, Values, make_subdomain
+from swarmd.compose.document import Path, Place
+from swarmd.compose.generated import GENERATE, get_key_name
+from swarmd.compose.reader import SECTIONS
+from swarmd.compose.render import to_yaml
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.container_options import COMMAND_SECRETS
+from swarmd.model.routes import ROUTE, STRIP_PATH
+from swarmd.model.storage.writers import is_within
+
+#: Dokploy runs Compose in `code`, and writes inline files into `files` beside it.
+_ROOT, _CODE, _FILES = "/app", "/app/code", "/app/files"
+_PROXY_NETWORK = "dokploy-network"
+_SECCOMP_FILE = re.compile(r"seccomp[=:](?!(unconfined|builtin)\Z)")
+_OUTSIDE = "a template cannot use files outside its own"
+
+_Section = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Converted:
+    """A Compose project in memory."""
+
+    model: _Section
+    #: relative path → content
+    files: Mapping[str, str]
+    #: the generated and given secrets
+    secrets: tuple[str, ...]
+    warnings: Sequence[str]
+    #: the template's Compose file as it was loaded, with its lines
+    original: compose.Loaded
+
+
+def convert(template: Template, record: Record) -> Converted:
+    """Convert a template with the user's choices.  Raises ComposeError."""
+    return _Converter(template, record).convert()
+
+
+def render(model: _Section) -> str:
+    """Write a Compose file that uses no variables."""
+    sections = {key: section for key, section in model.items() if section}
+    return to_yaml(_map_texts(sections, lambda text, _: text.replace("$", "$$")))
+
+
+def render_env(env: Mapping[str, str]) -> str:
+    """Write a `.env` file from which Compose reads exactly these values."""
+    escapes = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "$": "$$"})
+    return "".join(f'{name}="{text.translate(escapes)}"\n' for name, text in env.items())
+
+
+def _map_texts(value: Any, change: Callable[[str, Path], str], path: Path = ()) -> Any:
+    if isinstance(value, dict):
+        return {str(key): _map_texts(item, change, (*path, key)) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_map_texts(item, change, (*path, index)) for index, item in enumerate(value)]
+    return change(str(value), path) if isinstance(value, str) else value
+
+
+class _Converter:
+    """Changes a copy of the model in place; lives for one call."""
+
+    def __init__(self, template: Template, record: Record) -> None:
+        self._template, self._values = template, Values(template, record)
+        self._env = {"COMPOSE_PROJECT_NAME": record.stack, **self._values.make_env()}
+        self._inline = self._expand_files()
+        texts = [(f"{template.entry.name}/{COMPOSE_FILE}", template.entry.compose_text)]
+        texts += [("--override", record.override)] if record.override else []
+        self._loaded = compose.load(
+            texts, self._env, read_file=self._read, folder=_CODE, is_compose=True
+        )
+        written = json.loads(json.dumps(self._loaded.written))  # unshares YAML's aliases
+        self._model: _Section = {key: written[key] for key in SECTIONS}
+        self._files: dict[str, str] = {}
+        #: (section, name) → the secrets in that templated file
+        self._included: dict[tuple[str, str], list[str]] = {}
+        self._secrets: set[str] = set()
+
+    def convert(self) -> Converted:
+        if not self._model["services"]:
+            raise self._loaded.place("services").refusal("a template needs at least one")
+        if RECORD_CONFIG in self._model["configs"]:
+            raise self._loaded.place("configs", RECORD_CONFIG).refusal("this name is reserved")
+        if _PROXY_NETWORK in self._model["networks"]:
+            self._model["networks"][_PROXY_NETWORK] = {}
+        for section in ("secrets", "configs"):
+            for name, payload in self._model[section].items():
+                self._convert_payload(section, name, payload)
+        self._add_routes()
+        for name, service in self._model["services"].items():
+            self._convert_service(service, self._loaded.place("services", name))
+        return Converted(
+            model=_map_texts(self._model, self._check_unmarked),
+            files=self._files,
+            secrets=tuple(sorted(self._secrets)),
+            warnings=self._values.warnings,
+            original=self._loaded,
+        )
+
+    def _expand_files(self) -> dict[str, str]:
+        files = {}
+        for name, content in self._template.files.items():
+            path = posixpath.normpath(f"{_FILES}/{self._values.expand(name, 'file.name')}")
+            if not path.startswith(f"{_FILES}/") or not path.isprintable():
+                raise self._template.refuse(name, f"{name} is no path within the template's folder")
+            files[path] = self._values.expand(content, f"file.{posixpath.relpath(path, _FILES)}")
+        return files
+
+    def _read(self, name: str) -> str:
+        path = posixpath.normpath(posixpath.join(_CODE, name))
+        if path == f"{_CODE}/.env":
+            return render_env(self._env)
+        if path not in self._inline:
+            raise InvalidArgumentError(_OUTSIDE)
+        return self._inline[path]
+
+    def _add_routes(self) -> None:
+        routes: dict[str, list[str]] = {}
+        addresses = set()
+        for domain in self._template.domains:
+            name, path = domain.service_name, domain.path.rstrip("/")
+            if name not in self._model["services"]:
+                raise self._template.refuse(f'"{name}"', f"{COMPOSE_FILE} has no service {name}")
+            host = self._values.expand(domain.host or DOMAIN, "domains.host")
+            if domain.host in ("", DOMAIN) and (host, path) in addresses:
+                host = make_subdomain(f"{name}-{domain.port}", host)
+            addresses.add((host, path))
+            port = self._values.expand(str(domain.port), "domains.port")
+            routes.setdefault(name, []).append(f"{host}{path}:{port}")
+        for name, texts in routes.items():
+            labels = self._model["services"][name].setdefault("deploy", {}).setdefault("labels", {})
+            labels.setdefault(ROUTE, ",".join(dict.fromkeys(texts)))
+            if any(d.strip_path and d.service_name == name for d in self._template.domains):
+                labels.setdefault(STRIP_PATH, "yes")
+
+    def _convert_payload(self, section: str, name: str, payload: _Section) -> None:
+        """Move the data of a secret or config into a file of the project."""
+        at = self._loaded.place(section, name)
+        file, variable = payload.pop("file", None), payload.pop("environment", None)
+        content = payload.pop("content", None)
+        if payload.get("external") or GENERATE in payload:
+            return
+        text = self._inline.get(file) if file else self._env.get(variable, content)
+        if text is None:
+            raise at.refusal(_OUTSIDE if file else "the template gives it no data")
+        if secrets := find_marked(text):
+            self._included[section, name] = secrets
+            text, payload["template_driver"] = to_go_template(text), "golang"
+        payload["file"] = f"{section}/{name}.txt"
+        self._files[payload["file"]] = text
+
+    def _convert_service(self, service: _Section, at: Place) -> None:
+        if "build" in service:
+            raise (at / "build").refusal("a template cannot build on your machine: name an image")
+        if any(map(_SECCOMP_FILE.match, service.get("security_opt", ()))):
+            raise (at / "security_opt").refusal(_OUTSIDE)
+        for key in [key for key in service if key in ("develop", "profiles") or key[:2] == "x-"]:
+            del service[key]
+        variables = service.pop("environment", {})
+        kept = {
+            # One without a value would take the client's.
+            "environment": {name: text for name, text in variables.items() if text is not None},
+            # Templates write `ports: [5432]` for `expose`, and a swarm would open it on all nodes.
+            "ports": [port for port in service.pop("ports", ()) if port.get("published")],
+            "volumes": [
+                mount
+                for index, mount in enumerate(service.pop("volumes", ()))
+                if not mount.pop("is_relative", False)
+                or self._convert_mount(service, mount, at / "volumes" / index)
+            ],
+        }
+        service.update({key: value for key, value in kept.items() if value})
+        self._insert_secrets(service, at)
+
+    def _convert_mount(self, service: _Section, mount: _Section, at: Place) -> bool:
+        """Mount inline files, those with secrets as configs.  Return whether the mount remains."""
+        source = posixpath.normpath(mount["source"])
+        if not (is_within(source, _FILES) or is_within(source, _CODE)):
+            raise at.refusal(f"{_OUTSIDE}, and this path leaves its folder")
+        mount["source"] = f".{source.removeprefix(_ROOT)}"
+        for path, text in self._inline.items():
+            if not is_within(path, source):
+                continue
+            relative = posixpath.relpath(path, _ROOT)
+            if not find_marked(text):
+                self._files[relative] = text
+                continue
+            name = f"inline.{zlib.crc32(relative.encode()):08x}"
+            payload = self._model["configs"][name] = {"content": text}
+            self._convert_payload("configs", name, payload)
+            target = posixpath.normpath(mount.get("target", "") + path.removeprefix(source))
+            service.setdefault("configs", []).append({"source": name, "target": target})
+        return not find_marked(self._inline.get(source, ""))
+
+    def _insert_secrets(self, service: _Section, at: Place) -> None:
+        """Replace the markers that a node can fill in, and give the service those secrets."""
+        names = {
+            name
+            for section in ("secrets", "configs")
+            for reference in service.get(section, ())
+            for name in self._included.get((section, reference.get("source")), ())
+        }
+
+        def insert(text: str, _path: Path) -> str:
+            names.update(marked := find_marked(text))
+            return to_go_template(text) if marked else text
+
+        for key in service.keys() & {"environment", "entrypoint", "command", "healthcheck"}:
+            before, service[key] = service[key], _map_texts(service[key], insert)
+            if key != "environment" and service[key] != before:
+                service.setdefault("labels", {})[COMMAND_SECRETS] = "yes"
+        for name in sorted(names):
+            self._declare_secret(name, at)
+            service.setdefault("secrets", []).append(name)
+
+    def _declare_secret(self, name: str, at: Place) -> None:
+        if name in self._secrets:
+            return
+        if name in self._model["secrets"] or name not in self._values.generators:
+            raise at.refusal(f"the secret {name} must come from one variable alone: rename it")
+        self._secrets.add(name)
+        secret = self._model["secrets"][name] = {GENERATE: self._values.generators[name]}
+        if key := get_key_name(secret):
+            self._declare_secret(key, at)
+
+    def _check_unmarked(self, text: str, path: Path) -> str:
+        if names := find_marked(f"{path[-1]} {text}"):
+            raise self._loaded.place(*path).refusal(
+                f"the password {names[0]} would be visible here: replace this key with --override"
+            )
+        return text

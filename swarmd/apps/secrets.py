@@ -1,0 +1,29 @@
+"""Markers, which stand for secrets while a template's texts are combined.  Pure.
+
+The client never knows a generated value.  A marker passes through Compose's interpolation in its
+place, and finally becomes a `{{secret "NAME"}}` for the node.
+"""
+
+import re
+
+_START, _END = "\ue000", "\ue001"  # for private use, so no syntax gives them a meaning
+_MARKER = re.compile(rf"{_START}([\w.-]+){_END}", re.ASCII)
+_OPENING_BRACE = re.compile(rf"\{{(?=[{{{_START}])")
+_URL_PASSWORD = re.compile(rf"(://[^\s:/@]*:){_MARKER.pattern}@", re.ASCII)
+
+
+def mark(name: str) -> str:
+    """Make the marker of a secret."""
+    return f"{_START}{name}{_END}"
+
+
+def find_marked(text: str) -> list[str]:
+    """List the names of the secrets in a text."""
+    return _MARKER.findall(text)
+
+
+def to_go_template(text: str) -> str:
+    """Make a template that expands to the text, with the secrets filled in."""
+    text = _OPENING_BRACE.sub('{{"{"}}', text)
+    text = _URL_PASSWORD.sub(r'\1{{secret "\2" | urlquery}}@', text)
+    return _MARKER.sub(r'{{secret "\1"}}', text)

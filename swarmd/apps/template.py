@@ -1,0 +1,123 @@
+"""Parses a `template.toml`, and lists the template's parameters.  Pure."""
+
+import re
+import tomllib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Annotated
+
+import msgspec
+
+from swarmd.apps.catalogue import TEMPLATE_FILE, Entry
+from swarmd.compose import ComposeError
+from swarmd.errors import InvalidArgumentError
+
+_Scalar = str | bool | int | float
+_COMPOSE_VARIABLE = re.compile(r"\$\$|\$\{?([A-Za-z_]\w*)(?::?-([^${}\n]*)\})?", re.ASCII)
+_MAX_ITEMS = 1000
+
+
+class Domain(msgspec.Struct, frozen=True, rename="camel"):
+    """A route to a service."""
+
+    service_name: str
+    port: int | str
+    host: str = "${domain}"
+    path: str = ""
+    strip_path: bool = False
+
+
+class _Mount(msgspec.Struct, frozen=True, rename="camel"):
+    file_path: str = ""
+    content: str = ""
+
+
+class _Config(msgspec.Struct, frozen=True):
+    domains: Annotated[list[Domain], msgspec.Meta(max_length=_MAX_ITEMS)] = []
+    mounts: Annotated[list[_Mount], msgspec.Meta(max_length=_MAX_ITEMS)] = []
+    env: dict[str, _Scalar | list[object]] | list[str | dict[str, _Scalar]] = []
+
+
+class _File(msgspec.Struct, frozen=True):
+    variables: Annotated[dict[str, _Scalar], msgspec.Meta(max_length=_MAX_ITEMS)] = {}
+    config: _Config = _Config()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Template:
+    """A template whose texts still have their `${…}`."""
+
+    entry: Entry
+    variables: Mapping[str, str]
+    #: the variables of the Compose file
+    env: Mapping[str, str]
+    domains: Sequence[Domain]
+    #: path → content
+    files: Mapping[str, str]
+
+    def list_parameters(self, override: str = "") -> dict[str, str]:
+        """All that a user can set, with the defaults as they are written."""
+        parameters = dict(self.variables)
+        used = _COMPOSE_VARIABLE.findall(f"{self.entry.compose_text}\n{override}")
+        for name, default in (*self.env.items(), *used):
+            if name:
+                parameters.setdefault(name, default)
+        return parameters
+
+    def refuse(self, excerpt: str, problem: str) -> ComposeError:
+        """Make an error for the first line that has the excerpt."""
+        return _make_error(self.entry, _find_line(self.entry.template_text, excerpt), problem)
+
+
+def parse(entry: Entry) -> Template:
+    """Parse a template.  Raises InvalidArgumentError."""
+    if entry.problem:
+        raise InvalidArgumentError(entry.problem)
+    text = entry.template_text
+    try:
+        file = msgspec.convert(tomllib.loads(text), _File)
+    except msgspec.ValidationError as error:
+        key = re.findall(r"\.(\w+)", str(error))[-1]
+        raise _make_error(entry, _find_line(text, key), str(error).replace("`$.", "`")) from None
+    except (ValueError, RecursionError) as error:
+        position = re.search(r"at line (\d+)", str(error))
+        line = int(position[1]) if position else len(text.splitlines())
+        raise _make_error(entry, line, f"this is not valid TOML: {error}") from None
+    return Template(
+        entry=entry,
+        variables={name: _to_text(value) for name, value in file.variables.items()},
+        env=dict(_list_env(file.config)),
+        domains=file.config.domains,
+        files={mount.file_path: mount.content for mount in file.config.mounts if mount.file_path},
+    )
+
+
+def _list_env(config: _Config) -> Iterator[tuple[str, str]]:
+    for item in config.env if isinstance(config.env, list) else [config.env]:
+        if not isinstance(item, str):
+            yield from ((name, _unquote(_to_text(value))) for name, value in item.items())
+        elif "=" in item and not item.lstrip().startswith("#"):
+            name, _, text = item.partition("=")
+            yield name.strip(), _unquote(text)
+
+
+def _unquote(text: str) -> str:
+    """Drop the quotes or the comment: Dokploy passes each value through a `.env` file."""
+    quoted = re.fullmatch(r"""(["'])(.*)\1""", text.strip(), re.DOTALL)
+    return quoted[2] if quoted else text.partition(" #")[0].strip()
+
+
+def _to_text(value: object) -> str:
+    if isinstance(value, list):
+        return ",".join(map(_to_text, value))
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def _find_line(text: str, excerpt: str) -> int:
+    """Search for the line, since `tomllib` keeps no positions."""
+    lines = enumerate(text.split("\n"), 1)
+    return next((number for number, line in lines if excerpt in line and line[:1] != "#"), 1)
+
+
+def _make_error(entry: Entry, line: int, problem: str) -> ComposeError:
+    return ComposeError(problem, file=f"{entry.name}/{TEMPLATE_FILE}", line=line)

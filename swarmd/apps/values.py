@@ -1,0 +1,217 @@
+"""Evaluates a template's variables and generators.  Pure.
+
+Nothing here is random: the swarm makes the secrets, and other values follow from the record.  So an
+upgrade arrives at the same values as the installation.
+"""
+
+import json
+import re
+import zlib
+from collections.abc import Callable
+from datetime import UTC, datetime
+
+from swarmd.apps.record import Record
+from swarmd.apps.secrets import find_marked, mark
+from swarmd.apps.template import Template
+from swarmd.compose.budget import Budget
+from swarmd.compose.interpolate import TemplateError, substitute_as_compose
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.redact import CONFIDENTIAL_NAME
+from swarmd.model.generators import parse_generator
+
+DOMAIN = "${domain}"
+_REFERENCE = re.compile(r"\$\{([^${}]+)\}")
+#: Dokploy's name → the swarm's generator, and Dokploy's default length
+_RANDOM = {"password": ("password", 16), "base64": ("base64", 32), "hash": ("hex", 8)}
+_SECRET_GENERATORS = frozenset({*_RANDOM, "uuid", "jwt"})
+_URL_WITH_PASSWORD = re.compile(r"://[^\s:/]*:\S+@")
+_TOKEN_LIFETIME_S = 20 * 365 * 24 * 3600
+_PORTS = range(20000, 30000)
+_MAX_DEPTH = 20
+_MAX_SECRETS = 200
+_MAX_CHARS = 4 << 20
+
+
+def is_password(template: Template, name: str, value: str = "") -> bool:
+    """Whether a parameter belongs in a secret, by its value, its name, its default or its uses."""
+    texts = {**template.env, **template.variables}
+    aliases = (key for key, text in texts.items() if text == f"${{{name}}}")
+    if any(map(CONFIDENTIAL_NAME.search, (name, *aliases))) or _URL_WITH_PASSWORD.search(value):
+        return True
+    pending, seen = [texts.get(name, "")], set[str]()
+    while pending:
+        references = set(_REFERENCE.findall(pending.pop())) - seen
+        seen |= references
+        pending += [template.variables.get(reference, "") for reference in references]
+    return any(reference.partition(":")[0] in _SECRET_GENERATORS for reference in seen)
+
+
+def name_secret(template: Template, parameter: str) -> str:
+    """Name the secret of a parameter.  Changing this would replace users' passwords."""
+    return _slug(parameter if parameter in template.variables else f"env.{parameter}")
+
+
+def _slug(text: str) -> str:
+    return re.sub(r"[^A-Za-z0-9_.]+", "-", text).strip("_.-")
+
+
+class Values:
+    """Expands texts on demand, so that an unused variable needs no value."""
+
+    def __init__(self, template: Template, record: Record) -> None:
+        self._template, self._record = template, record
+        secrets = {name: name_secret(template, name) for name in record.passwords}
+        self._given = {**record.settings, **{key: mark(name) for key, name in secrets.items()}}
+        #: secret → its `x-swarmd-generate`.  A given password has one too, so that it outlives `down`.
+        self.generators: dict[str, object] = dict.fromkeys(secrets.values(), "password")
+        self.warnings: list[str] = []
+        self._variables: dict[str, str] = {}
+        self._pending: list[str] = []
+        self._chars = 0
+        names = [name for name, text in template.variables.items() if text == DOMAIN]
+        self._subdomains = sorted(names, key=lambda name: name != "main_domain")[1:]
+
+    def make_env(self) -> dict[str, str]:
+        """Evaluate the variables of the Compose file.  Each may use those before it."""
+        template, budget = self._template, Budget()
+        env = {name: text for name, text in self._given.items() if name not in template.variables}
+        for name, text in template.env.items():
+            if name in env:
+                continue
+            escaped = self.expand(text, f"env.{name}", lambda value: value.replace("$", "$$"))
+            try:
+                env[name], unset = substitute_as_compose(escaped, env, budget)
+            except TemplateError as error:
+                problem = f"unknown generator or missing variable in {text}: add --set {name}=VALUE"
+                raise template.refuse(name, problem) from error
+            if unset:
+                problem = f"{unset[0]} is not defined, and stays empty: consider --set {name}=VALUE"
+                self.warnings.append(str(template.refuse(name, problem)))
+        return env | {name: text for name, text in self._given.items() if name not in env}
+
+    def expand(self, text: str, owner: str, escape: Callable[[str], str] = str) -> str:
+        """Replace each `${…}`.  New secrets are named after `owner`.
+
+        An unknown name stays, because it may be meant for Compose or for a shell.
+        """
+
+        def replace(match: re.Match[str]) -> str:
+            value = self._evaluate(match[1], owner)
+            self._chars += len(value or "")
+            if self._chars > _MAX_CHARS:
+                raise self._template.refuse(match[0], f"values exceed {_MAX_CHARS >> 20} MiB")
+            return match[0] if value is None else escape(value)
+
+        return _REFERENCE.sub(replace, self._use_https(text))
+
+    def _use_https(self, text: str) -> str:
+        """A route redirects to HTTPS, so an app that insists on `http://` would loop."""
+
+        def replace(match: re.Match[str]) -> str:
+            is_domain = self._template.variables.get(match[2], match[1]) == DOMAIN
+            return f"https://{match[1]}" if is_domain else match[0]
+
+        return re.sub(r"http://(\$\{(\w+)\})(?!:)", replace, text)
+
+    def _evaluate(self, reference: str, owner: str) -> str | None:
+        if reference in self._template.variables and reference != owner:
+            return self._get_variable(reference)
+        kind, _, argument = reference.partition(":")
+        if argument[:1] in ("-", "?", "+"):
+            return None  # an operator of Compose
+        generate = self._generate_secret if kind in _SECRET_GENERATORS else self._generate_plain
+        try:
+            value = generate(kind, argument, owner)
+        except ValueError as error:
+            raise self._template.refuse(f"${{{reference}}}", f"{kind}: {error}") from error
+        if value is None and owner in self._template.variables:
+            problem = f"unknown variable or generator ${{{reference}}}: add --set {owner}=VALUE"
+            raise self._template.refuse(f"${{{reference}}}", problem)
+        return value
+
+    def _get_variable(self, name: str) -> str:
+        if name in self._given:
+            return self._given[name]
+        if name not in self._variables:
+            if name in self._pending or len(self._pending) > _MAX_DEPTH:
+                problem = f"{name} refers to itself, or is nested too deeply"
+                raise self._template.refuse(f"${{{name}}}", f"{problem}: add --set {name}=VALUE")
+            self._pending.append(name)
+            self._variables[name] = self.expand(self._template.variables[name], name)
+            self._pending.pop()
+        return self._variables[name]
+
+    def _generate_plain(self, kind: str, argument: str, owner: str) -> str | None:
+        number = zlib.crc32(f"{self._record.stack}/{owner}".encode())
+        if kind == "domain":
+            return self._make_domain(owner)
+        if kind in ("timestamp", "timestampms", "timestamps"):
+            seconds = _parse_time(argument) if argument else self._record.installed_at
+            return str(seconds if kind == "timestamps" else seconds * 1000)
+        return {
+            "email": "admin@example.com",
+            "username": f"user{number:08x}",
+            "randomPort": str(_PORTS[number % len(_PORTS)]),
+        }.get(kind)
+
+    def _make_domain(self, owner: str) -> str:
+        if not self._record.domain:
+            raise self._template.refuse(DOMAIN, "this app needs a domain: add --domain HOST")
+        if owner not in self._subdomains:
+            return self._record.domain
+        return make_subdomain(re.sub("(?i)_domain", "", owner), self._record.domain)
+
+    def _generate_secret(self, kind: str, argument: str, owner: str) -> str:
+        if kind in _RANDOM:
+            kind, length = _RANDOM[kind]
+            generator = f"{kind}:{argument or length}"
+        elif kind == "uuid":
+            generator = kind
+        elif argument.isdecimal():  # to Dokploy, `jwt:N` is no token but N random bytes
+            generator = f"hex:{2 * int(argument)}"
+        else:
+            return mark(self._declare(owner, self._describe_token(argument, owner)))
+        try:
+            return mark(self._declare(owner, str(parse_generator(generator))))
+        except InvalidArgumentError as error:
+            raise ValueError(error) from error
+
+    def _describe_token(self, argument: str, owner: str) -> dict[str, object]:
+        key_name, _, claims_name = argument.partition(":")
+        if not {key_name, claims_name} <= {"", *self._template.variables}:
+            raise ValueError("its key and its claims must be the names of variables")
+        key = self._get_variable(key_name) if key_name else ""
+        key = key or mark(self._declare(f"{owner}.key", "hex:64"))
+        if [key] != list(map(mark, find_marked(key))):
+            raise ValueError(f"its key {key_name} must be a generated or given password")
+        text = self._get_variable(claims_name) if claims_name else "{}"
+        if find_marked(text):
+            raise ValueError("its claims cannot hold a password")
+        now = self._record.installed_at
+        claims = {"iss": "dokploy", "iat": now, "exp": now + _TOKEN_LIFETIME_S}
+        try:
+            claims = {**claims, **json.loads(text)}
+        except (TypeError, ValueError, RecursionError):
+            raise ValueError(f"its claims {claims_name} must be a JSON object") from None
+        return {"kind": "jwt", "key": find_marked(key)[0], "claims": claims}
+
+    def _declare(self, owner: str, generator: object) -> str:
+        """Add a secret, and return its name.  An owner's further ones are numbered."""
+        if len(self.generators) >= _MAX_SECRETS:
+            raise ValueError(f"a template may have at most {_MAX_SECRETS} secrets")
+        name, number = _slug(owner), 1
+        while name in self.generators:
+            number += 1
+            name = f"{_slug(owner)}.{number}"
+        self.generators[name] = generator
+        return name
+
+
+def make_subdomain(name: str, domain: str) -> str:
+    """Make a host name below the domain from the name of a variable or a service."""
+    return f"{re.sub('[^a-z0-9]+', '-', name.lower()).strip('-')}.{domain}"
+
+
+def _parse_time(text: str) -> int:
+    time = datetime.fromisoformat(text)
+    return int(time.replace(tzinfo=time.tzinfo or UTC).timestamp())

@@ -1,0 +1,171 @@
+"""`swarmd app install`, `upgrade` and `export`: flags and output.  The steps are in `swarmd.apps`."""
+
+import os
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+
+from swarmd.apps import install as apps
+from swarmd.cli.command import Function, Parsed, Session, command, repeated, switch
+from swarmd.cli.commands.app_catalogue import catalogue_flags, find_entry
+from swarmd.cli.commands.stack.messages import PRINTED
+from swarmd.cli.commands.stack.wait import wait_for
+from swarmd.cli.commands.status import describe_missing_backups
+from swarmd.cli.flags.parse import positive_duration
+from swarmd.cli.plan.run import CHANGES, show
+from swarmd.client.files import text
+from swarmd.client.http import Client
+from swarmd.client.polling import retry
+from swarmd.deploy.messages import Messages
+from swarmd.deploy.pipeline import Request
+from swarmd.deploy.up import addresses
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.printable import in_lines, one_line
+from swarmd.model.rollout import PullPolicy
+
+_ESCAPED = Messages(
+    progress=lambda line: PRINTED.progress(in_lines(line)),
+    warn=lambda line: PRINTED.warn(in_lines(line)),
+)
+_NAME_HELP = "The name of the stack (default: that of the template)"
+
+
+def _choice_flags(function: Function) -> Function:
+    for option in (
+        click.option("--domain", default="", help="The host name at which the app answers"),
+        repeated("--set", text="Set a parameter (NAME=VALUE, or NAME to take your variable)"),
+        click.option("--override", help='Merge this Compose file over the template; "" for none'),
+    ):
+        function = option(function)
+    return function
+
+
+def _deploy_flags(function: Function) -> Function:
+    duration = Parsed("duration", positive_duration)
+    for option in (
+        repeated("--allow", text='Give the app a grant that it asks for ("port=2222")'),
+        switch("--dry-run", text="Only show the plan; the exit status is 2 if it has changes"),
+        switch("-d", "--detach", text="End when the new tasks run"),
+        click.option("--timeout", type=duration, help='Wait at most this long ("10m")'),
+        repeated("--ignore-node", text="Assume that this unreachable node has none of the volumes"),
+        repeated("--keep-files", text="At this mounted path, keep what the app has changed"),
+        repeated("--overwrite-files", text="At this mounted path, take the template's files"),
+    ):
+        function = option(function)
+    return function
+
+
+@command("install", "TEMPLATE", count=(1, 1))
+@catalogue_flags
+@click.option("--name", default="", help=_NAME_HELP)
+@_choice_flags
+@_deploy_flags
+@click.option("--pull", default="", help='When to pull images ("missing", "always", "never")')
+def install(session: Session, args: list[str], /, **flags: Any) -> int:
+    """Install an app from the catalogue, or from a folder such as ./wiki.
+
+    The swarm generates its passwords.
+    """
+    app = _make_app(args[0], flags)
+    return _deploy(session.client, app, flags)
+
+
+@command("upgrade", "APP", count=(1, 1))
+@click.option("--catalogue", default="", help="Take the template from here from now on")
+@_choice_flags
+@repeated("--unset", text="Return a parameter to its default")
+@_deploy_flags
+@click.option("--pull", default="always", help='When to pull images (default "always")')
+def upgrade(session: Session, args: list[str], /, **flags: Any) -> int:
+    """Deploy the newest template and images of an app.
+
+    Its parameters, passwords and data stay.
+    """
+    record = apps.find_record(session.client, args[0])
+    app = apps.upgraded_app(record, _read_choices(flags), flags["catalogue"])
+    return _deploy(session.client, app, flags)
+
+
+@command("export", "TEMPLATE|APP FOLDER", count=(2, 2))
+@catalogue_flags
+@click.option("--name", default="", help=_NAME_HELP)
+@_choice_flags
+@switch("--installed", text="Export the installed app of this name, with its parameters")
+def export(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Write an app as a plain Compose project for `swarmd up`."""
+    if not flags["installed"]:
+        app = _make_app(args[0], flags)
+    elif flags["name"] or flags["catalogue"]:
+        raise InvalidArgumentError("an installed app has its --name and --catalogue: omit them")
+    else:
+        app = apps.installed_app(apps.find_record(session.client, args[0]), _read_choices(flags))
+    apps.export(app, Path(args[1]))
+    for warning in (*app.project.warnings, *app.project.original.notes):
+        _ESCAPED.warn(str(warning))
+    click.echo(f"Wrote {args[1]}. Read it first: `swarmd up` gives it all that it asks for.")
+
+
+def _make_app(template: str, flags: Mapping[str, Any]) -> apps.App:
+    entry = find_entry(template, flags)
+    stack = flags["name"] or re.sub(r"[^a-z0-9]+", "-", entry.name.lower())
+    return apps.new_app(entry, stack, _read_choices(flags))
+
+
+def _read_choices(flags: Mapping[str, Any]) -> apps.Choices:
+    settings = {}
+    for setting in flags["set"]:
+        name, has_value, value = setting.partition("=")
+        if not has_value and name not in os.environ:
+            raise InvalidArgumentError("--set takes NAME=VALUE, or an exported variable's name")
+        settings[name] = value if has_value else os.environ[name]
+    return apps.Choices(
+        domain=flags["domain"],
+        settings=settings,
+        unset=flags.get("unset", ()),
+        override=flags["override"] and text(flags["override"]),
+    )
+
+
+def _deploy(client: Client, app: apps.App, flags: Mapping[str, Any]) -> int:
+    if flags["pull"] not in ("", *PullPolicy):
+        raise InvalidArgumentError("--pull must be one of missing, always, never")
+    request = Request(
+        pull=flags["pull"],
+        ignored_nodes=flags["ignore_node"],
+        keep_files=flags["keep_files"],
+        overwrite_files=flags["overwrite_files"],
+    )
+    with apps.plan_app(client, app, request, _ESCAPED.warn) as plan:
+        _print_plan(plan)
+        status = show(plan.outcome, is_json=False) if flags["dry_run"] or not app.is_new else 0
+        if flags["dry_run"]:
+            plan.check(flags["allow"])
+            return CHANGES if plan.project.tasks.starts_services else status
+        sent, timeout = plan.deploy(flags["allow"], _ESCAPED), flags["timeout"] or 0
+        wait_for(client, sent, is_quiet=False, timeout=timeout, is_start_enough=flags["detach"])
+        plan.project.folders.check_arrival()
+    _print_result(client, app)
+    return 0
+
+
+def _print_plan(plan: apps.AppPlan) -> None:
+    for warning in plan.project.list_warnings():
+        _ESCAPED.warn(warning)
+    record = plan.app.record
+    title = f"App {record.stack}: {record.template} from {record.source} {record.commit[:12]}"
+    for line in (title.rstrip(), *(f"  {line}" for line in plan.project.describe())):
+        click.echo(one_line(line))
+
+
+def _print_result(client: Client, app: apps.App) -> None:
+    stack = app.record.stack
+    if hint := retry(lambda: describe_missing_backups(client, stack)):
+        click.echo(hint)
+    if app.is_new and app.record.secrets:
+        names = ", ".join(f"{stack}_{name}" for name in app.record.secrets)
+        click.echo(f"Its passwords are in the secrets {names}.")
+    for name, address in retry(lambda: list(addresses(client, stack))):
+        click.echo(one_line(f"{name}  {address}"))
