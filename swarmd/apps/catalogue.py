@@ -84,7 +84,8 @@ def _list_entries(source: str, *, refresh: bool) -> list[Entry]:
     key = hashlib.sha256(os.fsencode(git.redact(source))).hexdigest()
     cache = home / "swarmd" / "catalogues" / f"{key}.json"
     with contextlib.suppress(OSError, msgspec.DecodeError):
-        if not refresh and 0 <= time.time() - cache.stat().st_mtime < _CACHE_LIFETIME_S:
+        age = time.time() - cache.stat().st_mtime  # noqa: TID251 - a client has no Clock
+        if not refresh and 0 <= age < _CACHE_LIFETIME_S:
             return msgspec.json.decode(cache.read_bytes(), type=list[Entry])
     entries = _fetch(source)
     with contextlib.suppress(OSError):  # a read-only home only costs time

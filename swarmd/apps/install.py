@@ -67,7 +67,8 @@ def new_app(entry: catalogue.Entry, stack: str, choices: Choices) -> App:
         raise InvalidArgumentError(
             f'"{stack}" cannot name a stack: give --name lowercase letters, digits, - and _'
         )
-    return _configure(entry, Record(stack=stack, installed_at=int(time.time())), choices)
+    now = int(time.time())  # noqa: TID251 - a client has no Clock
+    return _configure(entry, Record(stack=stack, installed_at=now), choices)
 
 
 def find_record(client: Client, stack: str) -> Record:

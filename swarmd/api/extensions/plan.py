@@ -200,8 +200,8 @@ def _list_needs(
 ) -> list[StackNeed] | msgspec.UnsetType:
     if not (stack := call.request.query.get("needs-of")):
         return msgspec.UNSET
-    if not (call.rights.is_root or call.rights.owns(stack)):
-        raise NotPermittedError(f"needs-of takes a stack that you may deploy, and not {stack}")
+    if not (call.rights.sees_specs and call.rights.sees(stack)):
+        raise NotPermittedError(f"needs-of takes a stack whose specs you may see, and not {stack}")
     return list_new_needs(before, forecast.view(), stack)
 
 
