@@ -20,6 +20,7 @@ from swarmd.apps.template import Template
 from swarmd.apps.values import DOMAIN, Values, make_subdomain
 from swarmd.compose.document import Path, Place
 from swarmd.compose.generated import GENERATE, get_key_name
+from swarmd.compose.interpolate import MissingVariableError
 from swarmd.compose.reader import SECTIONS
 from swarmd.compose.render import to_yaml
 from swarmd.errors import InvalidArgumentError
@@ -84,9 +85,7 @@ class _Converter:
         self._inline = self._expand_files()
         texts = [(f"{template.entry.name}/{COMPOSE_FILE}", template.entry.compose_text)]
         texts += [("--override", record.override)] if record.override else []
-        self._loaded = compose.load(
-            texts, self._env, read_file=self._read, folder=_CODE, is_compose=True
-        )
+        self._loaded = self._load(texts)
         written = json.loads(json.dumps(self._loaded.written))  # unshares YAML's aliases
         self._model: _Section = {key: written[key] for key in SECTIONS}
         self._files: dict[str, str] = {}
@@ -114,6 +113,17 @@ class _Converter:
             warnings=self._values.warnings,
             original=self._loaded,
         )
+
+    def _load(self, texts: Sequence[tuple[str, str]]) -> compose.Loaded:
+        try:
+            return compose.load(
+                texts, self._env, read_file=self._read, folder=_CODE, is_compose=True
+            )
+        except compose.ComposeError as error:
+            if not isinstance(cause := error.__cause__, MissingVariableError):
+                raise
+            problem = f"{cause.name} needs a value: add --set {cause.name}=VALUE"
+            raise compose.ComposeError(problem, file=error.file, line=error.line) from error
 
     def _expand_files(self) -> dict[str, str]:
         files = {}
@@ -174,6 +184,9 @@ class _Converter:
             raise (at / "security_opt").refusal(_OUTSIDE)
         for key in [key for key in service if key in ("develop", "profiles") or key[:2] == "x-"]:
             del service[key]
+        policy = service.get("deploy", {}).get("restart_policy", {})
+        if policy.get("condition") in ("always", "unless-stopped"):  # only Compose takes these
+            policy["condition"] = "any"
         variables = service.pop("environment", {})
         kept = {
             # One without a value would take the client's.

@@ -144,7 +144,7 @@ def _check_choices(template: Template, old: Record, choices: Choices) -> None:
     override = old.override if choices.override is None else choices.override
     known = template.list_parameters(override).keys()
     unset = set(choices.unset) - {*old.settings, *old.passwords}
-    for name in sorted({*choices.settings, *unset} - known):
+    if name := min({*choices.settings, *unset} - known, default=""):
         raise InvalidArgumentError(
             f"{template.entry.name} has no parameter {name}: `swarmd app show` lists them"
         )
@@ -153,7 +153,7 @@ def _check_choices(template: Template, old: Record, choices: Choices) -> None:
             raise InvalidArgumentError(f"the value of {name} must be plain UTF-8 text")
         if "{{" in text and escape_templates(text) == text:
             raise InvalidArgumentError(f"a node would expand the {{{{…}}}} in {name}: remove it")
-    for name in sorted(old.settings.keys() - {*known, *choices.unset}):
+    if name := min(old.settings.keys() - {*known, *choices.unset}, default=""):
         raise InvalidArgumentError(
             f"{template.entry.name} no longer has {name}: add --unset {quote_word(name)}"
         )

@@ -43,6 +43,14 @@ class TemplateError(ValueError):
     """Invalid syntax after a `$`, or a required variable that is missing."""
 
 
+class MissingVariableError(TemplateError):
+    """The variable of a `${NAME:?problem}` has no value."""
+
+    def __init__(self, name: str, problem: str) -> None:
+        super().__init__(f"required variable {name} is missing a value: {problem}")
+        self.name = name
+
+
 class _TooLargeError(TemplateError):
     """The load's budget is used up."""
 
@@ -197,7 +205,7 @@ class _Template:
             return value or ""
         text = self.text(word, nesting - 1, is_loose=True)
         if operator.endswith("?"):
-            raise TemplateError(f"required variable {name} is missing a value: {text}")
+            raise MissingVariableError(name, text)
         return text
 
 

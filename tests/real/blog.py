@@ -44,11 +44,21 @@ def read_sections() -> dict[str, str]:
 @contextlib.contextmanager
 def open_blog(swarm: RealSwarm, folder: Path) -> Iterator["Blog"]:
     """An installed site without posts.  The hosts are reset before and after, and form no swarm."""
+    with prepare_blog(swarm, folder) as blog:
+        blog.install()
+        yield blog
+
+
+@contextlib.contextmanager
+def prepare_blog(swarm: RealSwarm, folder: Path) -> Iterator["Blog"]:
+    """The same with only the images in a registry, and an empty project folder."""
     swarm.reset()
     with outside_registry(swarm, folder) as registry:
         try:
             blog = Blog(swarm, folder, registry)
-            blog.install()
+            blog.push(mariadb(), "mariadb:latest")
+            blog.release("1")
+            blog.project.mkdir()
             yield blog
         finally:
             swarm.reset()
@@ -61,7 +71,7 @@ class Blog:
     """Remembers all that was published, so that any later step can check it."""
 
     def __init__(self, swarm: RealSwarm, folder: Path, registry: str) -> None:
-        self.swarm, self._folder, self._registry = swarm, folder, registry
+        self.swarm, self._folder, self.registry = swarm, folder, registry
         self.project = folder / "blog"
         #: where the site's name leads
         self.address = swarm.ip(1)
@@ -75,17 +85,20 @@ class Blog:
 
     def install(self) -> None:
         """Start the page's project with Compose, and fill in WordPress's installer."""
-        self._push(mariadb(), "mariadb:latest")
-        self.release("1")
-        self.project.mkdir()
         self.write_file("compose.yaml", "Before you start")
         (self.project / "site.conf").write_text("ServerTokens Major\n")
         (self.project / ".env").write_text("ROOT_PASSWORD=root-secret\nDB_PASSWORD=db-secret\n")
         plugin = self._folder / "docker/cli-plugins/docker-compose"
         plugin.parent.mkdir(parents=True)
         plugin.symlink_to(Path(self.swarm.docker_command(1)[0]).with_name(plugin.name))
-        self.run(f"echo {PASSWORD} | docker login -u {USER} --password-stdin {self._registry}")
+        self.log_in_to_registry("docker login")
         self.run("docker compose up --detach --quiet-pull")
+        self.fill_in_installer()
+
+    def log_in_to_registry(self, command: str) -> None:
+        self.run(f"echo {PASSWORD} | {command} -u {USER} --password-stdin {self.registry}")
+
+    def fill_in_installer(self) -> None:
         installer = "/wp-admin/install.php"
         self.swarm.awaited("the installer answers", lambda: self.request(installer), 2 * COMMAND_S)
         form = f"weblog_title=Blog&user_name=ada&admin_email=ada@{SITE}"
@@ -96,12 +109,12 @@ class Blog:
     def release(self, version: str) -> None:
         """Move the tag `wordpress` to an image that has this version in `/release`."""
         image = wordpress().derived({"/release": version})
-        self._push(image, "wordpress:latest")
+        self.push(image, "wordpress:latest")
 
     def write_file(self, name: str, heading: str) -> None:
         """Save the file that a section of the page shows."""
         text = pages.find_yaml(read_sections()[heading])
-        (self.project / name).write_text(text.replace("image: ", f"image: {self._registry}/"))
+        (self.project / name).write_text(text.replace("image: ", f"image: {self.registry}/"))
 
     def follow(self, heading: str) -> None:
         """Type the commands of a section.  Each must print what the page shows."""
@@ -115,15 +128,15 @@ class Blog:
         """The output of a command in the project's folder.  Hosts have the page's names."""
         typed = re.sub(r"\bhost(\d)\b", lambda match: self.swarm.host(int(match[1])), command)
         typed = typed.replace("192.0.2.10", self.floating_address)
-        typed = f"export DOCKER_CONFIG={self._folder}/docker; {typed}"
+        typed = f"export DOCKER_CONFIG={self._folder}/docker XDG_CACHE_HOME={self._folder}; {typed}"
         printed, actual = pages.run_in_shell(self.swarm, host, typed, self.project, 4 * COMMAND_S)
         print(f"host{host}# {command}\n{printed}")  # noqa: T201 - for a failure
         assert status in (None, actual), f"{command}\n{printed}\n{self.swarm.logs()}"
         return printed
 
-    def _push(self, image: oci.Image, name: str) -> None:
+    def push(self, image: oci.Image, name: str) -> None:
         trust = ssl.create_default_context(cafile=self._folder / "ca.crt")
-        connection = http.client.HTTPSConnection(self._registry, timeout=COMMAND_S, context=trust)
+        connection = http.client.HTTPSConnection(self.registry, timeout=COMMAND_S, context=trust)
         with contextlib.closing(connection), outside(self.swarm) as thread:
             thread.submit(oci.push, image, name, connection, f"{USER}:{PASSWORD}").result()
 

@@ -50,6 +50,7 @@ def _deploy_flags(function: Function) -> Function:
         switch("--dry-run", text="Only show the plan; the exit status is 2 if it has changes"),
         switch("-d", "--detach", text="End when the new tasks run"),
         click.option("--timeout", type=duration, help='Wait at most this long ("10m")'),
+        click.option("--node", help='Run the whole app on this node from now on; "" ends that'),
         repeated("--ignore-node", text="Assume that this unreachable node has none of the volumes"),
         repeated("--keep-files", text="At this mounted path, keep what the app has changed"),
         repeated("--overwrite-files", text="At this mounted path, take the template's files"),
@@ -118,7 +119,7 @@ def _read_choices(flags: Mapping[str, Any]) -> apps.Choices:
     settings = {}
     for setting in flags["set"]:
         name, has_value, value = setting.partition("=")
-        if not has_value and name not in os.environ:
+        if not name or not (has_value or name in os.environ):
             raise InvalidArgumentError("--set takes NAME=VALUE, or an exported variable's name")
         settings[name] = value if has_value else os.environ[name]
     return apps.Choices(
@@ -134,6 +135,7 @@ def _deploy(client: Client, app: apps.App, flags: Mapping[str, Any]) -> int:
         raise InvalidArgumentError("--pull must be one of missing, always, never")
     request = Request(
         pull=flags["pull"],
+        node=flags["node"],
         ignored_nodes=flags["ignore_node"],
         keep_files=flags["keep_files"],
         overwrite_files=flags["overwrite_files"],

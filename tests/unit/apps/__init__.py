@@ -1,0 +1,1 @@
+"""Apps from templates."""
