@@ -132,6 +132,10 @@ class _Converter:
             if not path.startswith(f"{_FILES}/") or not path.isprintable():
                 raise self._template.refuse(name, f"{name} is no path within the template's folder")
             files[path] = self._values.expand(content, f"file.{posixpath.relpath(path, _FILES)}")
+        for path in files:
+            if any(other.startswith(f"{path}/") for other in files):
+                name = posixpath.relpath(path, _FILES)
+                raise self._template.refuse(name, f"{name} cannot be both a file and a folder")
         return files
 
     def _read(self, name: str) -> str:
@@ -187,6 +191,8 @@ class _Converter:
         policy = service.get("deploy", {}).get("restart_policy", {})
         if policy.get("condition") in ("always", "unless-stopped"):  # only Compose takes these
             policy["condition"] = "any"
+        if service.get("logging", {}).get("options"):
+            service["logging"].setdefault("driver", "json-file")  # a node's own may be remote
         variables = service.pop("environment", {})
         kept = {
             # One without a value would take the client's.

@@ -48,6 +48,8 @@ class Choices:
     unset: Collection[str] = ()
     #: the text of a Compose file
     override: str | None = None
+    #: whether an upgrade may generate passwords; a renamed one would lock the app out of its data
+    allows_new_passwords: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,14 +84,11 @@ def upgraded_app(record: Record, choices: Choices, source: str = "") -> App:
     """Configure the newest version of an installed app's template."""
     entry = catalogue.find(source or record.source, record.template, refresh=True)
     app = _configure(entry, record, choices)
-    changed = {name_secret(parse(entry), name) for name in (*choices.unset, *choices.settings)}
-    dropped = sorted(set(record.secrets) - {*app.record.secrets, *changed})
-    added = sorted(set(app.record.secrets) - {*record.secrets, *changed})
-    if dropped and added:
+    added = sorted(set(app.record.secrets) - {*record.secrets, *app.passwords})
+    if added and not choices.allows_new_passwords:
         raise PreconditionError(
-            f"the template drops the password {', '.join(dropped)} and adds {', '.join(added)}. "
-            "If it has renamed one, a new value would lock the app out of its data: give the old "
-            "value with --set NAME=VALUE, or ask for a new one with --unset NAME"
+            f"the template now generates {', '.join(added)}. If the app's data has such a password "
+            "already, give it with --set NAME=VALUE; otherwise add --new-passwords"
         )
     return app
 
@@ -229,6 +228,8 @@ def plan_app(
         raise PreconditionError("apps need swarmd 0.4: upgrade all managers")
     for warning in app.project.warnings:
         warn(warning)
+    if app.passwords and not app.is_new:
+        warn("--set changes no password inside a database: that must have the new one too")
     content = msgspec.json.encode(app.record, order="deterministic").decode()
     record = {RECORD_CONFIG: {"content": content, "labels": {RECORD_LABEL: "yes"}}}
     texts = {_COMPOSE_FILE: render({**model, "configs": model["configs"] | record})}

@@ -83,10 +83,13 @@ def parse(entry: Entry) -> Template:
         position = re.search(r"at line (\d+)", str(error))
         line = int(position[1]) if position else len(text.splitlines())
         raise _make_error(entry, line, f"this is not valid TOML: {error}") from None
+    env = dict(_list_env(file.config))
+    if len(env) > _MAX_ITEMS:
+        raise _make_error(entry, _find_line(text, "env"), f"env has over {_MAX_ITEMS} entries")
     return Template(
         entry=entry,
         variables={name: _to_text(value) for name, value in file.variables.items()},
-        env=dict(_list_env(file.config)),
+        env=env,
         domains=file.config.domains,
         files={mount.file_path: mount.content for mount in file.config.mounts if mount.file_path},
     )

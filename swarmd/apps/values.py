@@ -67,27 +67,34 @@ class Values:
         self.warnings: list[str] = []
         self._variables: dict[str, str] = {}
         self._pending: list[str] = []
-        self._chars = 0
+        self._env = {
+            key: text for key, text in self._given.items() if key not in template.variables
+        }
+        self._chars, self._budget = 0, Budget()
         names = [name for name, text in template.variables.items() if text == DOMAIN]
         self._subdomains = sorted(names, key=lambda name: name != "main_domain")[1:]
 
     def make_env(self) -> dict[str, str]:
         """Evaluate the variables of the Compose file.  Each may use those before it."""
-        template, budget = self._template, Budget()
-        env = {name: text for name, text in self._given.items() if name not in template.variables}
-        for name, text in template.env.items():
-            if name in env:
-                continue
-            escaped = self.expand(text, f"env.{name}", lambda value: value.replace("$", "$$"))
-            try:
-                env[name], unset = substitute_as_compose(escaped, env, budget)
-            except TemplateError as error:
-                problem = f"unknown generator or missing variable in {text}: add --set {name}=VALUE"
-                raise template.refuse(name, problem) from error
-            if unset:
-                problem = f"{unset[0]} is not defined, and stays empty: consider --set {name}=VALUE"
-                self.warnings.append(str(template.refuse(name, problem)))
-        return env | {name: text for name, text in self._given.items() if name not in env}
+        for name, text in self._template.env.items():
+            if name in self._given and f"${{{name}}}" not in text:
+                self._env[name] = self._given[name]
+            elif name not in self._env:
+                escaped = self.expand(text, f"env.{name}", lambda value: value.replace("$", "$$"))
+                self._env[name] = self._substitute(escaped, name)
+        return self._env
+
+    def _substitute(self, text: str, name: str) -> str:
+        """Replace the variables of Compose in the value of a parameter."""
+        try:
+            value, unset = substitute_as_compose(text, self._env, self._budget)
+        except TemplateError as error:
+            problem = f"unknown generator or missing variable in {text}: add --set {name}=VALUE"
+            raise self._template.refuse(name, problem) from error
+        if unset:
+            problem = f"{unset[0]} is not defined, and stays empty: consider --set {name}=VALUE"
+            self.warnings.append(str(self._template.refuse(name, problem)))
+        return value
 
     def expand(self, text: str, owner: str, escape: Callable[[str], str] = str) -> str:
         """Replace each `${…}`.  New secrets are named after `owner`.
@@ -117,8 +124,9 @@ class Values:
         if reference in self._template.variables and reference != owner:
             return self._get_variable(reference)
         kind, _, argument = reference.partition(":")
-        if argument[:1] in ("-", "?", "+"):
-            return None  # an operator of Compose
+        if kind.isupper() or argument[:1] in ("-", "?", "+"):  # a variable of Compose
+            is_variable = owner in self._template.variables
+            return self._substitute(f"${{{reference}}}", owner) if is_variable else None
         generate = self._generate_secret if kind in _SECRET_GENERATORS else self._generate_plain
         try:
             value = generate(kind, argument, owner)

@@ -5,6 +5,7 @@ import pytest
 from tests.benchmarks.tiny import check_run
 
 RUNS = {
+    "app_search": ("--templates=3 --rounds=1", "cached # #"),
     "cli_startup": ("--rounds=1", "stack deploy # #"),
     "control_speed": ("--nodes=5 --services=3 --tasks=4", "a node dies with its tasks # # # #"),
     "largest": ("--nodes=10 --services=2 --tasks=5", "ten tasks were replaced # # #"),

@@ -78,6 +78,7 @@ def install(session: Session, args: list[str], /, **flags: Any) -> int:
 @click.option("--catalogue", default="", help="Take the template from here from now on")
 @_choice_flags
 @repeated("--unset", text="Return a parameter to its default")
+@switch("--new-passwords", text="Generate the passwords that the template has added")
 @_deploy_flags
 @click.option("--pull", default="always", help='When to pull images (default "always")')
 def upgrade(session: Session, args: list[str], /, **flags: Any) -> int:
@@ -126,6 +127,7 @@ def _read_choices(flags: Mapping[str, Any]) -> apps.Choices:
         domain=flags["domain"],
         settings=settings,
         unset=flags.get("unset", ()),
+        allows_new_passwords=flags.get("new_passwords", False),
         override=flags["override"] and text(flags["override"]),
     )
 

@@ -28,7 +28,8 @@ def install(blog: Blog) -> None:
     blog.log_in_to_registry("swarmd registry login")
     printed = blog.run(
         f"swarmd app install wordpress --catalogue file://$PWD --name blog --domain {SITE} "
-        "--set max_upload=7M --set root_password=chosen-by-ada"
+        "--set max_upload=7M --set root_password=chosen-by-ada "
+        f"--allow image={blog.registry}/mariadb --allow image={blog.registry}/wordpress"
     )
     assert f"web  https://{SITE}" in printed
     blog.switch_to_https()

@@ -1,0 +1,170 @@
+"""What a template becomes, and which ones are refused."""
+
+import json
+
+import pytest
+
+from swarmd.apps.catalogue import Entry
+from swarmd.apps.install import Choices, export, new_app
+from swarmd.apps.secrets import mark, to_go_template
+from swarmd.deploy.project import Asked, find
+from swarmd.errors import InvalidArgumentError
+
+VARIABLE = '[variables]\nvalue = "%s"\n[config.env]\nVALUE = "${value}"\n'
+USES_VALUE = {"environment": {"VALUE": "$VALUE"}}
+
+
+def make_app(toml="", service=USES_VALUE, top=None, domain="a.test", **settings):
+    text = json.dumps({"services": {"web": {"image": "app", **service}}, **(top or {})}, indent=1)
+    entry = Entry(name="wiki", source="/", template_text=toml, compose_text=text)
+    return new_app(entry, "wiki", Choices(domain=domain, settings=settings))
+
+
+def get_web(app):
+    return app.project.model["services"]["web"]
+
+
+@pytest.mark.parametrize(
+    ("written", "generator"),
+    [
+        ("password", "password:16"),
+        ("password:40", "password:40"),
+        ("base64", "base64:32"),
+        ("hash", "hex:8"),
+        ("uuid", "uuid"),
+        ("jwt:32", "hex:64"),
+    ],
+)
+def test_random_values_become_generated_secrets(written, generator):
+    app = make_app(VARIABLE % f"${{{written}}}")
+    assert app.project.model["secrets"] == {"value": {"x-swarmd-generate": generator}}
+    assert get_web(app)["environment"] == {"VALUE": '{{secret "value"}}'}
+
+
+def test_a_service_gets_a_token_without_its_key():
+    more = """\nkey = "${password}"\nclaims = '{"role": "anon"}'\n[config"""
+    app = make_app((VARIABLE % "${jwt:key:claims}").replace("\n[config", more))
+    token = app.project.model["secrets"]["value"]["x-swarmd-generate"]
+    assert (token["key"], token["claims"]["role"]) == ("key", "anon")
+    assert (app.record.secrets, get_web(app)["secrets"]) == (("key", "value"), ["value"])
+
+
+@pytest.mark.parametrize(
+    ("written", "value"),
+    [
+        ("http://${domain}/x", "https://a.test/x"),
+        ("http://${domain}:81", "http://a.test:81"),
+        ("${timestamps:2030-01-01T00:00:00Z}", "1893456000"),
+        ("${timestampms:2030-01-01}", "1893456000000"),
+        ("${uuid}-${uuid}", '{{secret "value"}}-{{secret "value.2"}}'),
+        ("db://me:${base64}@db", 'db://me:{{secret "value" | urlquery}}@db'),
+        ("${OTHER:-fallback}", "fallback"),
+        ("${HOME}", ""),
+    ],
+)
+def test_values(written, value):
+    assert get_web(make_app(VARIABLE % written))["environment"]["VALUE"] == value
+
+
+def test_braces_around_a_secret_stay_text():
+    assert to_go_template("{{.A}} {" + mark("b")) == '{{"{"}}{.A}} {{"{"}}{{secret "b"}}'
+
+
+def test_further_domains_are_below_the_first():
+    toml = '[variables]\napi_domain = "${domain}"\nmain_domain = "${domain}"\n'
+    for port, host in enumerate(("main_domain", "api_domain", "domain"), 1):
+        toml += f'[[config.domains]]\nserviceName = "web"\nport = {port}\nhost = "${{{host}}}"\n'
+    labels = get_web(make_app(toml))["deploy"]["labels"]
+    assert labels == {"swarmd.route": "a.test:1,api.a.test:2,web-3.a.test:3"}
+
+
+def test_a_port_without_a_host_port_is_not_published():
+    [port] = get_web(make_app(service={"ports": [5432, "22:22"]}))["ports"]
+    assert port["target"] == 22
+
+
+@pytest.mark.parametrize("mount", ["../files/etc:/etc/app", "../files/etc/a:/etc/app/a"])
+def test_an_inline_file_with_a_password_is_a_templated_config(mount):
+    toml = '[[config.mounts]]\nfilePath = "/etc/a"\ncontent = "${password} ${SHELL}"'
+    app = make_app(toml, {"volumes": [mount]})
+    assert list(app.project.files.values()) == ['{{secret "file.etc-a"}} ${SHELL}']
+    assert get_web(app)["configs"][0]["target"] == "/etc/app/a"
+    assert get_web(app)["secrets"] == ["file.etc-a"]
+
+
+@pytest.mark.parametrize("value", ["a$b ${domain} $$", "'a' # \"b\"\nC=\\n", " {a: [ü]} "])
+@pytest.mark.parametrize("service", [{"environment": ["VALUE", "OWN"]}, {"env_file": ".env"}])
+def test_an_export_has_typed_text_and_no_variable_of_the_client(value, service, tmp_path):
+    export(make_app(VARIABLE % "x", service, value=value), tmp_path)
+    project = find(Asked(directory=str(tmp_path)), {"OWN": "mine", "b": "mine"}, pytest.fail)
+    environment = project.load()[0].model["services"]["web"]["environment"]
+    assert (environment["VALUE"], "OWN" in environment) == (value, False)
+
+
+def test_an_export_has_a_given_password_only_in_a_private_file(tmp_path):
+    export(make_app(VARIABLE % "${password}", VALUE="pa$s"), tmp_path)
+    assert (tmp_path / ".env").stat().st_mode & 0o777 == 0o600
+    project = find(Asked(directory=str(tmp_path)), {}, pytest.fail)
+    [secret] = project.load()[0].model["secrets"].values()
+    assert project.variables[secret["environment"]] == "pa$s"
+
+
+@pytest.mark.parametrize(
+    ("service", "top"),
+    [
+        ({"env_file": "/mine.env"}, {}),
+        ({"label_file": "../../mine"}, {}),
+        ({"extends": {"file": "../mine.yml", "service": "web"}}, {}),
+        ({"build": "."}, {}),
+        ({"security_opt": ["seccomp=/mine.json"]}, {}),
+        ({"volumes": ["../../mine:/a"]}, {}),
+        ({"volumes": ["../files/../..:/a"]}, {}),
+        ({"volumes": ["~/mine:/a"]}, {}),
+        ({}, {"include": ["/mine.yml"]}),
+        ({}, {"secrets": {"a": {"file": "/mine"}}}),
+        ({}, {"configs": {"a": {"file": "../../mine"}}}),
+        ({}, {"secrets": {"a": {"environment": "PATH"}}}),
+    ],
+)
+def test_a_template_reads_nothing_of_the_client(service, top):
+    with pytest.raises(InvalidArgumentError, match=r"^wiki/docker-compose.yml:\d+: .* template"):
+        make_app("", service, top)
+
+
+DOUBLING = "".join(f'v{n} = "{f"${{v{n + 1}}}" * 9}"\n' for n in range(12)) + 'v12 = "x"\n'
+
+
+@pytest.mark.parametrize(
+    ("toml", "service", "message"),
+    [
+        ("\n[variables\n", {}, "toml:2: this is not valid TOML"),
+        ("[config]\ndomains = 1", {}, "toml:2: Expected `array`"),
+        (VARIABLE % "${dice:6}", {}, "toml:2: unknown variable or generator"),
+        ('[config]\nenv = ["A=${dice:6}"]', {}, "toml:2: unknown generator"),
+        (VARIABLE % "${password:99999}", {}, "toml:2: .* from 1 to 1024"),
+        (VARIABLE % "${domain}", {}, "toml:2: .* add --domain"),
+        (VARIABLE % '${b}"\nb = "${value}', {}, "toml:3: value refers to itself"),
+        (f'[variables]\n{DOUBLING}[config.env]\nA = "${{v0}}"', {}, "exceed 4 MiB"),
+        ('[[config.mounts]]\nfilePath = "../a"', {}, "toml:2: ../a is no path within"),
+        ('[config]\nmounts = [{filePath = "a"}, {filePath = "a/b"}]', {}, "toml:2: .* a file"),
+        ('[[config.domains]]\nserviceName = "db"\nport = 1', {}, "toml:2: .* no service db"),
+        ("", {"user": "${WHO:?}"}, "yml:5: WHO needs a value: add --set WHO="),
+        (VARIABLE % "${password}", {"labels": ["a=$VALUE"]}, "yml:5: .* would be visible"),
+    ],
+)
+def test_a_refusal_names_file_and_line(toml, service, message):
+    with pytest.raises(InvalidArgumentError, match=message):
+        make_app(toml, service, domain="")
+
+
+@pytest.mark.parametrize(
+    ("choices", "message"),
+    [
+        ({"valeu": "1"}, "no parameter valeu"),
+        ({"value": '{{secret "a"}}'}, "would expand"),
+        ({"domain": "a.test:1,b.test"}, "takes a host name"),
+    ],
+)
+def test_bad_choices_are_refused(choices, message):
+    with pytest.raises(InvalidArgumentError, match=message):
+        make_app(VARIABLE % "x", **choices)
