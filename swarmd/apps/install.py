@@ -233,6 +233,8 @@ def plan_app(
     content = msgspec.json.encode(app.record, order="deterministic").decode()
     record = {RECORD_CONFIG: {"content": content, "labels": {RECORD_LABEL: "yes"}}}
     texts = {_COMPOSE_FILE: render({**model, "configs": model["configs"] | record})}
+    supplied = [f"{stack}_{name}" for name in app.passwords]
+    request = replace(request, remove_orphans=True, supplied_secrets=supplied)
     with tempfile.TemporaryDirectory(prefix="swarmd-app-") as folder:
         _write_files(Path(folder), app.project.files)
         project = _AppProject(
@@ -242,7 +244,7 @@ def plan_app(
             variables={},
             original=app.project.original,
         )
-        plan = plan_project(client, project, replace(request, remove_orphans=True), warn)
+        plan = plan_project(client, project, request, warn)
         plan = replace(plan, specs=_add_passwords(plan.specs, app))
         outcome = plan.preview(warn).outcome(needs_of=stack)
         if outcome.get("Needs") is None:

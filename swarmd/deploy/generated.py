@@ -27,6 +27,7 @@ def check_generated(
     warn: Callable[[str], None],
     *,
     is_take_over: bool = False,
+    supplied: Container[str] = (),
 ) -> None:
     """Refuse to generate a password for data that was set up with another.  Raises SwarmError."""
     generators = specs.secrets.generators
@@ -35,6 +36,7 @@ def check_generated(
     if (client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) < GENERATED_SECRETS_LEVEL:
         raise PreconditionError("generated secrets need swarmd 0.4: upgrade all managers")
     wanted = {name: text for name, text in generators.items() if not text.startswith(JWT_PREFIX)}
+    wanted = {name: text for name, text in wanted.items() if name not in supplied}
     existing = named(client, "secret", list(wanted))
     for name, secret in existing.items():
         if secret["Spec"].get("Generator") != wanted[name]:

@@ -62,6 +62,8 @@ class Request:
     #: paths of mounted folders at which the volume's files win, or the project's
     keep_files: Sequence[str] = ()
     overwrite_files: Sequence[str] = ()
+    #: generated secrets, by their full names, whose data the caller adds to the specs
+    supplied_secrets: Sequence[str] = ()
     force_recreate: bool = False
     logins: Logins | None = None
     #: `swarmd run`: the one named service stays as it is, and a copy of it runs a command
@@ -289,7 +291,9 @@ def plan_project(
     specs = data.specs(data.files.loaded)
     check_data_nodes(specs.services, data.groups, swarm)
     check_writers(client, data, specs, warn)
-    check_generated(client, specs, warn, is_take_over=take_over is not None)
+    check_generated(
+        client, specs, warn, is_take_over=take_over is not None, supplied=request.supplied_secrets
+    )
     with _explain_refusal(client, data, request):
         rollout = plan_rollout(client, data, specs, request.pull, request.logins, warn)
     return ProjectPlan(

@@ -74,7 +74,7 @@ def test_passwords_stay_and_show_nowhere(shop):
     assert "wiki" not in shop.ok("app ls")
     shop.ok(install)
     assert read_passwords(shop) == passwords
-    shop.ok("app upgrade wiki --set admin=another")
+    assert "keeps its value" not in shop("app upgrade wiki --set admin=another").err
     assert read_passwords(shop) == ("another", passwords[1])
 
 
