@@ -18,6 +18,7 @@ from swarmd.apps.record import RECORD_CONFIG, Record
 from swarmd.apps.secrets import find_marked, to_go_template
 from swarmd.apps.template import Template
 from swarmd.apps.values import DOMAIN, Values, make_subdomain
+from swarmd.compose.budget import text_steps
 from swarmd.compose.document import Path, Place
 from swarmd.compose.generated import GENERATE, get_key_name
 from swarmd.compose.interpolate import MissingVariableError
@@ -175,6 +176,7 @@ class _Converter:
         text = self._inline.get(file) if file else self._env.get(variable, content)
         if text is None:
             raise at.refusal(_OUTSIDE if file else "the template gives it no data")
+        at.spend(text_steps(text))
         if secrets := find_marked(text):
             self._included[section, name] = secrets
             text, payload["template_driver"] = to_go_template(text), "golang"
@@ -218,6 +220,7 @@ class _Converter:
         for path, text in self._inline.items():
             if not is_within(path, source):
                 continue
+            at.spend(text_steps(text))
             relative = posixpath.relpath(path, _ROOT)
             if not find_marked(text):
                 self._files[relative] = text

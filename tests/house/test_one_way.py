@@ -9,7 +9,7 @@ import pytest
 from swarmd.errors import ErrorCode
 from tests.house.tree import ROOT, files, name_of, parsed
 
-CLIENTS = ("cli", "client", "deploy")
+CLIENTS = ("apps", "cli", "client", "deploy")
 #: Modules with a loop of requests that needs no `poll`.
 OWN_LOOPS = {
     "client.polling": "is the one way",
@@ -23,6 +23,7 @@ FOREIGN_MESSAGES = {
     "a registry": "engine.tags",
     "nft": "ingress.udp_flows",
     "msgspec": "api.read",
+    "tomllib": "apps.template",
     "requests": "health.notify.sender",
 }
 _MESSAGE = re.compile(

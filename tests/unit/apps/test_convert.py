@@ -131,6 +131,12 @@ def test_a_template_reads_nothing_of_the_client(service, top):
         make_app("", service, top)
 
 
+def test_a_small_template_cannot_fill_the_disk():
+    configs = {f"c{number}": {"environment": "VALUE"} for number in range(2000)}
+    with pytest.raises(InvalidArgumentError, match="too large"):
+        make_app(VARIABLE % ("x" * 500_000), {}, {"configs": configs})
+
+
 DOUBLING = "".join(f'v{n} = "{f"${{v{n + 1}}}" * 9}"\n' for n in range(12)) + 'v12 = "x"\n'
 
 

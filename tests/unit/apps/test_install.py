@@ -1,9 +1,13 @@
 """`swarmd app` against a simulated swarm."""
 
 import json
+from functools import partial
 
 import pytest
 
+from swarmd.api.message import Request
+from swarmd.client.http import ApiError
+from swarmd.model.user import Caller, Rights, UserRole
 from tests.unit.stacks.simulated import simulated
 
 pytestmark = pytest.mark.slow
@@ -143,6 +147,18 @@ def test_an_upgrade_asks_only_for_what_is_new(shop):
     shop.ok(f"{write(shop, **keys)} --node h1 --allow port=2222 --allow bind=/srv:ro")
     write(shop, **keys | {"volumes": ["/srv:/a"]})
     assert shop("app upgrade wiki").err.endswith("add: --allow bind=/srv\n")
+
+
+def test_a_token_installs_within_its_own_rights(shop, monkeypatch):
+    rights = Rights(role=UserRole.DEPLOY, stacks=("wiki",), grants=("managers",))
+    request = partial(Request, caller=Caller(name="ci", rights=rights))
+    monkeypatch.setattr("swarmd.api.message.Request", request)
+    shop.ok(f"{write(shop)} --set admin=chosen")
+    shop.ok("app upgrade wiki --set title=New")
+    write(shop, ports=["2222:22"])
+    assert "--grant-add port=2222" in shop("app upgrade wiki --allow port=2222").err
+    with pytest.raises(ApiError, match="whose specs you may see"):
+        shop.call("POST", "/swarmd/plan", {"needs-of": "other"}, body={})
 
 
 def test_plans_and_refusals_cannot_drive_the_terminal(shop):
