@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 from swarmd.deploy import git
-from swarmd.errors import InvalidArgumentError, NotFoundError
+from swarmd.errors import InvalidArgumentError
 
 TEMPLATE_FILE, COMPOSE_FILE, _META_FILE = "template.toml", "docker-compose.yml", "meta.json"
 _MAX_FILE_BYTES = 1 << 20
@@ -67,11 +67,11 @@ def search(source: str, words: Sequence[str], *, refresh: bool = False) -> list[
 
 
 def find(source: str, name: str, *, refresh: bool = False) -> Entry:
-    """Find a template by its name.  Raises NotFoundError."""
+    """Find a template by its name.  Raises InvalidArgumentError."""
     for entry in _list_entries(source, refresh=refresh):
         if entry.name == name:
             return entry
-    raise NotFoundError(
+    raise InvalidArgumentError(
         f"{git.redact(source)} has no template {name}: `swarmd app search` lists the names"
     )
 
@@ -119,7 +119,9 @@ def _read_folder(root: Path, source: str, commit: str) -> list[Entry]:
                 f"{source} has over {_MAX_CATALOGUE_BYTES >> 20} MiB of templates: split it"
             )
     if not entries:
-        raise NotFoundError(f"{source} has no folder with a {TEMPLATE_FILE}: check the address")
+        raise InvalidArgumentError(
+            f"{source} has no folder with a {TEMPLATE_FILE}: check the address"
+        )
     return entries
 
 

@@ -31,7 +31,7 @@ from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project
 from swarmd.deploy.project import Project
 from swarmd.deploy.revision import Deployment, has_safeguards, terms_of
 from swarmd.deploy.up import stack_services
-from swarmd.errors import InvalidArgumentError, NotFoundError, NotPermittedError, PreconditionError
+from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.lib.sites import is_host
 
@@ -74,9 +74,9 @@ def new_app(entry: catalogue.Entry, stack: str, choices: Choices) -> App:
 
 
 def find_record(client: Client, stack: str) -> Record:
-    """Fetch the record of an installed app.  Raises NotFoundError."""
+    """Fetch the record of an installed app.  Raises InvalidArgumentError."""
     if not (records := list_records(client, stack) if stack else []):
-        raise NotFoundError(f"no app is installed as {stack}: `swarmd app ls` lists them")
+        raise InvalidArgumentError(f"no app is installed as {stack}: `swarmd app ls` lists them")
     return records[0]
 
 

@@ -68,3 +68,19 @@ def test_a_template_cannot_drive_the_terminal(tmp_path, capsys, verb):
     assert run(["app", verb, "--catalogue", str(tmp_path), "wiki"]) == 0
     printed = capsys.readouterr().out
     assert ("\x1b" in printed, r"\x1b]0;title" in printed) == (False, True)
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("wiki", "name a catalogue"),
+        ("--catalogue . mail", "has no template mail"),
+        ("./mail", "has no folder with a template.toml"),
+    ],
+)
+def test_what_is_missing_is_named(tmp_path, monkeypatch, capsys, line, message):
+    write_template(tmp_path / "wiki")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("SWARMD_CATALOGUE", raising=False)
+    assert run(["app", "show", *line.split()]) == 1
+    assert message in capsys.readouterr().err

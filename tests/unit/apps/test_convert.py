@@ -133,7 +133,7 @@ def test_a_template_reads_nothing_of_the_client(service, top):
 
 def test_a_small_template_cannot_fill_the_disk():
     configs = {f"c{number}": {"environment": "VALUE"} for number in range(2000)}
-    with pytest.raises(InvalidArgumentError, match="too large"):
+    with pytest.raises(InvalidArgumentError, match="expands to more than"):
         make_app(VARIABLE % ("x" * 500_000), {}, {"configs": configs})
 
 

@@ -76,6 +76,7 @@ def test_passwords_stay_and_show_nowhere(shop):
     assert not any(password in str(shown) for password in passwords)
     shop.ok("down -p wiki")
     assert "wiki" not in shop.ok("app ls")
+    assert "no app is installed as wiki" in shop("app upgrade wiki").err
     shop.ok(install)
     assert read_passwords(shop) == passwords
     assert "keeps its value" not in shop("app upgrade wiki --set admin=another").err
