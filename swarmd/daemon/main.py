@@ -42,8 +42,8 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.config import AgentConfig, DaemonConfig
 from swarmd.daemon import footprint, systemd
 from swarmd.daemon.daemon import Daemon
-from swarmd.daemon.follower import ProcessFollower
 from swarmd.daemon.deferred import DeferredHandlers, load_manager_code, make_network_forwarder
+from swarmd.daemon.follower import ProcessFollower
 from swarmd.daemon.import_guard import ImportGuard
 from swarmd.daemon.logs import keeping, set_up
 from swarmd.daemon.task_api import api_folder, serve_tasks
