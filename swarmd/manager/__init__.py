@@ -19,7 +19,7 @@ Only on the leader:
     root_rotation       completes a rotation of the root certificate
     gossip_keys         rotates the gossip key twice a day, and all keys after a removal
     announce_leader     sends the leader's address to the nodes after a recovery
-    follower_start      loads `following` when a service needs it
+    lazy_loops          imports the loops of features that most swarms do not use
     following/          updates services whose tag has a new image
     canary_verdicts     reads the proxies' figures while a canary awaits its verdict
     release_verdicts    judges ordinary updates by the answers of their routes

@@ -1,6 +1,7 @@
 """The loops that only the leader runs."""
 
 import asyncio
+from collections.abc import Sequence
 from typing import Protocol
 
 from swarmd.autoscale.loop import Autoscaler
@@ -14,21 +15,22 @@ from swarmd.lib.bell import Bell
 from swarmd.manager.announce_leader import LeaderAnnouncer
 from swarmd.manager.atomic_deployments import AtomicDeployments
 from swarmd.manager.canary_verdicts import CanaryVerdicts
-from swarmd.manager.follower_start import LazyFollower
 from swarmd.manager.gossip_keys import GossipKeys
 from swarmd.manager.hooks import RoleWatcherHooks
+from swarmd.manager.lazy_loops import list_needed_loops, make_lazy_loops
 from swarmd.manager.raft_membership import Membership
 from swarmd.manager.release_verdicts import ReleaseVerdicts
 from swarmd.manager.root_rotation import RootRotation
-from swarmd.manager.stack_cleanup import ExpiryStarter, clean_up
+from swarmd.manager.stack_cleanup import clean_up
 from swarmd.ports.bundle import Ports
 from swarmd.raft.member import RaftDriver
 from swarmd.routes.feed import RouteFeed
 from swarmd.routes.monitor import TrafficMonitor
 from swarmd.routes.ordering import Ordering
-from swarmd.stacks.branches import list_followed
+from swarmd.store.apply import Touched
 from swarmd.store.entry import Kind
 from swarmd.store.store import Store
+from swarmd.store.view import Contact
 from swarmd.volumes.loop import Operations
 
 
@@ -39,26 +41,6 @@ class _OnDemand(Protocol):
     def is_needed(self) -> bool: ...
 
     async def run(self) -> None: ...
-
-
-class _Branches:
-    """Imports the loop that follows git branches when the first stack needs it."""
-
-    def __init__(self, store: Store, ports: Ports, on_need: Bell) -> None:
-        self._store, self._ports, self._on_need = store, ports, on_need
-
-    @property
-    def is_needed(self) -> bool:
-        return any(list_followed(self._store.glance().cluster))
-
-    def check_need(self) -> None:
-        if self.is_needed:
-            self._on_need.ring()
-
-    async def run(self) -> None:
-        from swarmd.manager.branch_following import follow_branches  # noqa: PLC0415 - see above
-
-        await follow_branches(self._store, self._ports)
 
 
 class LeaderLoops:
@@ -82,16 +64,15 @@ class LeaderLoops:
         self.announcer = LeaderAnnouncer(store, self.dispatcher.has_session, node.announce)
         self.autoscaling = Autoscaler(store, node.usage, ports.prometheus)
         self.pre_pulls = PrePulls(store, node.pull_on, ports.crypto)
-        self._expiry = ExpiryStarter(store, node.volumes)
         self._renewal = Renewal(store, ports)
-        self._follower = LazyFollower(store, ports, self.dispatcher.is_silent)
+        contact = Contact(store.now(), self.dispatcher.is_silent)
+        self._lazy = make_lazy_loops(store, ports, contact, node.volumes)
         self.operations = Operations(store, ports.crypto)
         #: rung when a loop that has not started may have work
         self._need = Bell()
         self.routes = RouteFeed(store, ports.crypto, self._need.ring)
         self.traffic = TrafficMonitor(store, self.routes, node.proxies)
         self._releases = ReleaseVerdicts(store, self.traffic.windows)
-        self._branches = _Branches(store, ports, self._need)
         self._ordering = Ordering(store, ports, self.routes.take_certificates, self._need.ring)
         self.survey = Survey(
             store,
@@ -109,19 +90,19 @@ class LeaderLoops:
         """Run the leader's loops until cancelled, restarting any that fails."""
         logins = self._store.ringing(Kind.LOGIN, self._need.ring)
         receivers = self._store.ringing(Kind.RECEIVER, self._need.ring)
-        branches = self._store.ringing(Kind.CLUSTER, self._branches.check_need)
-        expiries = self._store.ringing(Kind.EXPIRY, self._need.ring)
-        tags = self._follower.watching(self._need.ring)
-        with (
-            self.routes.watching(),
-            self._ordering.watching(),
-            logins,
-            receivers,
-            branches,
-            expiries,
-            tags,
-        ):
-            await self._run()
+        unwatch = self._store.watch(self._mark_needed)
+        try:
+            self._mark_needed(None)
+            with self.routes.watching(), self._ordering.watching(), logins, receivers:
+                await self._run()
+        finally:
+            unwatch()
+
+    def _mark_needed(self, touched: Sequence[Touched] | None) -> None:
+        for name in list_needed_loops(self._store.glance(), touched):
+            if not self._lazy[name].is_needed:
+                self._lazy[name].is_needed = True
+                self._need.ring()
 
     async def _run(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -149,10 +130,8 @@ class LeaderLoops:
         """Most swarms never have work for these loops."""
         idle: dict[str, _OnDemand] = {
             "certificates": self._ordering,
-            "stack expiry": self._expiry,
-            "git branches": self._branches,
             "registry logins": self._renewal,
-            "followed images": self._follower,
+            **self._lazy,
             "traffic of routes": self.traffic,
             "notifications": self._notifications,
         }

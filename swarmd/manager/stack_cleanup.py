@@ -11,7 +11,6 @@ from swarmd.ports import Seconds
 from swarmd.store.entry import Kind
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
-from swarmd.volumes.report import VolumeReports
 
 log = logging.getLogger(__name__)
 
@@ -35,22 +34,3 @@ async def clean_up(store: Store) -> None:
             log.info(
                 "could not clean up stacks and plans, trying again", extra={"reason": str(error)}
             )
-
-
-class ExpiryStarter:
-    """Loads and runs `stack_expiry`, which most swarms never need."""
-
-    def __init__(self, store: Store, volumes: VolumeReports | None) -> None:
-        self._store, self._volumes = store, volumes
-
-    @property
-    def is_needed(self) -> bool:
-        """Whether a stack has a TTL."""
-        return bool(self._store.glance().expiries())
-
-    async def run(self) -> None:
-        """Run until cancelled."""
-        from swarmd.manager.stack_expiry import ExpiryLoop  # noqa: PLC0415
-
-        assert self._volumes is not None
-        await ExpiryLoop(self._store, self._volumes).run()

@@ -1,0 +1,64 @@
+"""The leader's loops whose code is imported only when the swarm first uses their feature."""
+# ruff: noqa: PLC0415
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+
+from swarmd.model.settings import FOLLOW_IMAGE
+from swarmd.ports.bundle import Ports
+from swarmd.stacks.branches import list_followed
+from swarmd.store.apply import Touched, touches
+from swarmd.store.entry import Kind
+from swarmd.store.store import Store
+from swarmd.store.view import Contact, View
+from swarmd.volumes.report import VolumeReports
+
+_BRANCHES, _IMAGES, _EXPIRY = "git branches", "followed images", "stack expiry"
+
+
+class LazyLoop:
+    """Stands in for one of those loops."""
+
+    def __init__(self, run: Callable[[], Awaitable[None]]) -> None:
+        self._run = run
+        self.is_needed = False
+
+    async def run(self) -> None:
+        """Import the loop, and run it until cancelled."""
+        await self._run()
+
+
+def make_lazy_loops(
+    store: Store, ports: Ports, contact: Contact, volumes: VolumeReports | None
+) -> dict[str, LazyLoop]:
+    """Return the loops of one leadership term, by name."""
+
+    async def run_branches() -> None:
+        from swarmd.manager.branch_following import follow_branches
+
+        await follow_branches(store, ports)
+
+    async def run_images() -> None:
+        from swarmd.manager.following.loop import ImageFollower
+
+        await ImageFollower(store, ports, contact).run()
+
+    async def run_expiry() -> None:
+        from swarmd.manager.stack_expiry import ExpiryLoop
+
+        assert volumes is not None
+        await ExpiryLoop(store, volumes).run()
+
+    runs = {_BRANCHES: run_branches, _IMAGES: run_images, _EXPIRY: run_expiry}
+    return {name: LazyLoop(run) for name, run in runs.items()}
+
+
+def list_needed_loops(view: View, touched: Sequence[Touched] | None) -> Iterator[str]:
+    """Yield the names of the loops that these changes give work.  None stands for all records."""
+    if touches(touched, Kind.CLUSTER) and any(list_followed(view.cluster)):
+        yield _BRANCHES
+    if view.expiries():
+        yield _EXPIRY
+    changed = [item.id for item in touched or () if item.kind is Kind.SERVICE]
+    for service in map(view.service, view.services() if touched is None else changed):
+        if service and (service.following or view.spec(service).labels.get(FOLLOW_IMAGE)):
+            yield _IMAGES
