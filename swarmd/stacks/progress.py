@@ -26,9 +26,9 @@ from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.model.base import docker_name
 from swarmd.model.dependencies import awaited_names
 from swarmd.model.ids import ServiceID
-from swarmd.model.names import short_image
+from swarmd.model.names import BUILT, short_image
 from swarmd.model.project import START_DEADLINE, is_compose
-from swarmd.model.rollout import PORT_WAIT
+from swarmd.model.rollout import PORT_WAIT, PULL_POLICY, PullPolicy
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Awaited, CheckState, Failure, Service
 from swarmd.model.settings import progress_deadline, value
@@ -321,7 +321,7 @@ class _Release:
     def _activity(self) -> str:
         status, ready, slots = self._service.update_status, self._ready(), self._slots()
         if status and status.is_pulling:
-            return f"pulling {short_image(self._spec.image)}"
+            return f"{self._describe_fetch()} {short_image(self._spec.image)}"
         is_moving = any(_is_in_transit(self._view, t) for t in self._all if not t.is_wanted)
         # A task that is stopping may free what is in the way, such as a port of its host.
         if not is_moving and (obstacle := self._obstacle()):
@@ -341,6 +341,13 @@ class _Release:
         if slow := next((task for task in starting if START_DEADLINE in task.status.err), None):
             return f"{text}; a task is {slow.status.err}"
         return f"{text}; a task {ending(retried)}" if retried else text
+
+    def _describe_fetch(self) -> str:
+        """What nodes do to have the image before an update."""
+        if self._spec.image.startswith(BUILT):
+            return "copying"
+        is_pulled = value(self._spec.labels, PULL_POLICY) != PullPolicy.NEVER
+        return "pulling" if is_pulled else "looking for"
 
     def _running(self) -> str:
         """Such as "3/3 running shop:4"; empty for work that ends."""

@@ -2,7 +2,9 @@
 
 import pytest
 
-from swarmd.model.settings import PROGRESS_DEADLINE, SCHEDULE
+from swarmd.model.names import built_name
+from swarmd.model.rollout import PULL_POLICY
+from swarmd.model.settings import PRE_PULL, PROGRESS_DEADLINE, SCHEDULE
 from swarmd.model.spec import GlobalJob, RestartCondition, ServiceMode, ServiceSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.stacks.progress import Progress, State, judged
@@ -42,6 +44,20 @@ def test_a_service_is_done_when_it_runs_or_has_done_its_work(
 ) -> None:
     found = progress(Scene(wanted))
     assert (found.state, found.text) == (State.DONE, text)
+
+
+@pytest.mark.parametrize(
+    ("image", "policy", "text"),
+    [
+        ("v2", "missing", "pulling v2"),
+        ("v2", "never", "looking for v2"),
+        (built_name("shop", "web", "amd64", f"sha256:{'a' * 64}"), "missing", "copying web:"),
+    ],
+)
+def test_only_an_image_from_a_registry_is_said_to_be_pulled(image, policy, text) -> None:
+    scene = Scene(release("v1"))
+    scene.ship(release(image, labels={PRE_PULL: "5m", PULL_POLICY: policy}))
+    assert progress(scene).text.startswith(text)
 
 
 def test_a_new_service_is_verified_before_it_is_done() -> None:
