@@ -13,6 +13,7 @@ from swarmd.agent.probes import (
     EAGER_PAUSE,
     Liveness,
     Readiness,
+    choose_port_interval,
     on_the_beat,
     with_liveness,
     with_readiness,
@@ -73,16 +74,20 @@ class Prober:
         return [self._group.create_task(loop) for loop in loops]
 
     async def _await_port(self, container: LocalContainer) -> None:
+        started_at = self._now()
         try:
             async with asyncio.timeout(value(container.spec.labels, PORT_WAIT) / SECOND):
-                await self._poll_ports(container, EAGER_PAUSE)
+                await self._poll_ports(container, started_at, EAGER_PAUSE)
         except TimeoutError:
             self._update_task(container.task.id, partial(record_port, is_open=False))
-            await self._poll_ports(container, _CLOSED_PORT_INTERVAL)
+            await self._poll_ports(container, started_at, _CLOSED_PORT_INTERVAL)
         self._update_task(container.task.id, partial(record_port, is_open=True))
 
-    async def _poll_ports(self, container: LocalContainer, interval: int) -> None:
+    async def _poll_ports(
+        self, container: LocalContainer, started_at: Timestamp, longest: int
+    ) -> None:
         while True:
+            interval = choose_port_interval(self._now() - started_at, longest)
             for port in container.awaited_ports:
                 probe = Probe(port=port, interval=interval, timeout=SECOND)
                 with contextlib.suppress(OSError):  # such as a process that has just ended

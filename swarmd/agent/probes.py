@@ -17,6 +17,8 @@ from swarmd.ports import Container, Timestamp
 
 #: The probe interval of a new task, and its duration, so that a ready task gets traffic soon.
 EAGER_PAUSE, EAGER_FOR = SECOND // 2, 300 * SECOND
+#: The first interval between tries of a new task's port.
+_MIN_PORT_INTERVAL = EAGER_PAUSE // 16
 #: A new task that fails for less than this is merely starting.
 QUIET_START = 5 * SECOND
 #: The minimum interval between two reports of why a task is not ready.
@@ -100,6 +102,14 @@ class Liveness:
             return None
         hint = f"; it never passed in its start-period of {duration_text(probe.start_period)}"
         return f"{NOT_LIVE}: {failure} ({probe.url}){'' if self._has_passed else hint}"
+
+
+def choose_port_interval(waited: int, longest: int) -> int:
+    """Nanoseconds until a closed port is tried again.  No event tells when it opens.
+
+    The interval grows with the wait, so a quick server gets traffic soon, and a slow one costs little.
+    """
+    return min(max(waited // 10, _MIN_PORT_INTERVAL), longest)
 
 
 def on_the_beat(pause: int, now: Timestamp) -> int:

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from swarmd.agent.probes import Readiness
+from swarmd.agent.probes import Readiness, choose_port_interval
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.container_options import LIVE, PARSERS, READY
 from swarmd.model.ids import TaskID
@@ -136,3 +136,8 @@ def test_ten_minutes_of_flapping_give_few_verdicts(results: tuple[str, ...], mos
 def test_a_probe_cannot_name_a_host_or_inject_a_line(text: str) -> None:
     with pytest.raises(InvalidArgumentError, match=r"write|close the quote"):
         PARSERS[READY](text)
+
+
+@pytest.mark.parametrize(("waited_s", "interval_s"), [(0, 1 / 32), (2, 0.2), (50, 0.5)])
+def test_a_closed_port_is_tried_less_often_as_time_passes(waited_s: int, interval_s: float) -> None:
+    assert choose_port_interval(waited_s * SECOND, SECOND // 2) == interval_s * SECOND
