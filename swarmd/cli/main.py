@@ -491,7 +491,9 @@ def main() -> NoReturn:
         from swarmd.cli.commands.completion import answer  # noqa: PLC0415 - a shell's business
 
         sys.exit(answer(root, instruction))
-    sys.exit(run(sys.argv[1:]))
+    status = run(sys.argv[1:])
+    gc.freeze()  # or the interpreter searches all modules for garbage before it exits
+    sys.exit(status)
 
 
 def _failed(message: str, exit_code: int) -> int:

@@ -23,7 +23,7 @@ from swarmd.deploy.remove import remove_all
 from swarmd.deploy.revision import has_progress
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.names import BUILT, NAMESPACE_LABEL
 from swarmd.model.routes import ROUTE
 
 #: A request has at most 16 MiB, and the writes add their headers to the specs.
@@ -305,7 +305,8 @@ class _Deployer:
         A scheduled job's next run takes the new build anyway.
         """
         image = spec["TaskTemplate"]["ContainerSpec"]["Image"]
-        if "@" in image or is_scheduled(spec) or self._client.is_limited():
+        is_named_by_content = "@" in image or image.startswith(BUILT)
+        if is_named_by_content or is_scheduled(spec) or self._client.is_limited():
             return False
         local = self._client.find(path("images", image, "json"))
         versions = local and self._client.find(path("swarmd", "services", service_id, "versions"))
