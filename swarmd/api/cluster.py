@@ -89,6 +89,10 @@ class Cluster(Protocol):
         """`Store.write`: on the leader; raises NoLeaderError elsewhere."""
         ...
 
+    async def wait_applied(self, index: Version) -> None:
+        """Wait until `view` includes the entry at `index`.  Managers only."""
+        ...
+
     def manager_statuses(self) -> Mapping[NodeID, ManagerStatus]:
         """Managers as this node sees them; only the leader sees them all."""
         ...

@@ -32,6 +32,12 @@ class Board:
         click.echo(f"{up}\r\x1b[J" + "".join(f"{row}\n" for row in rows), nl=False, color=True)
         self._rows = 0 if is_final else len(rows)
 
+    def make_room(self) -> None:
+        """Erase the lines from a terminal, so that the next `show` draws them below other output."""
+        if self._rows:
+            click.echo(f"\x1b[{self._rows}A\r\x1b[J", nl=False, color=True)
+            self._rows, self._lines = 0, {}
+
     def keep(self) -> None:
         """Leave the lines as they were last shown."""
         self.finish(self._lines, "")

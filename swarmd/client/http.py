@@ -113,8 +113,12 @@ class Response:
                 while data := self._reader.read1(65536):
                     yield data
         finally:
-            self._reader.close()
-            self._connection.close()
+            self.close()
+
+    def close(self) -> None:
+        """Close the connection, even if the body has not ended."""
+        self._reader.close()
+        self._connection.close()
 
     def _chunked(self) -> Iterator[bytes]:
         while size := int(self._line().partition(";")[0], 16):

@@ -30,6 +30,7 @@ from swarmd.deploy.pulls import Logins, ProjectImages, look_up_digest, read_poli
 from swarmd.deploy.revision import Deployment, DeploymentClient, has_safeguards
 from swarmd.deploy.rollout import Rollout, plan_rollout
 from swarmd.deploy.ship import build_and_ship
+from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.steps import Options, send
 from swarmd.deploy.take_over.images import fetch_former_specs
 from swarmd.deploy.take_over.plan import TakeOver
@@ -153,7 +154,13 @@ class ProjectPlan:
         """Dry-run the specs and raise any refusal, so that no deployment stops half way."""
         self._simulate(specs, replace(self.options, resolve_image="never", lookups={}), SILENT)
 
-    def prepare(self, messages: Messages, *, is_build_quiet: bool = False) -> compose.StackSpecs:
+    def prepare(
+        self,
+        messages: Messages,
+        *,
+        is_build_quiet: bool = False,
+        copies: PendingCopies | None = None,
+    ) -> compose.StackSpecs:
         """Build and pull images, adopt volumes and upload folders; return the final specs."""
         project, loaded = self.project, self.data.files.loaded
         built: dict[str, Json] = {}
@@ -166,6 +173,7 @@ class ProjectPlan:
                 messages,
                 is_quiet=is_build_quiet,
                 on_built=built.__setitem__,
+                copies=None if self.take_over else copies,  # its downtime must not include them
             )
         self.rollout.fetch_images(messages)
         data = self._keep_volumes(loaded, built, messages)

@@ -29,12 +29,17 @@ class Deployment:
 
 def has_progress(client: Client, stack: str) -> bool:
     """Whether the swarm can judge a deployment.  Docker and earlier versions of swarmd cannot."""
+    return fetch_progress(client, stack) is not None
+
+
+def fetch_progress(client: Client, stack: str) -> Json | None:
+    """Return the leader's verdict on the stack's services; None if the swarm cannot judge them."""
     try:
-        return client.find(path("swarmd", "stacks", stack, "progress")) is not None
+        return client.find(path("swarmd", "stacks", stack, "progress"))
     except ApiError as error:
         if not error.is_too_old:
             raise
-        return False
+        return None
 
 
 def has_safeguards(client: Client) -> bool:

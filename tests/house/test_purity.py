@@ -35,7 +35,7 @@ IO = {
     "api.docker": "acme_dns",
     "api.extensions": (
         "history images leadership logins node_logs plan rebalance receivers saved_plans volumes "
-        "time_reset whatif"
+        "stacks time_reset whatif"
     ),
     "api.proxy": "events forward hijack remote_containers upstream",
     "artifacts": "backups",
@@ -63,7 +63,7 @@ IO = {
     "dataplane.dns": "forward probe server sockets standby",
     "dataplane.overlay": "loop prober routing tunnel",
     "deploy": "checkout folder_scans folders follower git up tar_streams volume_targets files project revision",
-    "deploy.ship": "archives docker steps",
+    "deploy.ship": "archives copies docker receiver steps",
     "deploy.take_over": "plan",
     "dispatcher": "down_checks host_watch logs server wakeups",
     "dispatcher.control": "loop",

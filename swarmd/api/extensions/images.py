@@ -112,9 +112,21 @@ class ImageHandlers:
         return respond.json({"Chains": sorted(await self._images().built.known(prefix))})
 
     async def upload(self, request: Request) -> Response:
-        """Load the image `name` from a gzipped archive, and respond with the nodes that keep it."""
-        name = self._name("stack_image", request)
+        """Load the image `name` from a gzipped archive, and respond with the nodes that keep it.
+
+        `only` selects one of the two steps, so that a client can deploy during the second.
+        """
+        name, only = self._name("stack_image", request), request.query.get("only", "")
         _check_grant(request)
+        if only not in ("", "load", "copy"):
+            raise BadRequestError('invalid only: write "load" or "copy", or leave it out')
+        if only != "copy":
+            await self._load(name, request)
+        if only == "load":
+            return respond.json({"Nodes": [], "Problems": [], "NeedsCopies": True})
+        return respond.json((await self._images().keeping.spread(self._view(), [name]))[name])
+
+    async def _load(self, name: str, request: Request) -> None:
         if not isinstance(request, Upload):
             raise BadRequestError("send the image to a manager's own API")
         images = self._images()
@@ -124,7 +136,6 @@ class ImageHandlers:
         except WireError as error:
             raise BadRequestError(str(error)) from error
         log.info("a client shipped an image", extra={"image": name, "by": request.principal})
-        return respond.json((await images.keeping.spread(self._view(), [name]))[name])
 
 
 async def _ask_backups(is_backed_up: Callable[[str], Awaitable[bool]], image: str) -> bool:

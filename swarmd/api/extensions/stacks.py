@@ -1,5 +1,6 @@
 """`/swarmd/stacks`: the revisions of stacks, their differences, and rollback."""
 
+import asyncio
 import contextlib
 import re
 from collections.abc import Mapping, Sequence
@@ -18,8 +19,9 @@ from swarmd.api.writes.payload import remove as remove_payload
 from swarmd.api.writes.rollback import RollbackDecision
 from swarmd.errors import BadRequestError, ConflictError, InvalidArgumentError, NotFoundError
 from swarmd.model.features import DEPLOYMENTS_LEVEL, STACKS_LEVEL
+from swarmd.model.ids import Version
 from swarmd.model.stack import AtomicState, StackFile, StackRevision
-from swarmd.ports import Timestamp
+from swarmd.ports import Seconds, Timestamp
 from swarmd.stacks.compare import compared
 from swarmd.stacks.content import (
     AUTOMATIC_ROLLBACK,
@@ -47,6 +49,11 @@ from swarmd.wire.times import rfc3339
 _FILES_BYTES = 256 * 1024
 _ERROR_LENGTH = 300
 _NUMBER_DIGITS = 18
+#: The longest wait for a change.  Time alone changes some verdicts, and clients have deadlines.
+_LONG_POLL_S: Seconds = 0.5
+#: Judging costs the leader time for each task, so a large stack's changes are answered in batches.
+_BATCH_PER_TASK_S: Seconds = 0.001
+_MAX_BATCH_S: Seconds = 0.1
 
 
 class _Report(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -213,6 +220,8 @@ def _remove_uploads(view: View, revision: StackRevision) -> list[Change]:
 
 async def progress(call: Call) -> Response:
     """How far each service of a stack is, and `revision`: by default the one that is watched."""
+    if after := call.request.query.get("after"):
+        await _await_change(call, after)
     now, view = await call.time(), call.view
     check_level(view, DEPLOYMENTS_LEVEL, "the progress of deployments")
     stack, number = call.request.params["id"], call.request.query.get("revision", "")
@@ -230,6 +239,7 @@ async def progress(call: Call) -> Response:
     services = judged(view, view.services_in(stack), now, 0 if is_watched else int(timeout))
     return respond.json(
         {
+            "Index": view.index,
             "Services": services,
             "Since": base,
             "Superseded": list_superseded(view, stack, base),
@@ -237,6 +247,18 @@ async def progress(call: Call) -> Response:
             "Revision": revision and _summary(view, revision),
         }
     )
+
+
+async def _await_change(call: Call, after: str) -> None:
+    if not re.fullmatch("[0-9]{1,19}", after):
+        raise BadRequestError("invalid after: write the Index of an earlier response")
+    view = call.view
+    services = view.services_in(call.request.params["id"])
+    task_count = sum(len(view.tasks_of(service.id)) for service in services)
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(_LONG_POLL_S):
+            await asyncio.sleep(min(task_count * _BATCH_PER_TASK_S, _MAX_BATCH_S))
+            await call.cluster.wait_applied(Version(int(after) + 1))
 
 
 async def purge(call: Call) -> Response:

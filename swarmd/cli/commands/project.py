@@ -38,6 +38,7 @@ from swarmd.deploy.messages import SILENT
 from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project, plan_pull
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.revision import Deployment, terms_of
+from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.take_over.switch import Switch
 from swarmd.deploy.up import (
     addresses,
@@ -141,15 +142,25 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
     plan.rehearse(plan.specs)
     ttl.start()
     terms += ttl.terms
-    specs = plan.prepare(PRINTED, is_build_quiet=flags["quiet_build"])
+    copies = PendingCopies(client, project.name)
+    specs = plan.prepare(PRINTED, is_build_quiet=flags["quiet_build"], copies=copies)
     handover = Switch(client, plan.take_over, PRINTED) if plan.take_over else None
     timeout = flags["timeout"] or flags["wait_timeout"] * SECOND
     is_detached = flags["detach"] and not flags["wait"]
+    print_addresses_once = functools.cache(lambda: _print_addresses(client, project.name))
     with handover.guard() if handover else contextlib.nullcontext():
         sent = plan.deploy(specs, terms, PRINTED)
         if handover:
             handover.mark_deployed()
-        wait_for(client, sent, is_quiet=False, timeout=timeout, is_start_enough=is_detached)
+        wait_for(
+            client,
+            sent,
+            is_quiet=False,
+            timeout=timeout,
+            is_start_enough=is_detached,
+            on_started=None if is_for_run or is_detached else print_addresses_once,
+        )
+    copies.wait(PRINTED)
     plan.folders.check_arrival()
     ttl.finish()
     unknown = plan.volumes.unknown if plan.volumes else ()  # of the others, the plan has told
@@ -157,7 +168,7 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
     if not is_for_run:
         if hint := retry(lambda: describe_missing_backups(client, sent.stack)):
             click.echo(hint)
-        _print_addresses(client, sent.stack)
+        print_addresses_once()
     return 0
 
 

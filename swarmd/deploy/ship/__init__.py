@@ -5,6 +5,9 @@
     platforms  which architecture to build for
     docker     runs the client's `docker`
     archives   an image's content, and the archive of its missing layers
+    push       gets single layers out of the client's engine
+    receiver   the registry on the loopback to which the engine pushes them
+    copies     further copies of an image, made during its deployment
 
 `swarmd.images` is the other end.
 """

@@ -7,9 +7,9 @@ import shutil
 import sys
 import tarfile
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import IO
+from typing import IO, cast
 
 from swarmd.client.http import Json
 from swarmd.engine.archive import layers_of
@@ -48,24 +48,39 @@ def config_of(inspected: Json) -> bytes:
 
 def write_archive(target: IO[bytes], config: bytes, saved: Path | None, known: int) -> None:
     """Write the config, and the layers of `docker save` but for the lowest `known`, gzipped."""
+    write_layers(target, config, _read_saved(saved, layers_of(config), known) if saved else ())
+
+
+def write_layers(target: IO[bytes], config: bytes, layers: Iterable[IO[bytes]]) -> None:
+    """Write the config and these uncompressed layers, gzipped."""
     with (
         gzip.GzipFile("", "wb", compresslevel=1, fileobj=target) as zipped,
         tarfile.open(fileobj=zipped, mode="w", format=tarfile.PAX_FORMAT) as archive,
     ):
-        _add(archive, "config", io.BytesIO(config), len(config))
-        layers = _layers(saved, layers_of(config), known) if saved else ()
-        for number, (layer, size) in enumerate(layers):
-            _add(archive, str(number), layer, size)
+        _add(archive, "config", io.BytesIO(config))
+        for number, layer in enumerate(layers):
+            _add(archive, str(number), layer)
 
 
-def _add(archive: tarfile.TarFile, name: str, content: IO[bytes], size: int) -> None:
+def _add(archive: tarfile.TarFile, name: str, content: IO[bytes]) -> None:
     member = tarfile.TarInfo(name)
-    member.size = size
+    member.size = content.seek(0, io.SEEK_END)
+    content.seek(0)
     archive.addfile(member, content)
 
 
-def _layers(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[tuple[IO[bytes], int]]:
-    """Each missing layer uncompressed, and its size."""
+def decompress(layer: IO[bytes]) -> IO[bytes]:
+    """Open a layer as a plain tar.  Returns the same file if it is not compressed."""
+    layer.seek(0)
+    start = layer.read(len(_ZSTD))
+    layer.seek(0)
+    if not start.startswith((_GZIP, _ZSTD)):
+        return layer
+    return cast("IO[bytes]", zstd.open(layer) if start == _ZSTD else gzip.open(layer))
+
+
+def _read_saved(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[IO[bytes]]:
+    """Yield each missing layer uncompressed."""
     with tarfile.open(saved) as archive:
         images = json.load(_member(archive, "manifest.json"))
         fits = (
@@ -75,17 +90,12 @@ def _layers(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[tuple
             raise PreconditionError("`docker save` wrote another image than the one that was built")
         for name in dict.fromkeys(image["Layers"][known:]):
             layer = _member(archive, name)
-            start, size = layer.read(len(_ZSTD)), layer.seek(0, io.SEEK_END)
-            layer.seek(0)
-            if not start.startswith((_GZIP, _ZSTD)):
-                yield layer, size
+            if (unpacked := decompress(layer)) is layer:
+                yield layer
                 continue
-            unpacked = zstd.open(layer) if start == _ZSTD else gzip.open(layer)  # noqa: SIM115
             with unpacked, tempfile.TemporaryFile() as plain:
                 shutil.copyfileobj(unpacked, plain)
-                size = plain.tell()
-                plain.seek(0)
-                yield plain, size
+                yield plain
 
 
 def _member(archive: tarfile.TarFile, name: str) -> IO[bytes]:

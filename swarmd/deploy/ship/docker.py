@@ -1,6 +1,7 @@
 """Runs the client's own `docker`, with its context, builder and logins."""
 
 import contextlib
+import functools
 import io
 import json
 import os
@@ -34,6 +35,13 @@ class Docker:
         self.architecture = _output("version", "--format={{.Server.Arch}}").strip()
         is_off = os.environ.get("DOCKER_BUILDKIT", "").lower() in ("0", "false")
         self._has_buildx = not is_off and _run("buildx", "version").returncode == 0
+
+    @functools.cached_property
+    def host(self) -> str:
+        """The engine's address, such as `unix:///var/run/docker.sock`."""
+        if (host := os.environ.get("DOCKER_HOST")) and not os.environ.get("DOCKER_CONTEXT"):
+            return host
+        return _output("context", "inspect", "--format={{.Endpoints.docker.Host}}").strip()
 
     def check(self, recipe: Recipe) -> None:
         """Raises ComposeError if the build cannot even start."""

@@ -1,18 +1,20 @@
 """Checks all builds, runs them, and then ships what the swarm lacks."""
 
+import contextlib
 import json
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, cast
+from typing import IO, Any, cast
 
 from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.client.progress import report_progress
 from swarmd.compose import Loaded
 from swarmd.compose.model import Model
 from swarmd.compose.relations import in_start_order
-from swarmd.deploy.ship.archives import config_of, write_archive
+from swarmd.deploy.ship.archives import config_of, write_archive, write_layers
+from swarmd.deploy.ship.copies import PendingCopies, warn_of_missing_copies
 from swarmd.deploy.ship.docker import Docker
 from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import Recipe, recipes
@@ -26,7 +28,7 @@ from swarmd.model.names import BUILT, built_name, is_image, is_mutable
 Say = Callable[[str], None]
 
 
-def build_and_ship(  # noqa: PLR0913 - the last two are optional
+def build_and_ship(  # noqa: PLR0913 - the last three are optional
     client: Client,
     stack: str,
     loaded: Loaded,
@@ -35,12 +37,14 @@ def build_and_ship(  # noqa: PLR0913 - the last two are optional
     *,
     is_quiet: bool = False,
     on_built: Callable[[str, Json], None] = lambda _name, _image: None,
+    copies: PendingCopies | None = None,
 ) -> Loaded:
     """The stack with the name of a shipped image in each service that has `build`.
 
     `folder` is the first file's, absolute.  `say` gets progress, and warnings.  With `is_quiet` the
     builder prints only its errors.  No service changes, and nothing is shipped unless all builds
-    succeed.  `on_built` gets each new name, with what `docker image inspect` says.  Raises SwarmError.
+    succeed.  `on_built` gets each new name, with what `docker image inspect` says.  With `copies`,
+    the caller waits for the further copies of changed images.  Raises SwarmError.
     """
     if not any("build" in service for service in loaded.written["services"].values()):
         return loaded
@@ -56,8 +60,10 @@ def build_and_ship(  # noqa: PLR0913 - the last two are optional
     for recipe in wanted:
         built[recipe.service] = shipper.build(recipe, is_quiet=is_quiet)
         if loaded.is_compose and (local_name := _name_as_compose(loaded, stack, recipe.service)):
-            shipper.docker.tag(built[recipe.service]["Id"], local_name)
-    names = {service: shipper.ship(service, image) for service, image in built.items()}
+            shipper.tag(built[recipe.service], local_name)
+    names = {service: shipper.ship(service, image, copies) for service, image in built.items()}
+    if copies:
+        copies.start()
     for service, name in names.items():
         on_built(name, built[service])
     return with_images(loaded, names, [name for one in wanted for name in one.secrets])
@@ -139,50 +145,87 @@ class _Shipper:
             )
         return image
 
-    def ship(self, service: str, image: Json) -> str:
+    def tag(self, image: Json, name: str) -> None:
+        """Give a built image another name on this machine, unless it has that."""
+        if {name, f"{name}:latest"}.isdisjoint(image.get("RepoTags") or ()):
+            self.docker.tag(image["Id"], name)
+
+    def ship(self, service: str, image: Json, copies: PendingCopies | None) -> str:
         """The image's name in the swarm."""
         config = config_of(image)
         name = built_name(self._stack, service, image["Architecture"], digest_of(config))
-        layers = layers_of(config)
+        layers, query = layers_of(config), {"name": name}
         try:
             known = count_known(layers, _known(self._client, self._stack))
             if layers[known:]:
                 self._progress(f"Shipping {service}: {len(layers) - known} of {len(layers)} layers")
-            size, kept = self._upload(name, config, image["Id"] if layers[known:] else "", known)
+            # A new base is copied at once, or a node would fetch it for each image that has it.
+            if copies and 0 < known < len(layers):
+                query["only"] = "load"
+            size, kept = self._upload(query, config, image["Id"], known)
         except (SwarmError, OSError) as error:
             raise PreconditionError(
                 f"failed to ship the image of {service}, so nothing was deployed: {error}"
             ) from error
         sent = f"{len(layers) - known} of {len(layers)} layers, {_size(size)}"
         where = f"kept on {', '.join(kept['Nodes'])}" if kept["Nodes"] else "not copied yet"
+        if copies and kept.get("NeedsCopies"):  # a manager before 0.4 has made them
+            copies.add(service, name)
+            where = "copies follow"
         self._progress(
             one_line(f"Shipped {service}: {sent if layers[known:] else 'no new layer'}, {where}")
         )
-        for problem in kept["Problems"]:
-            self._warn(one_line(f"The image of {service} has too few copies: {problem}"))
+        warn_of_missing_copies(service, kept, self._warn)
         return name
 
-    def _upload(self, name: str, config: bytes, image_id: str, known: int) -> tuple[int, Json]:
-        """The bytes that were sent, and the answer.  Without `image_id`, no layer is missing."""
-        with tempfile.TemporaryDirectory(prefix="swarmd-") as folder:
-            saved, file = Path(folder, "saved") if image_id else None, Path(folder, "sent")
-            if saved:
-                with report_progress(self._progress, "reading the image from your engine"):
+    def _fetch_layers(
+        self, image_id: str, layers: Sequence[str], known: int, cleanup: contextlib.ExitStack
+    ) -> list[IO[bytes]] | None:
+        """Return the missing layers; or say why the whole image must be saved, and return None."""
+        if not layers[known:]:
+            return []
+        reason = "the swarm has none of its layers"  # a push would only add a compression
+        if known:
+            from swarmd.deploy.ship.push import fetch_layers  # noqa: PLC0415 - slow to import
+
+            try:
+                files = fetch_layers(self.docker.host, image_id, layers, known, cleanup)
+            except (SwarmError, OSError) as error:
+                reason = str(error)
+            else:
+                return [files[digest] for digest in dict.fromkeys(layers[known:])]
+        self._progress(one_line(f"  reading the whole image with `docker save`: {reason}"))
+        return None
+
+    def _write_archive(self, file: Path, config: bytes, image_id: str, known: int) -> None:
+        saved = file.with_name("saved")
+        with contextlib.ExitStack() as cleanup, file.open("wb") as target:
+            with report_progress(self._progress, "reading the image from your engine"):
+                layers = self._fetch_layers(image_id, layers_of(config), known, cleanup)
+                if layers is None:
                     self.docker.save(image_id, saved)
-            with (
-                file.open("wb") as target,
-                report_progress(
-                    self._progress, lambda: f"compressing, {_size(file.stat().st_size)} so far"
-                ),
+            with report_progress(
+                self._progress, lambda: f"compressing, {_size(file.stat().st_size)} so far"
             ):
-                write_archive(target, config, saved, known)
+                if layers is None:
+                    write_archive(target, config, saved, known)
+                else:
+                    write_layers(target, config, layers)
+
+    def _upload(
+        self, query: Mapping[str, str], config: bytes, image_id: str, known: int
+    ) -> tuple[int, Json]:
+        """The bytes that were sent, and the answer."""
+        with tempfile.TemporaryDirectory(prefix="swarmd-") as folder:
+            file = Path(folder, "sent")
+            self._write_archive(file, config, image_id, known)
             target_path = path("swarmd", "stacks", self._stack, "images")
             size = file.stat().st_size
             with (
                 file.open("rb") as body,
                 report_progress(self._progress, lambda: _describe_upload(body.tell(), size)),
             ):
-                answer = self._client.call("POST", target_path, {"name": name}, body=body)
+                answer = self._client.call("POST", target_path, query, body=body)
             return size, json.loads(answer.read())
 
 

@@ -20,12 +20,14 @@ from swarmd.cli.wait import wait_on_service
 from swarmd.client.http import Client, path
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.client.services import is_scheduled
-from swarmd.deploy.revision import Deployment, has_progress
+from swarmd.deploy.revision import Deployment, fetch_progress
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import one_line
 
 _LOG_LINES, _LOG_CHARS, _LOG_S = 10, 300, 5.0
+#: Pauses between requests.  A leader before 0.4 answers at once, without waiting for a change.
+_LONG_POLL_PAUSE_S, _OLD_LEADER_PAUSE_S = 0.02, 0.1
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _FAILED = ("recovering", "failed")
 _OPEN = ("sending", "watched", "failed")
@@ -38,20 +40,30 @@ def wait_for(
     is_quiet: bool,
     timeout: int = 0,
     is_start_enough: bool = False,
+    on_started: Callable[[], None] | None = None,
 ) -> None:
     """Return when the deployment has succeeded; `timeout` is in nanoseconds, 0 for none.
 
     With `is_start_enough` it returns when all new tasks run, while the leader still watches them.
+    Otherwise it calls `on_started` then, which may print, unless the deployment has already ended.
 
     Raises:
         PreconditionError: it has failed; the message is the whole report.
     """
-    if not retry(lambda: has_progress(client, sent.stack), advice=_describe_rest(sent.stack)):
+    progress = retry(lambda: fetch_progress(client, sent.stack), advice=_describe_rest(sent.stack))
+    if progress is None:
         _wait_for_each(client, sent.service_ids, is_quiet=is_quiet)
         return
-    wait = _Wait(client, sent, is_quiet=is_quiet, timeout=timeout, is_start_enough=is_start_enough)
+    wait = _Wait(
+        client,
+        sent,
+        is_quiet=is_quiet,
+        timeout=timeout,
+        is_start_enough=is_start_enough,
+        pause_s=_LONG_POLL_PAUSE_S if "Index" in progress else _OLD_LEADER_PAUSE_S,
+    )
     try:
-        wait.run()
+        wait.run(on_started)
     except KeyboardInterrupt:
         click.echo(wait.goes_on(), err=True)
         raise
@@ -86,9 +98,10 @@ class _Wait:
         is_quiet: bool,
         timeout: int,
         is_start_enough: bool,
+        pause_s: float,
     ) -> None:
         self._client, self._sent, self._timeout = client, sent, timeout
-        self._is_start_enough = is_start_enough
+        self._is_start_enough, self._pause_s = is_start_enough, pause_s
         self._until = Deadline(timeout / 1e9 or math.inf)
         self._revision = sent.revision
         self._services: list[Json] = []
@@ -105,10 +118,12 @@ class _Wait:
         #: the services that it waits for, and those of them that another client has replaced
         self._names = {member["Name"] for member in changed if member["ID"] in sent.service_ids}
         self._superseded: list[str] = []
+        #: of the last answer; the leader holds the next one back until its state is newer
+        self._index = ""
         self._board = Board(is_quiet=is_quiet)
 
-    def run(self) -> None:
-        self._poll(self._has_ended)
+    def run(self, on_started: Callable[[], None] | None) -> None:
+        self._poll(self._has_ended, on_started)
         if self._atomic_state() in ("undone", "stuck"):
             self._follow_rollback()
         elif self._atomic_state() == "kept":
@@ -143,11 +158,24 @@ class _Wait:
 
     # ---- watching
 
-    def _poll(self, has_ended: Callable[[], bool]) -> None:
-        for _ in poll(self._look, advice=self.goes_on()):
+    def _poll(
+        self, has_ended: Callable[[], bool], on_started: Callable[[], None] | None = None
+    ) -> None:
+        self._index = ""
+        for _ in poll(self._look, interval_s=self._pause_s, advice=self.goes_on()):
             if has_ended():
                 return
+            if on_started and self._is_only_watching():
+                self._board.make_room()
+                on_started()
+                on_started = None
+                click.echo("The new tasks run.  Watching them for their monitor period.")
             self._board.show(self._lines())
+
+    def _is_only_watching(self) -> bool:
+        unfinished = [service for service in self._services if service["State"] != "done"]
+        is_sound = not self._failures and self._atomic_state() in ("", "watched")
+        return bool(unfinished) and is_sound and all(row.get("HasStarted") for row in unfinished)
 
     def _look(self) -> None:
         query = {"revision": str(self._revision["Number"])} if self._revision else {}
@@ -155,8 +183,10 @@ class _Wait:
             query["since"] = self._since
         if self._timeout:
             query["timeout"] = str(self._timeout)
+        if self._index:
+            query["after"] = self._index
         found = self._client.get(path("swarmd", "stacks", self._sent.stack, "progress"), query)
-        self._revision = found["Revision"]
+        self._revision, self._index = found["Revision"], str(found.get("Index", ""))
         by_id = {one["ID"]: one for one in found["Services"]}
         self._services = [by_id[i] for i in self._sent.service_ids if i in by_id]
         self._shown.update(one["ID"] for one in self._services if one["State"] != "done")

@@ -1,0 +1,68 @@
+"""Has the swarm make the further copies of shipped images while their deployment goes on."""
+
+import threading
+from collections.abc import Callable
+
+from swarmd.client.http import Client, Json, path
+from swarmd.client.progress import report_progress
+from swarmd.deploy.long_calls import post_with_retry
+from swarmd.deploy.messages import Messages
+from swarmd.errors import PreconditionError, SwarmError
+from swarmd.lib.printable import one_line
+
+
+class PendingCopies:
+    """The images of a stack that only one manager has so far.
+
+    If the command ends without `wait`, the leader makes the copies in its next round.
+    """
+
+    def __init__(self, client: Client, stack: str) -> None:
+        self._client, self._stack = client, stack
+        #: both by service
+        self._images: dict[str, str] = {}
+        self._answers: dict[str, Json] = {}
+        self._thread = threading.Thread(target=self._copy_all, daemon=True)
+
+    def add(self, service: str, image: str) -> None:
+        """Add an image, before `start`."""
+        self._images[service] = image
+
+    def start(self) -> None:
+        """Start the copies, for one image after the other: they may share layers."""
+        if self._images:
+            self._thread.start()
+
+    def wait(self, messages: Messages) -> None:
+        """Wait for the copies, and say where they are.  Raises PreconditionError if that is unknown."""
+        if not self._images:
+            return
+        with report_progress(messages.progress, "copying images to further nodes"):
+            self._thread.join()
+        for service in self._images:
+            answer = self._answers[service]
+            if not answer["Nodes"]:
+                raise PreconditionError(
+                    f"{service} is deployed, but its image may have no further copies: "
+                    f"{'; '.join(answer['Problems'])}\nRun the command again to make them"
+                )
+            nodes = ", ".join(answer["Nodes"])
+            messages.progress(one_line(f"The image of {service} is kept on {nodes}"))
+            warn_of_missing_copies(service, answer, messages.warn)
+
+    def _copy_all(self) -> None:
+        target = path("swarmd", "stacks", self._stack, "images")
+        for service, image in self._images.items():
+            query = {"name": image, "only": "copy"}
+            try:
+                answer = post_with_retry(self._client, target, None, query)
+            except (SwarmError, OSError) as error:
+                answer = {"Nodes": [], "Problems": str(error).splitlines()[:1]}
+            assert isinstance(answer, dict)
+            self._answers[service] = answer
+
+
+def warn_of_missing_copies(service: str, answer: Json, warn: Callable[[str], None]) -> None:
+    """Name each node that should keep the service's image, and could not copy it."""
+    for problem in answer["Problems"]:
+        warn(one_line(f"The image of {service} has too few copies: {problem}"))

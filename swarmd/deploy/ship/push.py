@@ -1,0 +1,75 @@
+"""Gets single layers out of the client's engine, by a push to a `Receiver` in this process.
+
+It calls the engine's API and not `docker push`, whose arguments every local user can read.
+"""
+
+import contextlib
+import json
+import sys
+from collections.abc import Mapping, Sequence
+from typing import IO
+
+from swarmd.client.http import Client
+from swarmd.deploy.ship.receiver import Receiver
+from swarmd.errors import PreconditionError, SwarmError
+
+_PROBE_TIMEOUT_S, _SILENCE_TIMEOUT_S = 10.0, 300.0
+#: `{}` in base64.  Older engines refuse a push without this header.
+_NO_LOGIN = {"X-Registry-Auth": "e30="}
+_TAG = "swarmd"
+
+
+def fetch_layers(
+    host: str, image_id: str, layers: Sequence[str], known: int, cleanup: contextlib.ExitStack
+) -> Mapping[str, IO[bytes]]:
+    """Return all but the lowest `known` layers by digest, in files that `cleanup` closes.
+
+    `host` is the engine's address.  Raises SwarmError or OSError, with the reason for the user.
+    """
+    if not host.startswith("unix://"):
+        raise PreconditionError("your engine is not on a local socket")
+    if sys.platform != "linux":
+        raise PreconditionError("your engine is in a virtual machine")
+    receiver, engine = Receiver(layers, known), Client(host, _SILENCE_TIMEOUT_S)
+    cleanup.callback(receiver.close_files)
+    with receiver.serve():
+        _check_loopback(host, receiver)
+        engine.post(f"/images/{image_id}/tag", query={"repo": receiver.repository, "tag": _TAG})
+        try:
+            error = _push(engine, receiver)
+            if receiver.has_manifest and not receiver.is_complete:
+                error = _push(engine, receiver)
+        finally:
+            engine.delete(f"/images/{receiver.repository}:{_TAG}", {"noprune": "1"})
+    if not receiver.is_complete:
+        raise PreconditionError(f"a push of single layers failed: {error or 'one was left out'}")
+    return receiver.files
+
+
+def _check_loopback(host: str, receiver: Receiver) -> None:
+    """An engine with another loopback would push the image to whoever has the port there."""
+    with contextlib.suppress(SwarmError, OSError):  # there is no such image
+        Client(host, _PROBE_TIMEOUT_S).get(f"/distribution/{receiver.repository}:{_TAG}/json")
+    if not receiver.is_reached:
+        raise PreconditionError(
+            "your engine does not reach this command's loopback, as with Docker Desktop or rootless Docker"
+        )
+
+
+def _push(engine: Client, receiver: Receiver) -> str:
+    """Push until the receiver is complete, and return the error, if any.
+
+    The classic store sends layers that no registry has had without asking, from the top down.
+    Closing the connection cancels the rest.
+    """
+    response = engine.call("POST", f"/images/{receiver.repository}/push", {"tag": _TAG}, _NO_LOGIN)
+    output = bytearray()
+    with contextlib.closing(response):
+        for chunk in response.chunks():
+            if receiver.is_complete or receiver.error:
+                return receiver.error
+            output += chunk
+    try:
+        return str(json.loads(output.splitlines()[-1])["errorDetail"]["message"])
+    except (LookupError, ValueError):
+        return ""

@@ -1,0 +1,217 @@
+"""As much of a registry as an engine needs to push layers to this process.
+
+It listens on the loopback, which all local users share.  So it reads a body only for a repository
+with a random name, keeps only layers with the expected digests, and serves no content.
+"""
+
+import contextlib
+import hashlib
+import secrets
+import socketserver
+import tempfile
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler
+from io import BufferedReader
+from typing import IO
+from urllib.parse import parse_qs
+
+import msgspec
+
+from swarmd.deploy.ship.archives import decompress
+from swarmd.engine.archive import digest_of
+
+_CHUNK_BYTES = 1 << 20
+_TLS_HANDSHAKE = b"\x16"
+_SHUTDOWN_CHECK_INTERVAL_S = 0.005
+
+
+class _Descriptor(msgspec.Struct, frozen=True, rename="camel"):
+    media_type: str
+    digest: str
+
+
+class _Manifest(msgspec.Struct, frozen=True):
+    layers: tuple[_Descriptor, ...] = ()
+
+
+class Receiver(socketserver.ThreadingTCPServer):
+    """Receives all but the lowest `known` of an image's `layers`, which are digests of plain tars.
+
+    An engine asks for a layer by the digest of its compressed form, and only the manifest tells
+    which layer that is.  So the receiver claims to have every blob until it has seen the manifest.
+    """
+
+    daemon_threads = True
+    request_queue_size = 256  # the containerd store asks for all layers at once
+
+    def __init__(self, layers: Sequence[str], known: int) -> None:
+        super().__init__(("127.0.0.1", 0), _Handler)
+        self._layer_count, self._known = len(layers), known
+        self._wanted = frozenset(layers[known:])
+        #: the blobs that need not be sent; None before the manifest
+        self._present: set[str] | None = None
+        self.secret = secrets.token_hex(16)
+        self.repository = f"127.0.0.1:{self.server_address[1]}/{self.secret}"
+        #: uncompressed, by digest
+        self.files: dict[str, IO[bytes]] = {}
+        #: whether a request has named the repository
+        self.is_reached = False
+        #: why such a request has failed
+        self.error = ""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all wanted layers have arrived."""
+        return len(self.files) == len(self._wanted)
+
+    @property
+    def has_manifest(self) -> bool:
+        """Whether another push would be asked for the missing layers."""
+        return self._present is not None
+
+    @contextlib.contextmanager
+    def serve(self) -> Iterator[None]:
+        """Answer requests in other threads, and close the port at the end."""
+        threading.Thread(
+            target=self.serve_forever, args=(_SHUTDOWN_CHECK_INTERVAL_S,), daemon=True
+        ).start()
+        try:
+            yield
+        finally:
+            self.shutdown()
+            self.server_close()
+
+    def close_files(self) -> None:
+        """Delete the layers that have arrived."""
+        for file in list(self.files.values()):
+            file.close()
+
+    def handle_error(self, request: object, client_address: object) -> None:
+        """Print nothing: a cancelled push breaks its connections, and `error` has the rest."""
+
+    def has_blob(self, digest: str) -> bool:
+        """Whether the engine may skip this blob."""
+        return self._present is None or digest in self._present
+
+    def commit_blob(self, digest: str) -> None:
+        """Record an upload's end, which the classic store verifies with `has_blob`."""
+        if self._present is not None:
+            self._present.add(digest)
+
+    def add_blob(self, blob: IO[bytes]) -> None:
+        """Keep the blob's content if it is a wanted layer."""
+        with contextlib.ExitStack() as cleanup, decompress(blob) as source:
+            file, hasher = cleanup.enter_context(tempfile.TemporaryFile()), hashlib.sha256()
+            while not self.is_complete and (chunk := source.read(_CHUNK_BYTES)):
+                hasher.update(chunk)
+                file.write(chunk)
+            digest = f"sha256:{hasher.hexdigest()}"
+            if digest in self._wanted and self.files.setdefault(digest, file) is file:
+                cleanup.pop_all()
+
+    def add_manifest(self, data: bytes) -> bool:
+        """Return whether the push may go on, which it may only after an attestation's manifest.
+
+        An engine would record a complete push among the image's names and sources.
+        """
+        layers = msgspec.json.decode(data, type=_Manifest).layers
+        if not all(".tar" in layer.media_type for layer in layers):
+            return True
+        if len(layers) == self._layer_count:
+            digests = [layer.digest for layer in layers]
+            self._present = set(digests[: self._known]) - set(digests[self._known :])
+        return False
+
+
+class _Handler(BaseHTTPRequestHandler):
+    """One connection, with one request of the OCI distribution protocol."""
+
+    server: Receiver
+    rfile: BufferedReader
+    protocol_version = "HTTP/1.1"
+    timeout = 60
+
+    def handle(self) -> None:
+        # An engine tries TLS first, and falls back if the answer looks like HTTP.
+        if self.rfile.peek(1).startswith(_TLS_HANDSHAKE):
+            self.wfile.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+        else:
+            self.handle_one_request()
+
+    def log_message(self, *_args: object, **_kwargs: object) -> None:
+        """Print nothing."""
+
+    def _authorize(self) -> None:
+        prefix = f"/v2/{self.server.secret}/"
+        if not secrets.compare_digest(self.path[: len(prefix)].encode(), prefix.encode()):
+            self._respond(HTTPStatus.OK if self.path == "/v2/" else HTTPStatus.NOT_FOUND)
+            return
+        self.server.is_reached = True
+        try:
+            self._route(prefix)
+        except Exception as error:
+            if not isinstance(error, ConnectionError):  # the engine reports that itself
+                self.server.error = str(error) or repr(error)
+            raise
+
+    do_GET = do_HEAD = do_POST = do_PATCH = do_PUT = _authorize  # noqa: N815 - the base class's names
+
+    def _route(self, prefix: str) -> None:
+        target, _, query = self.path.removeprefix(prefix).partition("?")
+        upload = {"Location": f"{prefix}blobs/uploads/1", "Docker-Upload-UUID": "1"}
+        match self.command, target.split("/"):
+            case "HEAD", ["blobs", digest] if self.server.has_blob(digest):
+                self._respond(HTTPStatus.OK, {"Docker-Content-Digest": digest})
+            case "POST", ["blobs", "uploads", _]:
+                self._respond(HTTPStatus.ACCEPTED, upload)
+            case "PATCH", ["blobs", "uploads", _]:
+                size = self._receive_blob()
+                self._respond(HTTPStatus.ACCEPTED, {**upload, "Range": f"0-{size - 1}"})
+            case "PUT", ["blobs", "uploads", _]:
+                self._receive_blob()
+                self.server.commit_blob(digest := parse_qs(query)["digest"][0])
+                self._respond(HTTPStatus.CREATED, {"Docker-Content-Digest": digest})
+            case "PUT", ["manifests", _]:
+                data = b"".join(self._read_body())
+                if self.server.add_manifest(data):
+                    self._respond(HTTPStatus.CREATED, {"Docker-Content-Digest": digest_of(data)})
+                else:
+                    self._respond(HTTPStatus.FORBIDDEN)
+            case _:
+                self._respond(HTTPStatus.NOT_FOUND)
+
+    def _receive_blob(self) -> int:
+        """Return the body's size.  An engine sends a whole blob in one request."""
+        with tempfile.TemporaryFile() as blob:
+            blob.writelines(self._read_body())
+            if size := blob.tell():
+                self.server.add_blob(blob)
+        return size
+
+    def _read_body(self) -> Iterator[bytes]:
+        if self.headers.get("Transfer-Encoding") != "chunked":
+            yield from self._read_exactly(int(self.headers.get("Content-Length", 0)))
+            return
+        while size := int(self.rfile.readline(), 16):
+            yield from self._read_exactly(size)
+            self.rfile.readline()
+        self.rfile.readline()
+
+    def _read_exactly(self, size: int) -> Iterator[bytes]:
+        while size > 0:
+            if not (chunk := self.rfile.read(min(size, _CHUNK_BYTES))):
+                raise ConnectionAbortedError
+            size -= len(chunk)
+            yield chunk
+
+    def _respond(self, status: HTTPStatus, headers: Mapping[str, str] | None = None) -> None:
+        self.send_response_only(status)
+        for name, value in {
+            "Connection": "close",
+            "Content-Length": "0",
+            **(headers or {}),
+        }.items():
+            self.send_header(name, value)
+        self.end_headers()

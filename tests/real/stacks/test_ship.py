@@ -1,0 +1,84 @@
+"""`swarmd up` gets a change out of an engine without `docker save`, with each store and builder."""
+
+import contextlib
+import json
+import os
+import re
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from swarmd.deploy.ship.push import fetch_layers
+from tests.real.services.test_images import _containerd_store
+from tests.real.stacks.test_up import buildx_config
+from tests.real.swarm import RealSwarm
+from tools.lab.linux import CLONE_NEWNET, setns
+
+__all__ = ["buildx_config"]
+
+pytestmark = pytest.mark.real
+
+COMPOSE = "services: {web: {build: ., command: sleep 1000, stop_signal: SIGKILL}}"
+DOCKERFILE = "FROM busybox\nCOPY page /page\nCOPY page /again\n"
+
+
+@pytest.mark.parametrize("store", ["classic", "containerd"])
+def test_only_the_changed_layers_leave_the_engine(
+    swarm: RealSwarm, tmp_path: Path, buildx_config: str, store: str
+) -> None:
+    """The engine of host 3 builds.  For a command in host 1's network, it is as if in a VM."""
+    (tmp_path / "compose.yaml").write_text(COMPOSE)
+    (tmp_path / "Dockerfile").write_text(DOCKERFILE)
+    variables = os.environ | {
+        "PATH": f"{Path(swarm.docker_command(1)[0]).parent}:{os.environ['PATH']}",
+        "DOCKER_CONFIG": buildx_config,
+        "DOCKER_HOST": f"unix://{swarm.lab.socket_path(swarm.host(3))}",
+    }
+
+    def up(page: str, *, buildkit: str = "0", on: int = 3) -> str:
+        (tmp_path / "page").write_text(page)
+        enter = ["nsenter", f"--net=/run/netns/{swarm.host(on)}"]
+        swarmd = [sys.executable, "-m", "swarmd", "--host", swarm.daemons[1].url]
+        done = subprocess.run(
+            [*enter, *swarmd, "up", "--detach", "-p", store],
+            cwd=tmp_path,
+            env=variables | {"DOCKER_BUILDKIT": buildkit},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        assert f"kept on {', '.join(map(swarm.host, swarm.numbers))}\n" in done.stdout
+        (task,) = swarm.settled(f"{store}_web", 1)
+        files = swarm.engine_docker(task.place, "exec", task.container_id, "cat", "/page", "/again")
+        assert files == page * 2
+        return done.stdout
+
+    with contextlib.ExitStack() as stack:
+        if store == "containerd":
+            stack.enter_context(_containerd_store(swarm, swarm.host(3)))
+            swarm.eventually("all are ready", lambda: {*swarm.node_states(1).values()} == {"Ready"})
+            root = swarm.engine_docker(1, "create", "busybox").strip()
+            swarm.engine_docker(1, "export", "-o", str(tmp_path / "root.tar"), root)
+            swarm.engine_docker(1, "rm", root)
+            swarm.engine_docker(3, "import", str(tmp_path / "root.tar"), "busybox")
+        assert "`docker save`: the swarm has none of its layers" in up("first")
+        for buildkit in "01":
+            said = up(f"builder {buildkit}", buildkit=buildkit)
+            assert "docker save" not in said, said
+            assert "Shipped web: 2 of 3 layers" in said
+            assert "copies follow" in said
+        assert "`docker save`: your engine does not reach" in up("from afar", on=1)
+
+        # Once the engine has pushed a layer, it offers it by its compressed digest, like a pulled one.
+        (image,) = json.loads(swarm.engine_docker(3, "image", "inspect", f"{store}-web"))
+        layers, network = image["RootFS"]["Layers"], (f"/run/netns/{swarm.host(3)}", CLONE_NEWNET)
+        with ThreadPoolExecutor(1, initializer=setns, initargs=network) as laptop:
+            for known in (0, 0, 1):
+                arguments = (variables["DOCKER_HOST"], image["Id"], layers, known, stack)
+                assert set(laptop.submit(fetch_layers, *arguments).result()) == set(layers[known:])
+        built = swarm.engine_docker(3, "image", "ls", "--digests")
+        assert not re.search(r"127\.0\.0\.1:\d+/\w{32}", built)
