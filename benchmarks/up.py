@@ -1,11 +1,13 @@
 """`swarmd up --detach` against `docker compose up --build --detach`, with one changed file and with none.
 
-    python -m benchmarks.up [--rounds 7] [--nodes 3] [--python 1]
+    python -m benchmarks.up [--rounds 7] [--nodes 3] [--python 1] [--large 1000]
 
 The project is one web app with one replica, on a base image with Python.  One host's engine builds
 for both, with the builder that needs no buildx, and runs Compose's container.  swarmd deploys to
 other hosts, all managers, by a socket.  Both commands end when the new container runs.  A second
 project has plain `swarmd up`, which also watches the task for 5 s; Compose has nothing like it.
+A third has `swarmd up --detach` on a base with `--large` more MB of random bytes, and needs about
+ten times as much disk; 0 leaves it out.  The commands run in the building host's network, as on a laptop.
 All take turns in each round.  The first deployment is not timed.  `--python 0` builds on busybox.
 
 "Answers" is the time until the published port answers with the new source.  "The build's check" is
@@ -56,6 +58,10 @@ SOURCE = """def application(request, start_response):
     return [b"{text}"]
 """
 BASE, CHECK = "docker compose", "the build's check"
+SMALL, LARGE = "swarmd up --detach", "up --detach, large base"
+LARGE_DOCKERFILE = """FROM {base}
+RUN dd if=/dev/urandom of=/large bs=1000000 count={megabytes} iflag=fullblock
+"""
 
 
 @dataclass(frozen=True)
@@ -67,6 +73,8 @@ class Project:
     variables: Mapping[str, str]
     address: str
     port: int
+    #: the path of the network namespace in which commands run
+    network: str
 
     def write(self, dockerfile: str) -> None:
         """All files but the source."""
@@ -78,7 +86,7 @@ class Project:
         """The seconds that a command took, and what it printed."""
         began = time.perf_counter()
         done = subprocess.run(
-            command,
+            ["nsenter", f"--net={self.network}", *command],
             cwd=self.folder,
             env=self.variables,
             capture_output=True,
@@ -95,7 +103,8 @@ class Project:
         (self.folder / "web.py").write_text(SOURCE.format(text=text))
         answers = customer.submit(until, lambda: text in self._answer(), 300, 0.05)
         took, said = self.run(*self.command)
-        return took, answers.result(), "".join(re.findall(r"Shipped web: (.*B),", said))
+        sent = "".join(re.findall(r"Shipped web: (.*B),", said))
+        return took, answers.result(), sent + ", by docker save" * ("docker save" in said)
 
     def _answer(self) -> str:
         with closing(http.client.HTTPConnection(self.address, self.port, timeout=0.2)) as asked:
@@ -122,6 +131,9 @@ def measure(projects: Mapping[str, Project], customer: ThreadPoolExecutor, round
         for name, taken in times.items():
             ratio = median_ratio(taken, times[BASE])
             print(f"  {name:28} {statistics.median(taken):6.2f}   x {ratio}   {sent[name]}")
+    if LARGE in answers:
+        more = [large - small for large, small in zip(answers[LARGE], answers[SMALL], strict=True)]
+        print(f"  {'the large base adds':28} {statistics.median(more):6.2f}")
     print("nothing changed: ends, and beyond the build's check (median, most)")
     for name, taken in same.items():
         more = [one - check for one, check in zip(taken, same[CHECK], strict=True)]
@@ -130,9 +142,18 @@ def measure(projects: Mapping[str, Project], customer: ThreadPoolExecutor, round
         )
 
 
+def build_large_base(dockerfile: str, megabytes: int, variables: Mapping[str, str]) -> str:
+    """Add a large layer to the Dockerfile's base, and return the Dockerfile that builds on that."""
+    base, _, steps = dockerfile.removeprefix("FROM ").partition("\n")
+    text = LARGE_DOCKERFILE.format(base=base, megabytes=megabytes).encode()
+    command = ["docker", "build", "--network=none", "--tag=large", "-"]
+    subprocess.run(command, input=text, env=variables, capture_output=True, check=True)
+    return f"FROM large\n{steps}"
+
+
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, rounds=7, nodes=3, python=1)
+    options = arguments(__doc__, rounds=7, nodes=3, python=1, large=1000)
     with hosts(options.nodes + 1) as lab, tempfile.TemporaryDirectory() as folder:
         nodes = [swarmd_on(lab, number + 1) for number in range(options.nodes)]
         form(nodes, managers=options.nodes)
@@ -153,16 +174,20 @@ def main() -> None:
         up = (sys.executable, "-m", "swarmd", "up")
         kinds = {
             BASE: (("docker-compose", "up", "--build", "--detach"), own),
-            "swarmd up --detach": ((*up, "--detach"), nodes[0]),
+            SMALL: ((*up, "--detach"), nodes[0]),
             "swarmd up": (up, nodes[0]),
         }
-        projects = {}
+        dockerfiles = dict.fromkeys(kinds, DOCKERFILE if options.python else BUSYBOX_DOCKERFILE)
+        if options.large:
+            kinds[LARGE] = kinds[SMALL]
+            dockerfiles[LARGE] = build_large_base(dockerfiles[SMALL], options.large, variables)
+        projects, network = {}, f"/run/netns/{own.host}"
         for port, (name, (command, member)) in enumerate(kinds.items(), 8080):
             projects[name] = Project(
-                Path(folder, f"p{port}"), command, variables, member.address, port
+                Path(folder, f"p{port}"), command, variables, member.address, port, network
             )
-            projects[name].write(DOCKERFILE if options.python else BUSYBOX_DOCKERFILE)
-        namespace = (f"/run/netns/{own.host}", CLONE_NEWNET)
+            projects[name].write(dockerfiles[name])
+        namespace = (network, CLONE_NEWNET)
         with ThreadPoolExecutor(1, initializer=setns, initargs=namespace) as customer:
             measure(projects, customer, options.rounds)
 

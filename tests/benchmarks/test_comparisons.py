@@ -20,7 +20,7 @@ RUNS = {
     "routes": ("--seconds=1 --rounds=1 --changes=1 --services=1", "a third task answers # s"),
     "take_over": ("--mebibytes=1 --files=4", "away # s of # s"),
     "traffic": ("--rounds=1", "encrypted # # (# to #) x overlay"),
-    "up": ("--rounds=1 --nodes=1 --python=0", "the build's check # # #"),
+    "up": ("--rounds=1 --nodes=1 --python=0 --large=1", "the build's check # # #"),
     "volumes": (
         "--mebibytes=1 --files=4 --rounds=1 --changes=0",
         "volume backup / restic backup, CPU # #",
