@@ -16,7 +16,7 @@ _DELETE_TABLE = "add table netdev swarmd_handover\ndelete table netdev swarmd_ha
 #: Conntrack cannot replace `own`: it may remember an earlier connection with the same ports.
 #: A SYN that does not fit into that set ends the relay, which would break its connection.
 #: The family `netdev` sends past the host's firewall, which may deny outgoing traffic.
-#: `fwd` lowers the TTL, so a packet that no host knows does not circle for ever.
+#: `fwd` lowers the TTL, but older kernels never check it, and two hosts may relay to each other.
 _RELAY_TABLE = """\
 table netdev swarmd_handover {{
     set moving {{
@@ -29,6 +29,7 @@ table netdev swarmd_handover {{
     chain relay {{
         tcp flags & syn == syn add @own {{ ip saddr . tcp sport . tcp dport }} accept
         tcp flags & syn == syn delete @moving {{ ip daddr }} accept
+        ip ttl <= 1 accept
         ip saddr . tcp sport . tcp dport != @own fwd ip to {old_holder} device "{interface}"
     }}
     chain ingress {{

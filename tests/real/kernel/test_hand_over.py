@@ -19,7 +19,7 @@ CONFIG = VrrpConfig(address=ADDRESS, interface="eth0", source="", peers=())
 FIREWALL = "type filter hook output priority 0; policy drop; tcp sport 80 accept;"
 
 def shell(script):
-    return subprocess.check_output(["sh", "-ec", script], text=True)
+    subprocess.run(["sh", "-ec", script], check=True)
 
 def enter(host):
     with open(f"/run/netns/{host}") as namespace:
@@ -65,15 +65,14 @@ for client, server in connections:
     assert client.recv(99) == b"answer"
 """
 
+#: Neither relay has seen the connection's SYN.  An odd TTL runs out on the first host.
 _CIRCLE = """
 client, server = connect(1)
 hand_over(1, 2)
 hand_over(2, 1)
-client.send(b"neither relay has seen its SYN")
-connect(1)
-enter(2)
-packets = int(shell("grep eth0: /proc/thread-self/net/dev").split()[2])
-assert 30 < packets < 500, packets
+client.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, 63)
+client.send(b"request")
+assert server.recv(99) == b"request"
 """
 
 
