@@ -296,6 +296,7 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     external = external_objects(loaded)
     if not flags["volumes"]:
         stop_following(client, project.name)
+        remove_stacks(session, [project.name], detach=False, purge=False, kept=external)
         return
     swarm = look_at(client, project.name)
     are_its_files = bool(flags["file"]) or not flags["project_name"]  # as in Compose
