@@ -118,12 +118,6 @@ _ROWS = (
         has_flag=True,
     ),
     _row(
-        "command-secrets",
-        _YES_OR_NO,
-        'Fill secrets into the entrypoint, command and health check ("yes", "no")',
-        GENERATED_SECRETS_LEVEL,
-    ),
-    _row(
         "post-start",
         TEXT,
         'Commands to run after the start, as JSON: `[{"command": "touch /up", "user": "root"}]`',
@@ -134,6 +128,12 @@ _ROWS = (
         TEXT,
         'Commands to run before the stop, as JSON: `[{"command": "nginx -s quit"}]`',
         HOOKS_LEVEL,
+    ),
+    _row(
+        "command-secrets",
+        _YES_OR_NO,
+        'Fill secrets into the entrypoint, command and health check ("yes", "no")',
+        GENERATED_SECRETS_LEVEL,
     ),
 )
 #: Rows of `settings.SETTINGS`.

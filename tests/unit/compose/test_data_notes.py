@@ -10,6 +10,8 @@ from swarmd.deploy.files import load_files
 from tests.unit.compose.files import stack
 
 EXAMPLES = Path(__file__).parents[3] / "compose-examples"
+#: Apps are deployed as by `up`, which keeps each service with its data.
+STACK_FILES = sorted({*EXAMPLES.glob("**/*.yml")} - {*EXAMPLES.glob("apps/**/*.yml")})
 NFS = "{driver_opts: {type: nfs, o: addr=192.0.2.1, device: ':/x'}}"
 DATA = "volumes: ['data:/d']"
 PER_SLOT = "volumes: [{type: volume, source: data, target: /d, per: slot}]"
@@ -98,7 +100,7 @@ def test_volumes_per_slot_need_a_device_per_slot() -> None:
     assert notes(PER_SLOT, volume=NFS.replace(":/x", ":/x/{{.Task.Slot}}")) == []
 
 
-@pytest.mark.parametrize("path", sorted(EXAMPLES.glob("**/*.yml")), ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", STACK_FILES, ids=lambda path: path.stem)
 def test_no_example_puts_its_data_at_risk(path: Path) -> None:
     loaded, _ = load_files(
         [str(path)],

@@ -29,7 +29,7 @@ def _offered(host: str, line: str) -> list[str]:
     ("line", "offered"),
     [
         ("ser", ["service"]),
-        ("secret ", ["create", "inspect", "ls", "rm", "update"]),
+        ("secret ", ["create", "inspect", "ls", "reveal", "rm", "update"]),
         ("service create --net", ["--network"]),
         ("service create --network=b", ["--network=back"]),
         ("service create --network = b", ["back"]),
