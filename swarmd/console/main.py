@@ -89,11 +89,12 @@ async def serving(
     owner: str | None,
     tls: ssl.SSLContext | None = None,
     clock: Callable[[], float] = _uptime,
+    catalogue: str = "",
 ) -> AsyncIterator[Authenticator]:
     """Serve the daemon at `host` to its `owner`, or else to the cluster's users."""
     async with contextlib.aclosing(Client(host)) as client, asyncio.TaskGroup() as group:
         access, feed, volumes = Authenticator(client, owner, clock), Feed(client), Volumes(client)
-        application = Console(client, access, feed, volumes).application()
+        application = Console(client, access, feed, volumes, catalogue).application()
         runner = web.AppRunner(
             application,
             access_log=None,

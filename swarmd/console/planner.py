@@ -1,4 +1,4 @@
-"""Plans one upload, in a process that limits its memory and that the console can kill.
+"""Handles one upload or app, in a process that limits its memory and that the console can kill.
 
 A thread would not do.  `compose.budget` bounds the load, but not the specs: a few lines can name a
 large file thousands of times.  And a file on the host, such as a named pipe, can block for ever.
@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from swarmd.client.files import explained, payload_data, text
-from swarmd.client.http import Json
+from swarmd.client.http import Client, Json
 from swarmd.client.planned import PlannedClient
 from swarmd.deploy.files import load_files
 from swarmd.deploy.messages import Messages
@@ -22,20 +22,27 @@ from swarmd.lib.printable import in_lines
 
 
 def main() -> None:
-    """Read `memory_bytes`, `host`, `headers` and the options of `_plan`; write the outcome.  As JSON.
+    """Read `memory_bytes`, `host`, `headers` and a job; write the outcome.  As JSON.
 
-    The upload is the current directory.  After an error the plan is null, and the last note says why.
+    The job is an `app` for `installer`, or the options of `_plan` for the upload in the current
+    directory.  After an error the plan is null, and the last note says why.
     """
     asked = json.load(sys.stdin)
     limit = asked.pop("memory_bytes")
     if sys.platform != "darwin":  # macOS refuses the limit, and is no manager
         resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
-    client = PlannedClient(asked.pop("host"))
-    client.own_headers = asked.pop("headers")
+    host = asked.pop("host")
+    # On the class: a deployment makes further clients, and each must have only the user's rights.
+    Client.own_headers = asked.pop("headers")
     notes: list[str] = []
     plan = None
     try:
-        plan = _plan(client, notes.append, **asked)
+        if "app" in asked:
+            from swarmd.console import installer  # noqa: PLC0415 - slow to import
+
+            plan = installer.run(Client(host), asked["app"], notes.append)
+        else:
+            plan = _plan(PlannedClient(host), notes.append, **asked)
     except SwarmError as error:
         notes.append(in_lines(str(error)))
     except OSError as error:

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import re
 from collections import Counter
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from typing import Any, TypeAlias
 
 import msgspec
@@ -14,6 +14,7 @@ from aiohttp.typedefs import Handler
 from swarmd.client.polling import is_outage
 from swarmd.console import actions, assets, details, logs, operations, stacks, terminal, tokens
 from swarmd.console.access import Authenticator
+from swarmd.console.apps import Apps, Form, Step
 from swarmd.console.client import ID, Client, HttpError
 from swarmd.console.feed import Feed
 from swarmd.console.volumes import Volumes
@@ -58,11 +59,19 @@ class _Login(msgspec.Struct, frozen=True):
 class Console:
     """Builds the web application."""
 
-    def __init__(self, client: Client, access: Authenticator, feed: Feed, volumes: Volumes) -> None:
+    def __init__(
+        self,
+        client: Client,
+        access: Authenticator,
+        feed: Feed,
+        volumes: Volumes,
+        catalogue: str = "",
+    ) -> None:
         self._client, self._access, self._feed, self._volumes = client, access, feed, volumes
+        self._apps = Apps(catalogue)
         self._headers = assets.security_headers()
         self._log_streams: Counter[str] = Counter()
-        #: the users whose upload is being planned
+        #: the users for whom a planner runs
         self._planning: set[str] = set()
 
     def _list_calls(self) -> list[tuple[str, str, UserRole, _Call]]:
@@ -101,6 +110,10 @@ class Console:
             ("GET", f"/services/{_ID}/specs", operate, self._detail(details.specs)),
             ("POST", "/actions/plan", operate, self._change(actions.plan, actions.Action)),
             ("POST", "/actions/apply", operate, self._change(actions.apply, actions.Action)),
+            ("GET", "/apps", deploy, lambda _request, _user: self._apps.list_templates()),
+            ("POST", "/apps/form", deploy, self._app_step("form")),
+            ("POST", "/apps/plan", deploy, self._app_step("plan")),
+            ("POST", "/apps/apply", deploy, self._app_step("apply")),
             ("POST", "/stacks/plan", deploy, self._plan_upload),
             ("POST", "/stacks/apply", deploy, self._change(stacks.deploy, stacks.StackChange)),
             (
@@ -213,7 +226,12 @@ class Console:
 
     async def _session(self, _request: web.Request, user: User) -> object:
         roles = [role for role in _ROLES if user.role.includes(role)]
-        return {"name": user.name, "roles": roles, "stacks": user.stacks}
+        return {
+            "name": user.name,
+            "roles": roles,
+            "stacks": user.stacks,
+            "hasApps": bool(self._apps.source),
+        }
 
     async def _log_out(self, request: web.Request, _user: User) -> None:
         self._access.log_out(_token(request))
@@ -233,13 +251,27 @@ class Console:
         return await details.deployments(self._client.of(user), user)
 
     async def _plan_upload(self, request: web.Request, user: User) -> object:
-        """Each plan may take much of the manager's memory, so only root gets several at once."""
         upload = await _body(request, stacks.Upload)
+        with self._reserve_planner(user):
+            return await stacks.plan(self._client.of(user), user, upload)
+
+    def _app_step(self, step: Step) -> _Call:
+        async def run(client: Client, user: User, form: Form) -> object:
+            with self._reserve_planner(user):
+                return await self._apps.run(step, client, user, form)
+
+        return self._change(run, Form)
+
+    @contextlib.contextmanager
+    def _reserve_planner(self, user: User) -> Iterator[None]:
+        """Each plan may take much of the manager's memory, so only root gets several at once."""
         if user.name in self._planning and not user.rights.is_root:
-            raise HttpError(429, "Another upload of yours is being planned. Try again after it.")
+            raise HttpError(
+                429, "Another upload or app of yours is in progress. Try again after it."
+            )
         self._planning.add(user.name)
         try:
-            return await stacks.plan(self._client.of(user), user, upload)
+            yield
         finally:
             self._planning.discard(user.name)
 

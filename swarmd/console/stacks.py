@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 
 #: Uploads may hold secrets, so they stay in memory.  macOS has no such folder.
 _MEMORY = "/dev/shm"  # noqa: S108 - only as the parent of a private directory
-_TIMEOUT_S = 300
+PLANNER_TIMEOUT_S = 300
 #: What planning may allocate: it runs on a manager.
 _MEMORY_BYTES = 1 << 30
 
@@ -63,8 +63,14 @@ class StackRollback(StackChange, frozen=True, kw_only=True):
 
 async def plan(client: Client, user: User, upload: Upload) -> Json:
     """What deploying would change."""
+    job = {
+        "may_read_host": user.rights.is_root,
+        "stack": upload.stack,
+        "file": upload.main,
+        "prune": upload.prune,
+    }
     with _unpacked(upload) as folder:
-        found = msgspec.json.decode(await _run_planner(client, user, upload, folder))
+        found = await run_planner(client, job, folder, PLANNER_TIMEOUT_S)
     notes = "\n".join(found["notes"]).replace(f"{folder}/", "").strip()
     if found["plan"] is None:
         raise HttpError(400, notes)
@@ -184,30 +190,27 @@ def _environment() -> dict[str, str]:
     return {"PYTHONPATH": os.pathsep.join(str(Path(one).absolute()) for one in sys.path)}
 
 
-async def _run_planner(client: Client, user: User, upload: Upload, folder: str) -> bytes:
-    """What `planner.main` prints."""
+async def run_planner(client: Client, job: Json, folder: str, timeout_s: int) -> Json:
+    """Run `planner.main` in a temporary folder, and return what it prints."""
     asked = {
         "host": _absolute(client.host),
         "headers": client.headers,
-        "may_read_host": user.rights.is_root,
-        "stack": upload.stack,
-        "file": upload.main,
-        "prune": upload.prune,
         "memory_bytes": _MEMORY_BYTES,
+        **job,
     }
     process = await asyncio.create_subprocess_exec(
         *own_command("planner"),
         cwd=folder,
-        env=_environment(),
+        env={**_environment(), "TMPDIR": folder},  # a killed process leaves no files
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
     )
     try:
-        async with asyncio.timeout(_TIMEOUT_S):
+        async with asyncio.timeout(timeout_s):
             output, errors = await process.communicate(msgspec.json.encode(asked))
     except TimeoutError:
-        raise HttpError(504, f"Planning took more than {_TIMEOUT_S} seconds.") from None
+        raise HttpError(504, f"This took more than {timeout_s} seconds, and was stopped.") from None
     finally:
         if process.returncode is None:
             process.kill()
@@ -217,4 +220,4 @@ async def _run_planner(client: Client, user: User, upload: Upload, folder: str) 
         raise HttpError(
             500, f"Planning failed with exit status {process.returncode}. See the console's log."
         )
-    return output
+    return msgspec.json.decode(output, type=Json)

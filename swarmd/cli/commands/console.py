@@ -30,6 +30,7 @@ def _address(text: str) -> tuple[str, int]:
     "--tls-cert", default="", help="Serve the swarm's users over TLS with this certificate"
 )
 @click.option("--tls-key", default="", help="The certificate's private key")
+@click.option("--catalogue", default="", help="Offer the apps of this folder or git repository")
 @switch("--no-browser", text="Only print the login link")
 def console(
     session: Session,
@@ -39,6 +40,7 @@ def console(
     tls_cert: str,
     tls_key: str,
     no_browser: bool,
+    catalogue: str = "",
 ) -> None:
     """Show the swarm in a web browser.
 
@@ -57,6 +59,8 @@ def console(
     from swarmd.cli.commands import console_run  # noqa: PLC0415 - help and completion need no asyncio
 
     if tls_cert:
-        console_run.for_users(local_host(session.host), listen, tls_cert, tls_key)
+        console_run.for_users(local_host(session.host), listen, tls_cert, tls_key, catalogue)
     else:
-        console_run.for_owner(local_host(session.host), listen, opens_browser=not no_browser)
+        console_run.for_owner(
+            local_host(session.host), listen, opens_browser=not no_browser, catalogue=catalogue
+        )

@@ -19,13 +19,15 @@ from swarmd.console.main import bind, serving, tls_context
 from swarmd.console.sessions import LINK_S
 
 
-def for_owner(host: str, listen: tuple[str, int], *, opens_browser: bool) -> None:
+def for_owner(
+    host: str, listen: tuple[str, int], *, opens_browser: bool, catalogue: str = ""
+) -> None:
     """Serve on the loopback, with one-time links."""
     listener = bind(*listen)
     address, port = _address(listener), listener.getsockname()[1]
 
     async def serve() -> None:
-        async with serving(host, listener, owner=_owner()) as access:
+        async with serving(host, listener, owner=_owner(), catalogue=catalogue) as access:
 
             def link() -> str:
                 return f"http://{address}/#login={access.new_link()}"
@@ -45,12 +47,14 @@ def for_owner(host: str, listen: tuple[str, int], *, opens_browser: bool) -> Non
     asyncio.run(serve())
 
 
-def for_users(host: str, listen: tuple[str, int], certificate: str, key: str) -> None:
+def for_users(
+    host: str, listen: tuple[str, int], certificate: str, key: str, catalogue: str = ""
+) -> None:
     """Serve over TLS, with passwords."""
     tls, listener = tls_context(certificate, key), bind(*listen)
 
     async def serve() -> None:
-        async with serving(host, listener, owner=None, tls=tls):
+        async with serving(host, listener, owner=None, tls=tls, catalogue=catalogue):
             click.echo(f"The console listens on https://{_address(listener)}/")
             click.echo("To add a user, run: swarmd user create --role ROLE NAME")
             await _until_stopped()

@@ -34,7 +34,10 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "doctor": ("swarmd doctor", "swarmd doctor --bundle report.tar.gz"),
     "history": ("swarmd history --since 3h shop_web",),
     "whatif": ("swarmd whatif --any-down", "swarmd whatif --down node2 --scale shop_web=10"),
-    "console": ("swarmd console --listen 127.0.0.1:8080 --no-browser",),
+    "console": (
+        "swarmd console --listen 127.0.0.1:8080 --no-browser",
+        "swarmd console --catalogue /srv/templates",
+    ),
     "rebalance": ("swarmd rebalance --dry-run",),
     "import": ("swarmd import -o stack.yml manifests/", "swarmd import --swarm --stack shop"),
     "backup": ("swarmd backup -o swarm.backup",),

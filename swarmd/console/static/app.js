@@ -1,6 +1,7 @@
 // The entry point: login, navigation, and the frame around every page.
 import { render } from "preact";
 import { hasSession, logIn, logOut, useEvent, useLoaded } from "./api.js";
+import { Apps } from "./apps.js";
 import { Deploy, dropped } from "./deploy.js";
 import { HistoryPage } from "./history.js";
 import { Configs, Networks, Nodes, Secrets, Services, Stack, Stacks } from "./lists.js";
@@ -18,6 +19,7 @@ const PAGES = [
   { path: "services", title: "Services", List: Services, Detail: Service },
   { path: "nodes", title: "Nodes", List: Nodes, Detail: Node },
   { path: "stacks", title: "Stacks", List: Stacks, Detail: Stack },
+  { path: "apps", title: "Apps", List: Apps, role: "deploy", needsCatalogue: true },
   { path: "routes", title: "Routes", List: AllRoutes },
   { path: "volumes", title: "Volumes", List: Volumes, isOfSwarm: true },
   { path: "networks", title: "Networks", List: Networks },
@@ -70,7 +72,8 @@ function Console() {
   // Only an administrator deploys what belongs to no stack.
   const may = (role, object) => Boolean(user?.roles.includes(role === "deploy" && object?.stack === "" ? "administer" : role));
   const [path = "", id, tab] = hash.split("/").slice(1);
-  const pages = PAGES.filter((one) => !(one.isOfSwarm && user?.stacks.length) && (!one.role || may(one.role)));
+  const pages = PAGES.filter((one) => !(one.isOfSwarm && user?.stacks.length) && (!one.role || may(one.role)))
+    .filter(({ needsCatalogue }) => !needsCatalogue || user?.hasApps);
   const page = pages.find((one) => one.path === path);
   const Page = (id ? page?.Detail : page?.List) ?? Missing;
 
@@ -109,7 +112,7 @@ function Console() {
       <b>${swarm ? "This page is out of date." : "The swarm cannot be shown."}</b> ${error} Retrying…
     </p>`}</div>
     <main ref=${main} tabindex="-1">${swarm && user
-      ? html`<${Page} key="${path}/${id}" kind="page" ...${{ swarm, may, id, tab }} />`
+      ? html`<${Page} key="${path}/${id}" kind="page" ...${{ swarm, user, may, id, tab }} />`
       : error ? html`<h1>Waiting for the swarm</h1>` : html`<${Loading} />`}
     </main>
     ${upload && html`<${Deploy} key=${upload} files=${upload} stacks=${user.stacks} onFiles=${setUpload} onClose=${() => setUpload(null)} />`}`;

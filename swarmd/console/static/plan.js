@@ -43,8 +43,9 @@ function Difference({ one }) {
 
 /** `build` makes the request from the form's values. Without a form the plan is loaded at once.
  * `effect` says what a change does that its plan may not show: a text, or a function that draws it from the plan.
- * `advice` draws a better way, and gets the function that closes the dialog. */
-export function Change({ title, verb, endpoint, build, effect, advice, isDangerous, onClose, onApplied, children }) {
+ * `advice` draws a better way, and gets the function that closes the dialog.
+ * `consent` adds to the applying request, from the fields that `effect` has drawn. */
+export function Change({ title, verb, endpoint, build, effect, advice, consent, isDangerous, onClose, onApplied, children }) {
   const [{ plan, request, error, isBusy }, setState] = useState({});
   async function attempt(work) {
     setState({ plan, request, isBusy: true });
@@ -54,12 +55,18 @@ export function Change({ title, verb, endpoint, build, effect, advice, isDangero
     const built = await build(values);
     setState({ request: built, plan: await call(`${endpoint}/plan`, built) });
   });
+  const apply = (form) => attempt(async () => {
+    const result = await call(`${endpoint}/apply`, { ...request, ...consent?.(form), version: plan.version });
+    onClose();
+    onApplied?.(result);
+  });
   function submit(event) {
     event.preventDefault();
     event.stopPropagation(); // a dialog may open from the plan of another, and must not apply that
     if (isBusy) return;
-    if (!plan) makePlan(Object.fromEntries(new FormData(event.target)));
-    else attempt(() => call(`${endpoint}/apply`, { ...request, version: plan.version }).then(onClose).then(onApplied));
+    const form = new FormData(event.target);
+    if (plan) apply(form);
+    else makePlan(Object.fromEntries(form));
   }
   useEffect(() => void (children || makePlan({})), []);
   const isIdle = plan && !plan.differences.length && !effect;

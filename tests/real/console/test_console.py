@@ -13,6 +13,7 @@ from playwright.sync_api import Browser, Page, expect
 from swarmd.model.networking.devices import RESOLVER_PORT
 from tests.browser import SET_HIDDEN, checked_page, confirm, console, follow, press, sees
 from tests.real.swarm import LONGEST_S, SLEEP, RealSwarm
+from tests.unit.console.test_apps import write_template
 
 pytestmark = pytest.mark.real
 
@@ -134,6 +135,37 @@ def test_a_limited_user_deploys_and_sees_only_its_stack(
         expect(page.get_by_role("main")).not_to_contain_text("foreign")
     swarm.docker(1, "service", "rm", "foreign")
     swarm.docker(1, "stack", "rm", "own")
+
+
+def test_a_limited_user_installs_an_app_with_files_and_data(
+    swarm: RealSwarm, page: Page, tmp_path: Path
+) -> None:
+    script = f"test -s /etc/app/a.ini && echo password of $${{#DB}} letters; {SLEEP[-1]}"
+    volumes = ["../files:/etc/app", "./data:/data"]
+    write_template(
+        tmp_path, domains="", image="busybox", command=["sh", "-c", script], volumes=volumes
+    )
+    command = [sys.executable, "-m", "swarmd", "--host", swarm.daemons[1].url]
+    rights = ("--role=deploy", "--stack=wiki", "--grant=managers", "--password-stdin")
+    subprocess.run(
+        [*command, "user", "create", *rights, "ida"], input=PASSWORD.encode(), check=True
+    )
+    with console(swarm.daemons[2].url, *tls_flags(tmp_path), f"--catalogue={tmp_path}") as served:
+        page.goto(served.url)
+        page.get_by_label("Name").fill("ida")
+        page.get_by_label("Password").fill(PASSWORD)
+        page.keyboard.press("Enter")
+        follow(page, "Apps")
+        press(page, "Install wiki")
+        press(page, "Show plan")
+        confirm(page, "service wiki_web", "Install")
+        follow(page, "wiki")
+        sees(page, "ida via")
+        sees(page, "1/1 running")
+        follow(page, "wiki_web")
+        follow(page, "Logs")
+        sees(page, "password of 16 letters")
+    swarm.docker(1, "service", "rm", "wiki_web")
 
 
 def test_a_hidden_tab_disconnects_and_catches_up(swarm: RealSwarm, page: Page) -> None:

@@ -23,10 +23,12 @@ async def daemon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
 
 
 @contextlib.asynccontextmanager
-async def _console(daemon: Daemon, owner: str | None) -> AsyncIterator[SimpleNamespace]:
+async def _console(daemon: Daemon, owner: str | None, **options) -> AsyncIterator[SimpleNamespace]:
     listener, console = bind("127.0.0.1", 0), SimpleNamespace(now=0.0)
     async with (
-        serving(daemon.host, listener, owner=owner, clock=lambda: console.now) as console.access,
+        serving(
+            daemon.host, listener, owner=owner, clock=lambda: console.now, **options
+        ) as console.access,
         aiohttp.ClientSession(f"http://127.0.0.1:{listener.getsockname()[1]}") as http,
     ):
         console.page = Page(http)

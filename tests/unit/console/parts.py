@@ -14,7 +14,7 @@ from swarmd.api import respond, routes
 from swarmd.api.access.credentials import as_user
 from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.message import Request, Response
-from swarmd.defaults import AS_HEADER
+from swarmd.defaults import AS_HEADER, LEVEL_HEADER
 from swarmd.engine.version import NEWEST_API
 from swarmd.errors import SwarmError
 from swarmd.health.find import Found
@@ -46,6 +46,8 @@ class Daemon:
         self.engine_paths: set[str] = set()
         #: by node; the other nodes do not answer
         self.volumes: dict[str, list[Volume]] = {"n1": []}
+        #: what registries answer for any tag
+        self.digest = ""
         #: by slot
         self.saved: dict[str, list[Backup]] = {}
         #: routes that it is too old for
@@ -58,6 +60,10 @@ class Daemon:
             for node, volumes in self.volumes.items()
         }
         return self.volumes if with_sizes else unmeasured, {}
+
+    async def collect_writers(self, *_args: object, **_options: object) -> dict[str, object]:
+        """No container outside the swarm uses a volume."""
+        return {}
 
     async def backups(self, _view: View, slot: str) -> tuple[str, list[Backup]]:
         """As `Catalog` does."""
@@ -99,9 +105,20 @@ class Daemon:
             await stream.write(piece)
         return stream
 
-    async def _answer(self, name: str, request: Request) -> Response:
+    def _find_canned(self, name: str, request: Request) -> Response | None:
         if request.path in self.engine_paths or name in _CANNED.keys() - self.unknown:
             return respond.json(_CANNED.get(name, {}))
+        if request.path == "/_ping":
+            return Response(headers={LEVEL_HEADER: str(self.cluster.view().cluster.feature_level)})
+        if request.path.endswith("/pull"):
+            return respond.json({"Nodes": []})
+        if name == "distribution" and self.digest:
+            return respond.json({"Descriptor": {"digest": self.digest}})
+        return None
+
+    async def _answer(self, name: str, request: Request) -> Response:
+        if canned := self._find_canned(name, request):
+            return canned
         if not name or name in self.unknown:
             return respond.error(404, "page not found")
         if name in ("swarm_volumes", "backup_list"):

@@ -136,7 +136,7 @@ async def test_an_upload_that_needs_too_much_memory_is_refused(
 async def test_an_upload_whose_file_never_answers_is_given_up(
     page: Page, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("swarmd.console.stacks._TIMEOUT_S", 1)
+    monkeypatch.setattr("swarmd.console.stacks.PLANNER_TIMEOUT_S", 1)
     os.mkfifo(tmp_path / "pipe")
     files = upload(WEB + f"    env_file: {tmp_path}/pipe\n")
     assert await page.status("/api/stacks/plan", files) == 504

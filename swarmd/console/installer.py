@@ -1,0 +1,108 @@
+"""Describes, plans and installs an app, in the process of `planner`.
+
+A saved plan can neither pull images nor fill volumes.  So an installation plans again, and goes on
+only if it arrives at the plan that the user has seen.
+"""
+
+import hashlib
+import re
+from collections.abc import Callable
+from dataclasses import replace
+
+import msgspec
+
+from swarmd.apps.catalogue import Entry
+from swarmd.apps.convert import convert
+from swarmd.apps.install import App, AppPlan, Choices, new_app, plan_app
+from swarmd.apps.template import parse
+from swarmd.apps.values import is_password
+from swarmd.client.http import Client, Json
+from swarmd.deploy.messages import SILENT
+from swarmd.deploy.pipeline import Request
+from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError, SwarmError
+
+#: advice for the command line → the same for the form
+_FORM_ADVICE = {
+    r"add --domain HOST": "fill in the domain",
+    r"add --set (\S+)=VALUE": r"fill in \1",
+    r"^--domain takes": "the domain must be",
+    r"give --name": "use",
+    r"another --name": "another name",
+}
+
+
+def run(client: Client, job: Json, warn: Callable[[str], None]) -> Json:
+    """Run a job, which has a `step`, an `entry` and the fields of `apps.Form`."""
+    entry = msgspec.convert(job["entry"], Entry)
+    if job["step"] == "form":
+        return {"parameters": _list_parameters(entry)}
+    try:
+        request = Request(node=job["node"] or None)
+        with plan_app(client, _configure(entry, job), request, warn) as plan:
+            return _apply(plan, job, warn) if job["step"] == "apply" else _describe(plan, warn)
+    except SwarmError as error:
+        message = str(error)
+        for pattern, advice in _FORM_ADVICE.items():
+            message = re.sub(pattern, advice, message)
+        raise InvalidArgumentError(message) from error
+
+
+def _list_parameters(entry: Entry) -> list[Json]:
+    """Leave out those that only repeat another, so that the form asks once for each value."""
+    template = parse(entry)
+    aliases = {f"${{{name}}}" for name in template.variables}
+    return [
+        {"name": name, "default": default, "isPassword": is_password(template, name)}
+        for name, default in template.list_parameters().items()
+        if name in template.variables or default not in aliases
+    ]
+
+
+def _configure(entry: Entry, job: Json) -> App:
+    """An installation takes the time of its plan, since a template may use `${timestamp}`."""
+    app = new_app(entry, job["stack"], Choices(domain=job["domain"], settings=job["settings"]))
+    if not job["version"]:
+        return app
+    record = msgspec.structs.replace(app.record, installed_at=int(job["version"].partition("-")[0]))
+    return replace(app, record=record, project=convert(parse(entry), record))
+
+
+def _describe(plan: AppPlan, warn: Callable[[str], None]) -> Json:
+    if forbidden := [need.description for need in plan.needs if not need.grant]:
+        advice = "Replace that with the --override of `swarmd app install`."
+        raise NotPermittedError("\n".join([*forbidden, advice]))
+    for warning in plan.project.list_warnings():
+        warn(warning)
+    lines = list(plan.project.describe())  # a second call would omit some
+    return {
+        "differences": plan.outcome["Differences"],
+        "lines": lines,
+        "needs": [need._asdict() for need in plan.needs],
+        "version": _compute_version(plan, lines),
+    }
+
+
+def _apply(plan: AppPlan, job: Json, warn: Callable[[str], None]) -> Json:
+    if job["version"] != _compute_version(plan, list(plan.project.describe())):
+        raise PreconditionError(
+            "The app or the swarm has changed since this plan. Go back, and show the plan again."
+        )
+    plan.deploy(job["allowed"], SILENT._replace(warn=warn))
+    return {}
+
+
+def _compute_version(plan: AppPlan, lines: list[str]) -> str:
+    """Hash all that the user agrees to.  The nodes of tasks are only a forecast.
+
+    A folder's version depends on when its files were written; the record covers their content.
+    """
+    app, keys = plan.app, ("Kind", "Name", "Action")
+    changes = sorted(
+        [difference[key] for key in keys]
+        + [str(field) for field in difference["Fields"] if not field["Field"].startswith("files.")]
+        for difference in plan.outcome["Differences"]
+        if difference["Action"]
+    )
+    agreed = [app.record, app.passwords, sorted(plan.needs), changes, lines]
+    digest = hashlib.sha256(msgspec.json.encode(agreed, order="deterministic")).hexdigest()
+    return f"{app.record.installed_at}-{digest}"
