@@ -21,7 +21,6 @@ from swarmd.compose.project.image_volumes import Paths, add_mounts, find_kept, p
 from swarmd.compose.relations import name_in
 from swarmd.deploy.long_calls import post_with_retry
 from swarmd.deploy.messages import Messages
-from swarmd.deploy.revision import has_safeguards
 from swarmd.deploy.tasks import TaskPlan
 from swarmd.deploy.up import DataPlan
 from swarmd.errors import PreconditionError
@@ -50,7 +49,7 @@ def look_up_volumes(
     A service is left out if its image is built, or if none of its nodes has the image.
     """
     paths = {}
-    for short_name, service in loaded.model["services"].items() if has_safeguards(client) else ():
+    for short_name, service in loaded.model["services"].items() if swarm.has_safeguards() else ():
         name, image = name_in(stack, short_name), service.get("image", "")
         if former := swarm.former.get(name):
             paths[short_name] = tuple(find_kept(stack, former))

@@ -27,7 +27,7 @@ from swarmd.deploy.image_volumes import VolumePlanner, look_up_volumes, read_bui
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.project import Project
 from swarmd.deploy.pulls import Logins, ProjectImages, look_up_digest, read_policies
-from swarmd.deploy.revision import Deployment, DeploymentClient, has_safeguards
+from swarmd.deploy.revision import Deployment, DeploymentClient
 from swarmd.deploy.rollout import Rollout, plan_rollout
 from swarmd.deploy.ship import build_and_ship
 from swarmd.deploy.ship.copies import PendingCopies
@@ -100,6 +100,7 @@ class ProjectPlan:
             lookups=self.rollout.lookups,
             logins=self.request.logins,
             is_awaited=True,
+            is_manager_checked=self.data.swarm.has_safeguards(),
             restarted=self._list_recreated() | self.folders.restarted,
         )
 
@@ -172,6 +173,7 @@ class ProjectPlan:
                 project.folder,
                 messages,
                 is_quiet=is_build_quiet,
+                nodes=self.data.swarm.nodes.values(),
                 on_built=built.__setitem__,
                 copies=None if self.take_over else copies,  # its downtime must not include them
             )
@@ -348,7 +350,7 @@ def _plan_take_over(
         return None
     if client.is_limited():
         raise PreconditionError("a take-over reads a host's folders: it needs the role administer")
-    if not has_safeguards(client):
+    if not swarm.has_safeguards():
         raise PreconditionError("a take-over needs swarmd 0.4: upgrade all managers")
     is_published = functools.partial(_is_published, client, request)
     return TakeOver(
@@ -365,7 +367,7 @@ def plan_pull(client: Client, project: Project, request: Request) -> ProjectImag
     loaded, _ = project.load(request.profiles, request.names)
     wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
     swarm = look_at(client, project.name, request.ignored_nodes)
-    if not has_safeguards(client):
+    if not swarm.has_safeguards():
         raise PreconditionError("the managers are too old for this: use `swarmd up --pull always`")
     loaded = _prefer_pulls(client, project.name, loaded, swarm, request)
     loaded = plan_tasks(client, project.name, loaded, swarm, ()).loaded

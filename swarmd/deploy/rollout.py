@@ -8,7 +8,6 @@ from swarmd.client.http import Client
 from swarmd.compose.project.rollout import add_safeguards, describe_safeguards
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.pulls import Logins, ProjectImages, read_policies
-from swarmd.deploy.revision import has_safeguards
 from swarmd.deploy.up import DataPlan
 from swarmd.model.rollout import PullPolicy
 
@@ -51,7 +50,7 @@ def plan_rollout(
     warn: Callable[[str], None],
 ) -> Rollout:
     """Choose images and safeguards, changing nothing.  `pull` is the flag's value, or empty."""
-    if not has_safeguards(client):
+    if not plan.swarm.has_safeguards():
         warn(
             "The managers are too old to take a failed deployment back, or to follow pull "
             "policies: upgrade swarmd on all of them"

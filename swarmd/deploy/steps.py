@@ -42,6 +42,8 @@ class Options:
     logins: Callable[[str], dict[str, str]] | None = None
     #: whether the caller waits afterwards, and shows the services' progress itself
     is_awaited: bool = False
+    #: whether the caller already knows that the daemon is a manager that can judge a deployment
+    is_manager_checked: bool = False
     #: services that get new tasks even if nothing else changes
     restarted: frozenset[str] = frozenset()
     #: service → the reference whose digest it gets, whatever `resolve_image` says
@@ -71,7 +73,8 @@ def send(
     client: Client, specs: compose.StackSpecs, options: Options, messages: Messages
 ) -> list[str]:
     """Write the specs, and return the ids of the services that were made or changed."""
-    _check_manager(client)
+    if not options.is_manager_checked:
+        _check_manager(client)
 
     def plan() -> Sequence[compose.Operation]:
         existing = _fetch_existing(client, specs)
@@ -81,8 +84,10 @@ def send(
 
     operations = plan()
     # The wait shows the services that really change.
-    names_services = not options.is_awaited or not has_progress(client, specs.stack)
-    deployer = _Deployer(client, specs, options, messages, names_services=names_services)
+    is_shown = options.is_awaited and (
+        options.is_manager_checked or has_progress(client, specs.stack)
+    )
+    deployer = _Deployer(client, specs, options, messages, names_services=not is_shown)
     service_ids = []
     # A service's request needs the ids of the secrets and configs, so these are written first.
     for _, group in groupby(operations, _is_for_service):

@@ -126,7 +126,7 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
     hostnames = project_tasks.choose_nodes(loaded, stack, swarm, node)
     loaded = project_tasks.scale_services(loaded, stack, scales)
     loaded = project_tasks.pin_services(loaded, swarm, hostnames)
-    versions, progress = client.find("/swarmd/versions") or {}, {}
+    versions, progress = swarm.versions(), {}
     if not _is_too_old(versions):
         loaded = project_tasks.add_compose_labels(loaded)
         if deployed := {name_in(stack, name) for name in names} & swarm.services.keys():

@@ -66,9 +66,10 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
             return f"this manager is too old to show you volume {name}: upgrade swarmd"
         return ""
 
-    @functools.cache
+    fetch_versions = functools.cache(lambda: client.find("/swarmd/versions") or {})
+
     def takes_folders() -> bool:
-        versions = client.find("/swarmd/versions") or {}
+        versions = fetch_versions()
         ready = {key for key, node in nodes.items() if node["Status"]["State"] == "ready"}
         levels = (level for key, level in versions.get("Nodes", {}).items() if key in ready)
         return all(level.get("FeatureLevel", 0) >= FOLDERS_LEVEL for level in (versions, *levels))
@@ -83,6 +84,7 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
         ignored_nodes=ignored_nodes,
         explain_hidden=explain_hidden,
         takes_folders=takes_folders,
+        versions=fetch_versions,
     )
 
 
@@ -297,7 +299,7 @@ def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
 
 def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
     """Each route and published port of the stack, with its service."""
-    hosts = _find_node_addresses(client)
+    find_hosts = functools.cache(lambda: _find_node_addresses(client))
     for service in sorted(
         stack_services(client, stack), key=lambda service: service["Spec"]["Name"]
     ):
@@ -314,7 +316,8 @@ def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
                 if candidate["TargetPort"] == port["TargetPort"] and key_of(candidate) not in taken
             )
             number = port.get("PublishedPort") or next(chosen, None)
-            for address in dict.fromkeys(_format_address(port, number, host) for host in hosts):
+            formatted = (_format_address(port, number, host) for host in find_hosts())
+            for address in dict.fromkeys(formatted):
                 yield name, address
 
 

@@ -12,7 +12,6 @@ import click
 from swarmd import compose
 from swarmd.cli.command import Parsed, Session, SeveralError, command, repeated, switch
 from swarmd.cli.commands.stack.follow import stop_following
-from swarmd.cli.commands.stack.manage import remove_stacks
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.ttl import TtlPlan, ttl_flag
 from swarmd.cli.commands.stack.wait import wait_for
@@ -21,7 +20,6 @@ from swarmd.cli.commands.swarms.release import deploy_in_order
 from swarmd.cli.commands.up_git import git_flags
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.flags.project import project_flags
-from swarmd.cli.plan.run import CHANGES, show
 from swarmd.cli.registry import auth_header
 from swarmd.client.http import Client
 from swarmd.client.polling import retry
@@ -39,7 +37,6 @@ from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project, plan_pull
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.revision import Deployment, terms_of
 from swarmd.deploy.ship.copies import PendingCopies
-from swarmd.deploy.take_over.switch import Switch
 from swarmd.deploy.up import (
     addresses,
     look_at,
@@ -144,7 +141,11 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
     terms += ttl.terms
     copies = PendingCopies(client, project.name)
     specs = plan.prepare(PRINTED, is_build_quiet=flags["quiet_build"], copies=copies)
-    handover = Switch(client, plan.take_over, PRINTED) if plan.take_over else None
+    handover = None
+    if plan.take_over:
+        from swarmd.deploy.take_over.switch import Switch  # noqa: PLC0415 - slow to import
+
+        handover = Switch(client, plan.take_over, PRINTED)
     timeout = flags["timeout"] or flags["wait_timeout"] * SECOND
     is_detached = flags["detach"] and not flags["wait"]
     print_addresses_once = functools.cache(lambda: _print_addresses(client, project.name))
@@ -207,8 +208,9 @@ def _read_request(names: list[str], flags: Mapping[str, Any]) -> Request:
 
 
 def _tell_result(client: Client, sent: Deployment, specs: compose.StackSpecs) -> None:
-    for warning in retry(lambda: list(unnamed_volumes(client, specs))) if sent.revision else ():
-        _warn(warning)
+    if sent.revision and specs.services:
+        for warning in retry(lambda: list(unnamed_volumes(client, specs))):
+            _warn(warning)
 
 
 def _print_addresses(client: Client, stack: str) -> None:
@@ -218,6 +220,8 @@ def _print_addresses(client: Client, stack: str) -> None:
 
 
 def _show_preview(plan: ProjectPlan, *, changes_ttl: bool = False) -> int:
+    from swarmd.cli.plan.run import CHANGES, show  # noqa: PLC0415 - slow to import
+
     outcome = plan.preview(PRINTED.warn).outcome()
     has_other_changes = changes_ttl or plan.tasks.starts_services
     if has_other_changes and not any(found["Action"] for found in outcome["Differences"]):
@@ -285,6 +289,8 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     Its data and generated secrets stay, and `swarmd up` finds them again.  What the files call
     external stays, and so do data directories, even with --volumes.
     """
+    from swarmd.cli.commands.stack.manage import remove_stacks  # noqa: PLC0415 - keep `up` lean
+
     project, client = _open_project(session, flags, needs_files=False)
     try:
         loaded = project.load(["*"] * flags["volumes"])[0] if project.texts else None

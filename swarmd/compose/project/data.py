@@ -15,6 +15,7 @@ from swarmd.compose.convert import StackSpecs
 from swarmd.compose.data_notes import pins
 from swarmd.compose.errors import ComposeError
 from swarmd.model.container_options import PARTNER_LABELS
+from swarmd.model.features import ROLLOUT_LEVEL
 from swarmd.model.settings import (
     BACKUP,
     STICKY,
@@ -58,6 +59,12 @@ class Swarm:
     takes_folders: Callable[[], bool] = lambda: False
     #: the last specs of removed services whose images are found only by their ids
     former: Mapping[str, Spec] = field(default_factory=dict)
+    #: `GET /swarmd/versions`; empty if the manager is too old for that
+    versions: Callable[[], dict[str, Any]] = dict
+
+    def has_safeguards(self) -> bool:
+        """Whether the swarm knows guarded deployments and pull policies."""
+        return bool(self.versions().get("FeatureLevel", 0) >= ROLLOUT_LEVEL)
 
     def explain_doubt(self, volume: str, node_ids: Collection[str]) -> str:
         """Why one of these nodes may have a volume that the list lacks; empty if none can."""

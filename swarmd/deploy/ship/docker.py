@@ -1,7 +1,6 @@
 """Runs the client's own `docker`, with its context, builder and logins."""
 
 import contextlib
-import functools
 import io
 import json
 import os
@@ -12,12 +11,13 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from swarmd.client.http import Json
+from swarmd.client.http import Client, Json
 from swarmd.deploy.ship.recipes import Recipe
-from swarmd.errors import PreconditionError
+from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 
 _STDERR = 2
+_SOCKET_TIMEOUT_S = 10.0
 #: Lines of the builder without buildx.
 _STEP = re.compile(r"Step \d+/\d+ : ")
 _CACHED = " ---> Using cache"
@@ -28,20 +28,40 @@ class Docker:
     """Raises PreconditionError if there is no `docker`, or no engine behind it.
 
     Attributes:
+        host: the engine's address, such as `unix:///var/run/docker.sock`; empty if it is unknown.
         architecture: the engine's, as Go names it.
     """
 
     def __init__(self) -> None:
-        self.architecture = _output("version", "--format={{.Server.Arch}}").strip()
-        is_off = os.environ.get("DOCKER_BUILDKIT", "").lower() in ("0", "false")
-        self._has_buildx = not is_off and _run("buildx", "version").returncode == 0
+        if shutil.which("docker") is None:
+            raise PreconditionError(
+                "a build needs the docker command on this machine: install Docker"
+            )
+        with contextlib.ExitStack() as running:
+            is_off = os.environ.get("DOCKER_BUILDKIT", "").lower() in ("0", "false")
+            probe = None if is_off else running.enter_context(_start_buildx_probe())
+            self.host = _find_host()
+            self.architecture = self._fetch_architecture()
+        self._has_buildx = probe is not None and probe.returncode == 0
 
-    @functools.cached_property
-    def host(self) -> str:
-        """The engine's address, such as `unix:///var/run/docker.sock`."""
-        if (host := os.environ.get("DOCKER_HOST")) and not os.environ.get("DOCKER_CONTEXT"):
-            return host
-        return _output("context", "inspect", "--format={{.Endpoints.docker.Host}}").strip()
+    def _ask_socket(self, target: str) -> Json | None:
+        """Ask a local engine directly, which is much faster than starting `docker`.
+
+        After None the caller asks `docker`, which reaches every engine and explains a failure.
+        """
+        if self.host.startswith("unix://"):
+            with contextlib.suppress(SwarmError, OSError):
+                return Client(self.host, _SOCKET_TIMEOUT_S).get(target)
+        return None
+
+    def _fetch_architecture(self) -> str:
+        if version := self._ask_socket("/version"):
+            return str(version["Arch"])
+        return _output("version", "--format={{.Server.Arch}}").strip()
+
+    def _inspect(self, tag: str) -> Json:
+        image = self._ask_socket(f"/images/{tag}/json")
+        return image or dict(json.loads(_output("image", "inspect", tag))[0])
 
     def check(self, recipe: Recipe) -> None:
         """Raises ComposeError if the build cannot even start."""
@@ -74,7 +94,7 @@ class Docker:
                 for line in _skip_cached_steps(lines):
                     sys.stderr.write(line)
                     sys.stderr.flush()
-        return None if builder.returncode else dict(json.loads(_output("image", "inspect", tag))[0])
+        return None if builder.returncode else self._inspect(tag)
 
     def tag(self, image_id: str, name: str) -> None:
         """Give an image another name."""
@@ -115,20 +135,27 @@ def check_sources(recipe: Recipe) -> None:
         raise recipe.at.refusal(f"there is no {files[0]}: name the file with `dockerfile`")
 
 
+def _find_host() -> str:
+    if (host := os.environ.get("DOCKER_HOST")) and not os.environ.get("DOCKER_CONTEXT"):
+        return host
+    ended = _run("context", "inspect", "--format={{.Endpoints.docker.Host}}")
+    return "" if ended.returncode else ended.stdout.strip()
+
+
+def _start_buildx_probe() -> "subprocess.Popen[bytes]":
+    null = subprocess.DEVNULL
+    return subprocess.Popen(["docker", "buildx", "version"], stdin=null, stdout=null, stderr=null)
+
+
 def _run(*arguments: str) -> "subprocess.CompletedProcess[str]":
-    try:
-        return subprocess.run(
-            ["docker", *arguments],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            encoding="utf-8",
-            errors="replace",
-            check=False,
-        )
-    except FileNotFoundError:
-        raise PreconditionError(
-            "a build needs the docker command on this machine: install Docker"
-        ) from None
+    return subprocess.run(
+        ["docker", *arguments],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        encoding="utf-8",
+        errors="replace",
+        check=False,
+    )
 
 
 def _output(*arguments: str) -> str:

@@ -3,7 +3,7 @@
 import contextlib
 import json
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any, cast
@@ -28,7 +28,7 @@ from swarmd.model.names import BUILT, built_name, is_image, is_mutable
 Say = Callable[[str], None]
 
 
-def build_and_ship(  # noqa: PLR0913 - the last three are optional
+def build_and_ship(  # noqa: PLR0913 - the keywords are optional
     client: Client,
     stack: str,
     loaded: Loaded,
@@ -36,6 +36,7 @@ def build_and_ship(  # noqa: PLR0913 - the last three are optional
     say: tuple[Say, Say],
     *,
     is_quiet: bool = False,
+    nodes: Collection[Json] = (),
     on_built: Callable[[str, Json], None] = lambda _name, _image: None,
     copies: PendingCopies | None = None,
 ) -> Loaded:
@@ -44,12 +45,13 @@ def build_and_ship(  # noqa: PLR0913 - the last three are optional
     `folder` is the first file's, absolute.  `say` gets progress, and warnings.  With `is_quiet` the
     builder prints only its errors.  No service changes, and nothing is shipped unless all builds
     succeed.  `on_built` gets each new name, with what `docker image inspect` says.  With `copies`,
-    the caller waits for the further copies of changed images.  Raises SwarmError.
+    the caller waits for the further copies of changed images.  The `nodes` are fetched unless they
+    are given.  Raises SwarmError.
     """
     if not any("build" in service for service in loaded.written["services"].values()):
         return loaded
     _known(client, stack)  # a refusal comes before the build
-    wanted = recipes(loaded, str(folder), node_platforms(client.list("/nodes")))
+    wanted = recipes(loaded, str(folder), node_platforms(nodes or client.list("/nodes")))
     shipper = _Shipper(client, stack, Docker(), say)
     for recipe in wanted:
         shipper.docker.check(recipe)

@@ -13,7 +13,6 @@ from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.relations import name_in
-from swarmd.deploy.revision import has_safeguards
 from swarmd.model.project import TAKEN_FROM_LABEL
 from swarmd.model.storage.volumes import Spec
 
@@ -29,7 +28,7 @@ def fetch_former_specs(
     services = loaded.model["services"]
     tags = {name_in(stack, name): service.get("image", "") for name, service in services.items()}
     missing = tags.keys() - swarm.services.keys()
-    if not (missing and has_safeguards(client)):
+    if not (missing and swarm.has_safeguards()):
         return {}
     return {
         name: spec

@@ -14,9 +14,7 @@ import click
 
 from swarmd.cli.board import Board
 from swarmd.cli.command import SeveralError
-from swarmd.cli.commands.service.logs import frames
 from swarmd.cli.format.tables import Json
-from swarmd.cli.wait import wait_on_service
 from swarmd.client.http import Client, path
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.client.services import is_scheduled
@@ -76,6 +74,8 @@ def _describe_rest(stack: str, *, is_watched: bool = False) -> str:
 
 def _wait_for_each(client: Client, service_ids: Sequence[str], *, is_quiet: bool) -> None:
     """Wait as the docker CLI does, for one service after the other."""
+    from swarmd.cli.wait import wait_on_service  # noqa: PLC0415 - slow to import
+
     problems: list[str] = []
     for service_id in service_ids:
         try:
@@ -351,6 +351,8 @@ def _echo_error(lines: Collection[str]) -> None:
 
 def _log_end(client: Client, task_id: str) -> list[str]:
     """The last lines of a task's log, or why there are none."""
+    from swarmd.cli.commands.service.logs import frames  # noqa: PLC0415 - slow to import
+
     if not task_id:
         return []
     impatient = Client(client.host, patience_s=_LOG_S)

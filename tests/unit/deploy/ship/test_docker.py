@@ -1,0 +1,35 @@
+"""Which questions go to the engine's socket, and which start a `docker` process."""
+
+import pytest
+
+from swarmd.deploy.ship.docker import Docker
+from swarmd.errors import PreconditionError
+from tests.unit.cli.canned import Answer, serving
+from tests.unit.deploy.ship.test_ship import recipe
+
+PROGRAM = """#!/bin/sh
+echo $1 >> "$0.log"
+case $1 in version) echo arm64;; image) echo '[{"Id": "new"}]';; esac
+"""
+ANSWERS = {"GET /version": Answer({"Arch": "arm64"}), "GET /images/a/b/json": Answer({"Id": "new"})}
+
+
+@pytest.mark.parametrize(("answers", "verbs"), [(ANSWERS, "build"), ({}, "version build image")])
+def test_docker_is_asked_only_if_the_socket_fails(tmp_path, monkeypatch, answers, verbs) -> None:
+    (tmp_path / "docker").write_text(PROGRAM)
+    (tmp_path / "docker").chmod(0o700)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("DOCKER_BUILDKIT", "0")
+    monkeypatch.delenv("DOCKER_CONTEXT", raising=False)
+    with serving(tmp_path, answers) as engine:
+        monkeypatch.setenv("DOCKER_HOST", engine.host)
+        docker = Docker()
+        assert docker.build(recipe("build: ."), "a/b", is_quiet=True) == {"Id": "new"}
+    assert docker.architecture == "arm64"
+    assert (tmp_path / "docker.log").read_text().split() == verbs.split()
+
+
+def test_a_missing_docker_command_is_named(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(PreconditionError, match="install Docker"):
+        Docker()
