@@ -161,9 +161,9 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
             is_start_enough=is_detached,
             on_started=None if is_for_run or is_detached else print_addresses_once,
         )
-    copies.wait(PRINTED)
     plan.folders.check_arrival()
     ttl.finish()
+    copies.wait(PRINTED)
     unknown = plan.volumes.unknown if plan.volumes else ()  # of the others, the plan has told
     _tell_result(client, sent, replace(specs, services={n: specs.services[n] for n in unknown}))
     if not is_for_run:

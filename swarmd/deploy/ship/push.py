@@ -5,11 +5,13 @@ It calls the engine's API and not `docker push`, whose arguments every local use
 
 import contextlib
 import json
+import re
+import socket
 import sys
 from collections.abc import Mapping, Sequence
 from typing import IO
 
-from swarmd.client.http import Client
+from swarmd.client.http import ApiError, Client, filters
 from swarmd.deploy.ship.receiver import Receiver
 from swarmd.errors import PreconditionError, SwarmError
 
@@ -17,6 +19,7 @@ _PROBE_TIMEOUT_S, _SILENCE_TIMEOUT_S = 10.0, 300.0
 #: `{}` in base64.  Older engines refuse a push without this header.
 _NO_LOGIN = {"X-Registry-Auth": "e30="}
 _TAG = "swarmd"
+_TEMPORARY_NAME = re.compile(rf"127\.0\.0\.1:(?P<port>[0-9]+)/[0-9a-f]{{32}}:{_TAG}")
 
 
 def fetch_layers(
@@ -34,6 +37,7 @@ def fetch_layers(
     cleanup.callback(receiver.close_files)
     with receiver.serve():
         _check_loopback(host, receiver)
+        _remove_stale_tags(engine)
         engine.post(f"/images/{image_id}/tag", query={"repo": receiver.repository, "tag": _TAG})
         try:
             error = _push(engine, receiver)
@@ -54,6 +58,23 @@ def _check_loopback(host: str, receiver: Receiver) -> None:
         raise PreconditionError(
             "your engine does not reach this command's loopback, as with Docker Desktop or rootless Docker"
         )
+
+
+def _remove_stale_tags(engine: Client) -> None:
+    """Remove the tags of commands that were killed.  A running one still has its tag's port."""
+    images = engine.list("/images/json", filters({"reference": [f"127.0.0.1:*/*:{_TAG}"]}))
+    for name in (name for image in images for name in image["RepoTags"] or ()):
+        if (match := _TEMPORARY_NAME.fullmatch(name)) and _is_port_free(int(match["port"])):
+            with contextlib.suppress(ApiError):  # already gone, or a container uses the image
+                engine.delete(f"/images/{name}", {"noprune": "1"})
+
+
+def _is_port_free(port: int) -> bool:
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except (OSError, OverflowError):
+        return False
+    return True
 
 
 def _push(engine: Client, receiver: Receiver) -> str:

@@ -114,7 +114,8 @@ class Receiver(socketserver.ThreadingTCPServer):
     def add_manifest(self, data: bytes) -> bool:
         """Return whether the push may go on, which it may only after an attestation's manifest.
 
-        An engine would record a complete push among the image's names and sources.
+        An engine would record a complete push among the image's names.  The classic store still
+        records this repository as a source of each layer that the receiver claims to have.
         """
         layers = msgspec.json.decode(data, type=_Manifest).layers
         if not all(".tar" in layer.media_type for layer in layers):

@@ -66,6 +66,8 @@ def test_only_the_changed_layers_leave_the_engine(
             swarm.engine_docker(1, "rm", root)
             swarm.engine_docker(3, "import", str(tmp_path / "root.tar"), "busybox")
         assert "`docker save`: the swarm has none of its layers" in up("first")
+        left_by_a_kill = f"127.0.0.1:1/{'0' * 32}:swarmd"
+        swarm.engine_docker(3, "tag", "busybox", left_by_a_kill)
         for buildkit in "01":
             said = up(f"builder {buildkit}", buildkit=buildkit)
             assert "docker save" not in said, said
