@@ -3,14 +3,14 @@
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 
-from swarmd.api.cluster import CallHandler, Cluster
+from swarmd.api import routes
+from swarmd.api.cluster import Call, CallHandler, Cluster
 from swarmd.api.docker import logs, networks, nodes, services, swarm, tasks
 from swarmd.api.docker.events import EventLog
 from swarmd.api.docker.networks import ForwardedNetworks
 from swarmd.api.docker.payloads import Payloads
 from swarmd.api.docker.swarm_settings import Settings
 from swarmd.api.extensions import (
-    branches,
     explain,
     history,
     job_runs,
@@ -36,10 +36,17 @@ from swarmd.api.extensions.saved_plans import SavedPlans
 from swarmd.api.extensions.time_reset import TimeResets
 from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.leader import ALONE, Forwarder, Leadership
-from swarmd.api.message import Handler
+from swarmd.api.message import Handler, Response
 from swarmd.ports import Crypto
 from swarmd.routes.samples import ProxyCalls
 from swarmd.store.entry import Kind
+
+
+async def _answer_branch(name: str, call: Call) -> Response:
+    from swarmd.api.extensions import branches  # noqa: PLC0415 - most swarms follow no branch
+
+    return await branches.HANDLERS[name](call)
+
 
 _ROUTED: Mapping[str, CallHandler] = {
     **nodes.HANDLERS,
@@ -57,7 +64,9 @@ _ROUTED: Mapping[str, CallHandler] = {
     **state_index.HANDLERS,
     **users.HANDLERS,
     **tokens.HANDLERS,
-    **branches.HANDLERS,
+    **{
+        name: partial(_answer_branch, name) for name in routes.BY_NAME if name.startswith("branch_")
+    },
     **stacks.HANDLERS,
     **quotas.HANDLERS,
 }

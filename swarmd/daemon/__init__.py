@@ -7,7 +7,7 @@ main            real ports, signals, the API's sockets
 preflight       checks before anything is changed
 daemon          the object behind the API
 standing        what it says about its own node
-deferred        loads the manager's code when it is first needed
+deferred        loads the manager's code and the follower when they are first needed
 manager_code    lists that code
 manager_api     puts the manager's handlers together
 node_runner     starts and stops the node

@@ -185,6 +185,10 @@ class Daemon:
         """The node that this daemon runs; None = it is in no swarm."""
         return self._runner.node
 
+    def would_restart_lock(self) -> bool:
+        """Whether this is a running manager that would need the unlock key after a restart."""
+        return self.node is not None and bool(self.node.identity.lock.key)
+
     async def goodbye(self) -> None:
         """Prepare a graceful stop: transfer leadership and notify the other nodes."""
         if self.node is not None:
@@ -362,6 +366,13 @@ class Daemon:
 
     async def init(self, request: InitRequest) -> NodeID:
         """See `Cluster`."""
+        if (
+            self.node is not None
+            and request.force_new_cluster
+            and self.node.identity.role is Role.WORKER
+        ):
+            raise NotManagerError(IS_WORKER)
+        await self._ports.load_manager_code()
         from swarmd.daemon.lifecycle import init, recover  # noqa: PLC0415 - manager code
 
         async with self._runner.changing:
@@ -424,6 +435,7 @@ class Daemon:
 
     async def restore(self, state: State, request: InitRequest) -> NodeID:
         """See `Keeping`."""
+        await self._ports.load_manager_code()
         from swarmd.daemon.lifecycle import init, restore  # noqa: PLC0415 - manager code
 
         async with self._runner.changing:

@@ -1,17 +1,20 @@
-"""Loads the manager's code when it is first needed, and stands in for its handlers until then."""
+"""Loads code when it is first needed, and stands in for it until then."""
 
-from collections.abc import Mapping
+import asyncio
+from collections.abc import Callable, Mapping
 from functools import partial
 
-from swarmd.api import routes
+from swarmd.api import respond, routes
 from swarmd.api.dispatch import RequestRouter, merge_handlers
 from swarmd.api.docker import networks
 from swarmd.api.docker.swarm import SwarmHandlers
+from swarmd.api.extensions.backup import Backups
 from swarmd.api.leader import Forwarder
 from swarmd.api.message import Handler, Request, Response
 from swarmd.ca.crypto import X509Crypto
 from swarmd.daemon.daemon import Daemon
 from swarmd.linux.thread import run_in_new_thread
+from swarmd.ports.follower import FollowerJob, FollowerResult
 
 
 async def load_manager_code() -> None:
@@ -26,6 +29,19 @@ async def load_manager_code() -> None:
 def make_network_forwarder(daemon: Daemon) -> Forwarder:
     """A forwarder without the manager's code, since workers list networks too."""
     return Forwarder(daemon, daemon, networks.HANDLERS)
+
+
+class DeferredFollower:
+    """See `Follower`.  The daemon sets `make_protocol` before its node runs."""
+
+    #: makes the HTTP protocol of a connection that has the token with this digest
+    make_protocol: Callable[[str], asyncio.Protocol]
+
+    async def run(self, job: FollowerJob, token_digest: str) -> FollowerResult:
+        """See `Follower`."""
+        from swarmd.daemon.follower import run_follower  # noqa: PLC0415 - seldom used
+
+        return await run_follower(job, partial(self.make_protocol, token_digest))
 
 
 class DeferredHandlers:
@@ -43,20 +59,27 @@ class DeferredHandlers:
         names = routes.names(routes.Kind.OURS).difference(*self._parts)
         handlers: dict[str, Handler] = {name: partial(self._answer, name) for name in names}
         membership = SwarmHandlers(self._daemon, handlers["swarm_update"])
-        handlers.update(swarm_join=membership.join, swarm_leave=membership.leave)
+        handlers |= {**membership.handlers(), **Backups(self._daemon).handlers()}
         return RequestRouter(*self._parts, handlers)
 
     async def _answer(self, name: str, request: Request) -> Response:
         if not self._loaded:
-            if _is_for_managers(name):
+            if not self._daemon.standing().has_log:
+                if name == "doctor":
+                    return await self._examine_this_node(request)
                 self._daemon.require_manager()
             await load_manager_code()
             self._loaded = self._loaded or self._make_handlers()
             self.forwarded.update(self._daemon.nouns.forwarded)
         return await self._loaded[name](request)
 
+    async def _examine_this_node(self, request: Request) -> Response:
+        from swarmd.api.extensions import doctor_report  # noqa: PLC0415 - seldom used
+
+        nodes = await self._daemon.examine(is_local=request.flag("local"))
+        return respond.json(doctor_report.report_without_records(nodes, self._daemon.standing()))
+
     def _make_handlers(self) -> Mapping[str, Handler]:
-        from swarmd.api.extensions.backup import Backups  # noqa: PLC0415 - manager code
         from swarmd.api.extensions.doctor import Doctor  # noqa: PLC0415 - manager code
 
         daemon = self._daemon
@@ -66,8 +89,3 @@ class DeferredHandlers:
             Doctor(daemon, X509Crypto(), daemon.nouns.handlers()["problem_list"]).handlers(),
             Backups(daemon).handlers(),
         )
-
-
-def _is_for_managers(name: str) -> bool:
-    """Whether it is one of Docker's routes of cluster objects, which tools try on workers too."""
-    return not routes.BY_NAME[name].pattern.startswith(("/swarm/", "/swarmd/"))

@@ -1,9 +1,9 @@
-"""The Follower port: runs `swarmd follower`, and serves it the API with the rights of its token."""
+"""Runs `swarmd follower`, and serves it the API with the rights of its token."""
 
 import asyncio
 import contextlib
+import tempfile
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -18,26 +18,18 @@ from swarmd.ports.follower import FollowerJob, FollowerResult
 _UNSHARE = ("unshare", "--pid", "--fork", "--kill-child", "--")
 
 
-class ProcessFollower:
-    """See `Follower`.  The daemon sets `make_protocol` before its node runs."""
-
-    #: makes the HTTP protocol of a connection that has the token with this digest
-    make_protocol: Callable[[str], asyncio.Protocol]
-
-    async def run(self, job: FollowerJob, token_digest: str) -> FollowerResult:
-        """See `Follower`."""
-        import tempfile  # noqa: PLC0415 - most daemons never follow a branch
-
-        try:
-            with tempfile.TemporaryDirectory(prefix="swarmd-follower-", dir="/run") as folder:
-                path = Path(folder, Path(FOLLOWER_SOCKET).name)
-                server = await asyncio.get_running_loop().create_unix_server(
-                    partial(self.make_protocol, token_digest), str(path)
-                )
-                with contextlib.closing(server):
-                    return await _run_process(job, path)
-        except (OSError, msgspec.DecodeError) as error:
-            raise ProgramError(f"the follower could not run: {error}") from error
+async def run_follower(
+    job: FollowerJob, make_protocol: Callable[[], asyncio.Protocol]
+) -> FollowerResult:
+    """See `Follower.run`.  `make_protocol` serves one of the process's connections."""
+    try:
+        with tempfile.TemporaryDirectory(prefix="swarmd-follower-", dir="/run") as folder:
+            path = Path(folder, Path(FOLLOWER_SOCKET).name)
+            server = await asyncio.get_running_loop().create_unix_server(make_protocol, str(path))
+            with contextlib.closing(server):
+                return await _run_process(job, path)
+    except (OSError, msgspec.DecodeError) as error:
+        raise ProgramError(f"the follower could not run: {error}") from error
 
 
 async def _run_process(job: FollowerJob, socket_path: Path) -> FollowerResult:

@@ -1,8 +1,8 @@
 """Keeps a running daemon from importing the modules of another version.
 
 The daemon imports some modules late, and a package upgrade may have replaced their files by then.
-So it records the files at its start, and every later import passes a check.  If that fails, the
-daemon stops, and systemd starts the new version.  Nothing is copied, so a full disk does not matter.
+So it records the files at its start, and every later import passes a check.  Nothing is copied, so
+a full disk does not matter.  `daemon/main.py` decides whether a refusal stops the daemon.
 """
 
 import contextlib
@@ -22,19 +22,19 @@ class ImportGuard:
     """An entry of `sys.meta_path` that finds nothing, but refuses modules that were replaced.
 
     Each of swarmd's modules is checked by its own file.  A library is checked by its top module,
-    since installers replace all its files.
+    since installers replace all its files, and only once swarmd was replaced too.  The standard
+    library is never checked: hosts upgrade it and other libraries unattended, and compatibly.
     """
 
     def __init__(self) -> None:
-        #: the error of the last refused import
-        self.refusal: UnavailableError | None = None
         #: called with each refusal, in the thread that imports
-        self.on_refusal: Callable[[], object] = lambda: None
+        self.on_refusal: Callable[[UnavailableError], object] = lambda _: None
         #: path and fingerprint, by the module's name
         self._files: dict[str, tuple[str, int | None]] = {}
         for folder in reversed(sys.path):
             for name, path in _list_modules(folder or "."):
-                self._files[name] = path, _fingerprint(path)
+                if name not in sys.stdlib_module_names:
+                    self._files[name] = path, _fingerprint(path)
         self._files["swarmd"] = swarmd.__file__, _fingerprint(swarmd.__file__)
         self._record_package("swarmd", swarmd.__path__[0])
 
@@ -48,21 +48,28 @@ class ImportGuard:
         self, name: str, _path: Sequence[str] | None, _target: ModuleType | None = None, /
     ) -> None:
         """Leave the module to the next finder.  Raises UnavailableError if it was replaced."""
-        if name in sys.builtin_module_names:
-            return
-        files = self._files
-        # An unknown module is in the package's archive, or has come with a new version.
-        path, recorded = files.get(name) or files.get(name.partition(".")[0]) or files["swarmd"]
-        if _fingerprint(path) != recorded:
+        package = name.partition(".")[0]
+        if package == "swarmd":
+            # An unknown module may have come with a new version.
+            self._check(name if name in self._files else package)
+            if name != package:
+                self._files.pop(name, None)  # a module is imported once, so its record can be freed
+        elif package in self._files and self._has_changed("swarmd"):
+            self._check(package)
+
+    def _has_changed(self, name: str) -> bool:
+        path, recorded = self._files[name]
+        return _fingerprint(path) != recorded
+
+    def _check(self, name: str) -> None:
+        if self._has_changed(name):
             # Not an ImportError, which a library would take for a missing option.
-            self.refusal = UnavailableError(
-                f"{path} has changed since swarmd started, so swarmd stops rather than mix two "
-                "versions. systemd starts it again; without systemd, start it yourself"
+            error = UnavailableError(
+                f"{self._files[name][0]} has changed since swarmd started, and swarmd does not mix "
+                "two versions: restart swarmd on this node"
             )
-            self.on_refusal()
-            raise self.refusal
-        if "." in name:
-            files.pop(name, None)  # a module is imported once, so its record can be freed
+            self.on_refusal(error)
+            raise error
 
 
 @contextlib.contextmanager

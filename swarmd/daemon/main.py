@@ -9,7 +9,7 @@ import platform
 import resource
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import msgspec
@@ -42,8 +42,12 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.config import AgentConfig, DaemonConfig
 from swarmd.daemon import footprint, systemd
 from swarmd.daemon.daemon import Daemon
-from swarmd.daemon.deferred import DeferredHandlers, load_manager_code, make_network_forwarder
-from swarmd.daemon.follower import ProcessFollower
+from swarmd.daemon.deferred import (
+    DeferredFollower,
+    DeferredHandlers,
+    load_manager_code,
+    make_network_forwarder,
+)
 from swarmd.daemon.import_guard import ImportGuard
 from swarmd.daemon.logs import keeping, set_up
 from swarmd.daemon.task_api import api_folder, serve_tasks
@@ -86,6 +90,33 @@ log = logging.getLogger(__name__)
 _FIRST_LOOK_S = 15.0
 
 
+class _Stop(asyncio.Event):
+    """Set when the daemon should stop: by a signal, or for a restart after an upgrade."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.is_restart = False
+        self.would_lock: Callable[[], bool] = lambda: False
+        self._has_warned = False
+
+    def request_restart(self, reason: SwarmError) -> None:
+        """Stop, unless somebody would have to unlock this manager afterwards."""
+        if self.is_set():
+            return
+        if not self.would_lock():
+            log.error(
+                "stopping, so that systemd starts the new version", extra={"reason": str(reason)}
+            )
+            self.is_restart = True
+            self.set()
+        elif not self._has_warned:
+            self._has_warned = True
+            log.error(
+                "this manager needs a restart, and then `swarmd swarm unlock`",
+                extra={"reason": str(reason)},
+            )
+
+
 def main(config: DaemonConfig, guard: ImportGuard | None = None) -> int:
     """Run until SIGTERM or SIGINT and return the exit status.  Fatal errors are logged."""
     set_up(config.log_level, config.log_format)
@@ -96,7 +127,8 @@ def main(config: DaemonConfig, guard: ImportGuard | None = None) -> int:
         held = take(os.environ, os.getpid())
         engine = _behind_front(config.engine, held)
         config = msgspec.structs.replace(config, engine=engine)
-        uvloop.run(run(config, held, guard))
+        if uvloop.run(run(config, held, guard)):
+            return 1  # systemd starts the daemon again only after a failure
     except (SwarmError, OSError, ExceptionGroup) as error:
         for leaf in leaves(error):
             if not isinstance(leaf, SwarmError | OSError):
@@ -107,8 +139,7 @@ def main(config: DaemonConfig, guard: ImportGuard | None = None) -> int:
             waiting = [one for one in held if one.name != FRONT]
             turn_away(waiting, f"swarmd does not run: {leaf}")
         return 1
-    # systemd starts the daemon again only after a failure.
-    return 1 if guard is not None and guard.refusal is not None else 0
+    return 0
 
 
 def _behind_front(engine: str, held: Sequence[Inherited]) -> str:
@@ -130,15 +161,17 @@ def _allow_many_files() -> None:
 
 async def run(
     config: DaemonConfig, held: Sequence[Inherited] = (), guard: ImportGuard | None = None
-) -> None:
-    """Run the daemon until a signal, or until `guard` refuses an import.
+) -> bool:
+    """Run the daemon until a signal.  Return True if it stopped for a restart after an upgrade.
 
     It serves the inherited sockets in `held` as well.
     """
     check_aiohttp()
-    stop, loop = asyncio.Event(), asyncio.get_running_loop()
+    stop, loop = _Stop(), asyncio.get_running_loop()
     if guard is not None:
-        guard.on_refusal = lambda: loop.is_closed() or loop.call_soon_threadsafe(stop.set)
+        guard.on_refusal = lambda error: (
+            loop.is_closed() or loop.call_soon_threadsafe(stop.request_restart, error)
+        )
     async with asyncio.TaskGroup() as group:
         feeding = group.create_task(systemd.feed_watchdog())
         trimming = group.create_task(footprint.trim_heap_when_idle())
@@ -146,14 +179,13 @@ async def run(
         disk = FileDisk(Path(config.state_dir))
         with contextlib.closing(disk), keeping(config.state_dir):
             await _run(config, held, disk, stop)
-            if guard is not None and guard.refusal is not None:
-                log.error(str(guard.refusal))
         feeding.cancel()
         trimming.cancel()
+    return stop.is_restart
 
 
 async def _run(
-    config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk, stop: asyncio.Event
+    config: DaemonConfig, held: Sequence[Inherited], disk: FileDisk, stop: _Stop
 ) -> None:
     engine_path = _socket_path(config.engine)
     settings = NodeSettings(
@@ -202,7 +234,7 @@ async def _run(
                 notifier=AppriseNotifier(),
                 proxy=proxy,
                 vrrp=vrrp,
-                follower=(follower := ProcessFollower()),
+                follower=(follower := DeferredFollower()),
                 acme=AcmeClient(),
                 resolver_sockets=listen,
                 probe=is_answered,
@@ -212,6 +244,7 @@ async def _run(
             daemon = Daemon(
                 ports, settings, default_advertise_address=config.swarm_default_advertise_addr
             )
+            stop.would_lock = daemon.would_restart_lock
             if await _has_started(daemon, stop):
                 await upstream.refresh(_FIRST_LOOK_S)
                 await _serve(config, daemon, upstream, stop, held, follower=follower)
@@ -245,7 +278,7 @@ async def _serve(
     stop: asyncio.Event,
     held: Sequence[Inherited],
     *,
-    follower: ProcessFollower,
+    follower: DeferredFollower,
 ) -> None:
     info = SwarmInfo(daemon)
     merged = Merged(upstream, info, release=swarmd.__version__, limits=limits)

@@ -4,7 +4,7 @@
 inside a function costs nothing.
 """
 
-from swarmd.api.extensions import backup, doctor
+from swarmd.api.extensions import doctor
 from swarmd.daemon import manager_api
 from swarmd.daemon.lifecycle import init, recover, restore
 from swarmd.manager import autolock, manager
@@ -12,7 +12,6 @@ from swarmd.raft import recovery, storage
 
 __all__ = [
     "autolock",
-    "backup",
     "doctor",
     "init",
     "manager",

@@ -11,19 +11,20 @@ worker or of a daemon without a swarm.  A report on all nodes begins with the le
 
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 import msgspec
 
 from swarmd.api import respond
+from swarmd.api.extensions.doctor_report import Told, report, report_without_records
 from swarmd.api.message import Handler, Request, Response
 from swarmd.dispatcher.nodes import ENGINE_AWAY
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
 from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.errors import SwarmError, UnavailableError
-from swarmd.health.doctor import host_findings, swarm_findings
+from swarmd.health.doctor import swarm_findings
 from swarmd.health.doctor.facts import Answered, Finding, Severity
-from swarmd.health.doctor.listed import Row, merge_findings, to_finding
+from swarmd.health.doctor.listed import Row, to_finding
 from swarmd.health.hosts import has_expired, node_key
 from swarmd.health.losses import find_doubts, find_losses
 from swarmd.model.ids import NodeID
@@ -36,9 +37,6 @@ from swarmd.store.losses import list_stranded_slots
 from swarmd.store.view import View
 from swarmd.volumes.status import problems
 from swarmd.wire.swarm import Standing
-
-#: A finding and the node that it is about, or "" for several.
-Told: TypeAlias = tuple[str, Finding]
 
 
 class Examination(Protocol):
@@ -84,11 +82,8 @@ class Doctor:
             # The leader has not heard it yet.
             nodes = [*await self._examination.examine(is_local=True), *nodes]
         nodes = swarm_findings.told_apart(nodes)
-        if standing.state == "error":
-            error = Finding(severity=Severity.PROBLEM, text=standing.error)
-            return respond.json(report(nodes, [("", error)]))
-        if is_local or not standing.is_manager:
-            return respond.json(report(nodes))
+        if is_local or not standing.is_manager or standing.state == "error":
+            return respond.json(report_without_records(nodes, standing))
         view, now = self._examination.view(), self._examination.now()
         plain = without_route(view, nodes)
         if self._list_problems is None or any(node.is_leaderless for node in nodes):
@@ -209,30 +204,3 @@ def _waiting(view: View, node: Node) -> list[str]:
     """The sticky slots that wait for a node."""
     pending = (t for t in view.tasks() if t.is_wanted and t.state is TaskState.PENDING)
     return sorted(t.short_name(view.spec_of(t).name) for t in pending if node in homes(view, t))
-
-
-def report(
-    nodes: Sequence[Answered],
-    more: Sequence[Told] = (),
-    plain: Sequence[Told] = (),
-    listed: Sequence[Finding] = (),
-) -> Mapping[str, object]:
-    """Build the response document, with problems before warnings.  `more` may quote records, `plain` not."""
-    own = [
-        (node.hostname, finding)
-        for node in nodes
-        if node.examined is not None
-        for finding in host_findings.findings(node.examined.host, node.node_id)
-    ]
-    shared = [("", finding) for finding in swarm_findings.findings(nodes)]
-    others = [(name, msgspec.structs.replace(found, may_quote=True)) for name, found in more]
-    return {
-        "Nodes": [node.hostname for node in nodes],
-        "InLine": [node.hostname for node in nodes if _is_in_line(node)],
-        "Findings": merge_findings(listed, [*own, *shared, *plain, *others]),
-    }
-
-
-def _is_in_line(node: Answered) -> bool:
-    kept = node.examined.host.kept if node.examined else None
-    return kept is not None and not kept.failures

@@ -123,7 +123,7 @@ def _of_this_host(engine: str, reason: str) -> Json:
     """What a daemon would see here, where none runs."""
     import asyncio  # noqa: PLC0415 - other commands are quicker without
 
-    from swarmd.api.extensions.doctor import report  # noqa: PLC0415
+    from swarmd.api.extensions.doctor_report import report  # noqa: PLC0415
     from swarmd.config import DaemonConfig  # noqa: PLC0415
     from swarmd.health.doctor.checks import examine_this_host  # noqa: PLC0415
 

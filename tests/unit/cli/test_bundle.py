@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from swarmd.api.extensions.doctor import report
+from swarmd.api.extensions.doctor_report import report
 from swarmd.cli.bundle import allowed
 from swarmd.cli.bundle.archive import writing
 from swarmd.cli.bundle.gist import Gist

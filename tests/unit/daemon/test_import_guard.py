@@ -25,6 +25,7 @@ def build(folder, version, *, is_compiled):
             if is_compiled:
                 py_compile.compile(file, file.with_suffix(".pyc"))
                 file.unlink()
+    (folder / "own/__init__.py").touch()
     for file in folder.rglob("*.py*"):
         os.utime(file, (version, version))  # packages carry the date of their commit
 
@@ -60,6 +61,7 @@ def installed(request, tmp_path, monkeypatch):
         build(tmp_path / name, version, is_compiled=request.param == "bytecode")
     monkeypatch.syspath_prepend(tmp_path / "installed/site")
     monkeypatch.setattr(swarmd, "__path__", [str(tmp_path / "installed/own")])
+    monkeypatch.setattr(swarmd, "__file__", str(tmp_path / "installed/own/__init__.py"))
     yield tmp_path / "installed"
     vars(swarmd).pop("upgraded", None)
     for name in MODULES:
@@ -74,7 +76,7 @@ def installed(request, tmp_path, monkeypatch):
 def test_a_module_of_another_version_is_refused(installed, upgrade, name):
     refusals = []
     with guard_imports() as guard:
-        guard.on_refusal = lambda: refusals.append(guard.refusal)
+        guard.on_refusal = refusals.append
         assert importlib.import_module(name.removesuffix(".late")).VERSION == 1
         upgrade(installed.with_name("new"), installed)
         for _ in range(2):
@@ -85,11 +87,23 @@ def test_a_module_of_another_version_is_refused(installed, upgrade, name):
 
 
 def test_other_changes_refuse_nothing(installed):
-    with guard_imports() as guard:
+    with guard_imports():
         (installed / "site/unrelated.py").touch()
         for file in installed.rglob("*.py*"):
             file.chmod(0o600)
         assert [importlib.import_module(name).VERSION for name in MODULES] == [1, 1]
         with pytest.raises(ModuleNotFoundError):
             importlib.import_module("upgraded.optional")
-    assert guard.refusal is None
+
+
+def test_a_library_that_was_upgraded_without_swarmd_is_imported(installed):
+    with guard_imports():
+        overwrite(installed.with_name("new") / "site", installed / "site")
+        assert [importlib.import_module(name).VERSION for name in MODULES] == [1, 2]
+
+
+def test_the_standard_library_is_never_refused(installed, monkeypatch):
+    monkeypatch.setattr(sys, "stdlib_module_names", {"upgraded"})
+    with guard_imports():
+        overwrite(installed.with_name("new"), installed)
+        assert importlib.import_module("upgraded.late").VERSION == 2

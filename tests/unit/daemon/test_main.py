@@ -58,17 +58,34 @@ async def test_without_a_watchdog_nothing_is_said(monkeypatch: pytest.MonkeyPatc
 
 
 _UPGRADE = """
-import contextlib, pathlib, sys
+import contextlib, pathlib, sys, swarmd
 from swarmd.config import DaemonConfig
 from swarmd.daemon import launch, main
 async def run(config, held, disk, stop):
     pathlib.Path("late.py").write_text("print('mixed')")
     with contextlib.suppress(Exception):
-        import late
+        import swarmd.late
     await stop.wait()
     print("stopped gracefully")
 main._run = run
+swarmd.__path__.insert(0, ".")
 sys.exit(launch.launch(DaemonConfig(state_dir="state")))
+"""
+
+_COMPACTING = """
+from swarmd.daemon import footprint
+from swarmd.lib import tasks
+def described(number: int):
+    "Documentation."
+    return number, "text"
+def repeated():
+    "text"
+    return "text"
+footprint.compact_loaded_code()
+assert "Documentation." not in (described.__doc__, *described.__code__.co_consts)
+assert (described(1), repeated()) == ((1, "text"), "text")
+assert described.__annotations__ == {"number": int}
+assert not (tasks.__doc__ or tasks.leaves.__doc__ or tasks.leaves.__annotations__)
 """
 
 _CA_BUNDLE = """
@@ -109,6 +126,10 @@ def test_a_refused_import_ends_the_daemon_so_that_systemd_restarts_it(tmp_path: 
     ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert (ended.returncode, ended.stdout) == (1, "stopped gracefully\n")
     assert "late.py has changed since swarmd started" in ended.stderr
+
+
+def test_compacting_drops_documentation_and_keeps_behaviour() -> None:
+    subprocess.run([sys.executable, "-c", _COMPACTING], check=True)
 
 
 @pytest.mark.parametrize("bundle", [None, "/etc/ssl/certs/ca-certificates.crt"])

@@ -5,7 +5,7 @@ import shlex
 import msgspec
 import pytest
 
-from swarmd.api.extensions.doctor import report
+from swarmd.api.extensions.doctor_report import report
 from swarmd.cli.commands.doctor import told
 from swarmd.errors import WireError
 from swarmd.health.doctor import host_findings, swarm_findings

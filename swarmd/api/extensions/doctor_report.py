@@ -1,0 +1,48 @@
+"""Builds the doctor's response from the nodes' facts.  It needs none of the manager's code."""
+
+from collections.abc import Mapping, Sequence
+from typing import TypeAlias
+
+import msgspec
+
+from swarmd.health.doctor import host_findings, swarm_findings
+from swarmd.health.doctor.facts import Answered, Finding, Severity
+from swarmd.health.doctor.listed import merge_findings
+from swarmd.wire.swarm import Standing
+
+#: A finding and the node that it is about, or "" for several.
+Told: TypeAlias = tuple[str, Finding]
+
+
+def report_without_records(nodes: Sequence[Answered], standing: Standing) -> Mapping[str, object]:
+    """Build the response document from the nodes' facts, and this node's error if it has one."""
+    if standing.state == "error":
+        return report(nodes, [("", Finding(severity=Severity.PROBLEM, text=standing.error))])
+    return report(nodes)
+
+
+def report(
+    nodes: Sequence[Answered],
+    more: Sequence[Told] = (),
+    plain: Sequence[Told] = (),
+    listed: Sequence[Finding] = (),
+) -> Mapping[str, object]:
+    """Build the response document, with problems before warnings.  `more` may quote records, `plain` not."""
+    own = [
+        (node.hostname, finding)
+        for node in nodes
+        if node.examined is not None
+        for finding in host_findings.findings(node.examined.host, node.node_id)
+    ]
+    shared = [("", finding) for finding in swarm_findings.findings(nodes)]
+    others = [(name, msgspec.structs.replace(found, may_quote=True)) for name, found in more]
+    return {
+        "Nodes": [node.hostname for node in nodes],
+        "InLine": [node.hostname for node in nodes if _is_in_line(node)],
+        "Findings": merge_findings(listed, [*own, *shared, *plain, *others]),
+    }
+
+
+def _is_in_line(node: Answered) -> bool:
+    kept = node.examined.host.kept if node.examined else None
+    return kept is not None and not kept.failures
