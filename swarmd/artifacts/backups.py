@@ -37,8 +37,8 @@ from swarmd.ports.bundle import Ports
 from swarmd.ports.volumes import Progress, Repository, Snapshot
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
+from swarmd.volumes.lookups import absence, name_of
 from swarmd.volumes.repository import SavedArtifacts, location_of, repository_of
-from swarmd.volumes.slots import absence, name_of
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)

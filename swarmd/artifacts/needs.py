@@ -15,11 +15,10 @@ from swarmd.model.names import built_parts, short_image
 from swarmd.model.node import Node
 from swarmd.model.settings import home_label
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.volumes import home_slot
+from swarmd.model.storage.volumes import VOLUME_NAME, home_slot
 from swarmd.ports.volumes import Snapshot
 from swarmd.store.homes import homes_of
 from swarmd.store.view import View
-from swarmd.volumes.slots import VOLUME_NAME
 
 _NAME_TAG, _NEEDS_TAG, _OMITS_TAG = "name=", "needs=", "omits="
 _VERSION_ID = re.compile("[0-9a-f]{16}")

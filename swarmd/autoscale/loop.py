@@ -5,7 +5,7 @@ While no service is autoscaled, it has no timer and asks no node.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 
 from swarmd.autoscale.demand import Demand, measured, queried
 from swarmd.autoscale.scaler import Scaler, current_scaling, rescaled, woken
@@ -16,21 +16,19 @@ from swarmd.model.autoscale import Policy, policy_of
 from swarmd.model.features import SCALING_LEVEL
 from swarmd.model.ids import RequestID, ServiceID
 from swarmd.model.service import Scaling, Service
-from swarmd.model.usage import Usage
 from swarmd.ports import Prometheus, Seconds, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind, level_of
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View
+from swarmd.usage.collector import CollectUsage
 
 log = logging.getLogger(__name__)
 
 #: Shorter than the nodes' sampling period, so that every sample is seen.
 PERIOD_S: Seconds = 4.0
 PRINCIPAL = "autoscaler"
-
-CollectUsage = Callable[[View], Awaitable[Usage]]
 
 
 class Autoscaler:

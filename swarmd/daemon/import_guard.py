@@ -66,7 +66,7 @@ class ImportGuard:
             # Not an ImportError, which a library would take for a missing option.
             error = UnavailableError(
                 f"{self._files[name][0]} has changed since swarmd started, and swarmd does not mix "
-                "two versions: restart swarmd on this node"
+                f"two versions: restart swarmd on {os.uname().nodename}"
             )
             self.on_refusal(error)
             raise error

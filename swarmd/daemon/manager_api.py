@@ -17,7 +17,8 @@ from swarmd.model.ids import NodeID
 from swarmd.node.node import Node
 from swarmd.ports import Timestamp
 from swarmd.ports.bundle import Ports
-from swarmd.routes.report import ProxyReport, collect
+from swarmd.routes.messages import ProxyReport
+from swarmd.routes.report import collect
 from swarmd.routes.samples import ProxyCalls
 from swarmd.store.view import View
 from swarmd.volumes.catalog import Catalog

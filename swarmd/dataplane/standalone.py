@@ -23,7 +23,6 @@ from swarmd.dataplane.overlay.standalone import (
     told,
     with_own_servers,
 )
-from swarmd.dispatcher.standalone import TOO_OLD
 from swarmd.errors import (
     ErrorCode,
     InvalidArgumentError,
@@ -40,6 +39,7 @@ from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork
 from swarmd.model.networking.devices import engine_name
 from swarmd.model.networking.segments import engine_names, split, without_segment
 from swarmd.model.networking.standalone import (
+    TOO_OLD,
     Attached,
     AttachRequest,
     Misplaced,

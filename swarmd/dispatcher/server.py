@@ -36,7 +36,6 @@ from swarmd.dispatcher.session_facts import (
     floating_plan,
     heartbeat_period_s,
     held_lost,
-    managers_of,
     session_message,
     slowdown,
     told_of,
@@ -75,7 +74,7 @@ from swarmd.model.node import Node, NodeDescription, NodeState
 from swarmd.ports import Clock, Crypto, Peer, Random, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind
-from swarmd.store.find import find_network
+from swarmd.store.find import find_network, managers_of
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View

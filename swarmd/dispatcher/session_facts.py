@@ -19,7 +19,6 @@ from swarmd.ports import Peer, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Kind
 from swarmd.store.homes import homes_of, recorded_changes
-from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 
 #: The heartbeat interval grows by one period for each this many nodes.
@@ -108,15 +107,6 @@ def held_lost(cluster: Cluster | None, now: Timestamp) -> frozenset[NodeID]:
         return frozenset()
     return frozenset(
         demotion.node_id for demotion in cluster.demoted if demotion.at >= cluster.begun_at
-    )
-
-
-def managers_of(view: View) -> tuple[ManagerAddress, ...]:
-    """The addresses of all managers, which an agent may ask for the leader."""
-    return tuple(
-        ManagerAddress(node_id=n.id, raft_id=n.member.raft_id, address=n.member.address)
-        for n in view.nodes_marked(MANAGING)
-        if n.member is not None
     )
 
 

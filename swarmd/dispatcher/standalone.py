@@ -34,6 +34,7 @@ from swarmd.model.features import (
 from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID, id_from
 from swarmd.model.network import Network
 from swarmd.model.networking.standalone import (
+    TOO_OLD,
     AttachRequest,
     Misplaced,
     StandaloneContainer,
@@ -45,10 +46,6 @@ from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork, l
 from swarmd.store.find import find_network
 from swarmd.store.view import View
 
-TOO_OLD = (
-    "an older version of swarmd runs on a manager, and does not support standalone containers in "
-    "swarm networks: upgrade all managers first"
-)
 #: The size limit of one node's container records, which every manager stores: thousands fit.
 MOST_BYTES_OF_NODE = 2 << 20
 _ID = re.compile(rf"[0-9a-z-]{{1,{ID_LENGTH}}}")

@@ -20,11 +20,10 @@ from swarmd.model.node import Node
 from swarmd.model.payload import Payload
 from swarmd.model.service import Service
 from swarmd.model.settings import is_sticky
-from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.volumes import Volume, volumes
 from swarmd.model.task import Task, TaskState
 from swarmd.store.usage import reservations
 from swarmd.store.view import View
+from swarmd.volumes.lookups import volumes_of
 
 
 class FieldChange(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -331,11 +330,6 @@ def _newly_completed(before: View, after: View, identity: ServiceID) -> Mapping[
 
 def _waits(task: Task) -> bool:
     return task.status.state is TaskState.PENDING
-
-
-def volumes_of(spec: ServiceSpec) -> list[Volume]:
-    """The volumes that a stored spec mounts."""
-    return list(volumes(msgspec.to_builtins(spec)))
 
 
 def _identity(task: Task | None) -> tuple[str, str] | None:

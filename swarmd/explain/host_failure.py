@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.control.homes import LEASE_MARGIN, lease_of
 from swarmd.dispatcher.scheduler.stateful import homes, slot_of
-from swarmd.explain.differences import volumes_of
 from swarmd.explain.forecast import HORIZON, Forecast
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import Node, NodeState
@@ -31,6 +30,7 @@ from swarmd.store.losses import (
     list_stranded_slots,
 )
 from swarmd.store.view import View
+from swarmd.volumes.lookups import volumes_of
 
 
 class Outcome(StrEnum):

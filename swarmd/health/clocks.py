@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
-from swarmd.dispatcher.session_facts import managers_of
 from swarmd.health.problem import MINUTE, Facts, Finding, Problem, Topic, Undecided
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import quote_word
 from swarmd.store.clock import find_median_offset
+from swarmd.store.find import managers_of
 from swarmd.store.view import View
 
 #: Schedules count in minutes.  An incident ends at half of it.

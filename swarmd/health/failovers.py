@@ -16,7 +16,7 @@ from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.volumes.failover import find_fence, find_restore, forecast, list_failover_slots
-from swarmd.volumes.slots import name_of
+from swarmd.volumes.lookups import name_of
 from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
 

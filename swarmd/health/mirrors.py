@@ -21,14 +21,9 @@ from swarmd.model.storage.operation import Phase
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
+from swarmd.volumes.lookups import absence, name_of, sharers
 from swarmd.volumes.mirrors.plan import find_move_into_pool
-from swarmd.volumes.slots import (
-    absence,
-    is_home_serving,
-    list_read_only_volumes,
-    name_of,
-    sharers,
-)
+from swarmd.volumes.slots import is_home_serving, list_read_only_volumes
 from swarmd.wire.times import rfc3339
 
 _CREATE_POOL = "`swarmd volume pool create --size SIZE`"

@@ -3,17 +3,18 @@
 import asyncio
 from collections.abc import Mapping, Sequence
 
-from swarmd.autoscale.loop import CollectUsage
 from swarmd.dispatcher.reports import NodeReports
 from swarmd.health.find import Found, find
 from swarmd.health.problem import Facts
-from swarmd.health.writers import CollectWriters, list_checkable_nodes, list_guarded_tasks
+from swarmd.health.writer_faults import CollectWriters
+from swarmd.health.writers import list_checkable_nodes, list_guarded_tasks
 from swarmd.model.ids import NodeID
 from swarmd.ports import Crypto, DiskSpace, Seconds
 from swarmd.ports.engine import Writer
 from swarmd.raft.interface import Raft
 from swarmd.routes.monitor import TrafficMonitor
 from swarmd.store.store import Store
+from swarmd.usage.collector import CollectUsage
 
 #: Nodes are asked about their disks this often.
 MEASURE_S: Seconds = 30.0

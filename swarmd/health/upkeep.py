@@ -14,7 +14,7 @@ from swarmd.routes.report import certified
 from swarmd.routes.table import all_routes
 from swarmd.store.view import View
 from swarmd.volumes import status
-from swarmd.volumes.slots import homes_of
+from swarmd.volumes.lookups import homes_of
 from swarmd.wire.times import rfc3339
 
 #: A certificate that expires within this time needs the operator.

@@ -1,13 +1,13 @@
 """Containers outside the swarm that write to the data of a task.  Pure."""
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator
 
 from swarmd.health.node_faults import is_working
 from swarmd.health.problem import CERTAIN, SLOW, Facts, Finding, Problem, Topic, Undecided, called
 from swarmd.lib.printable import quote_word
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.features import WRITERS_LEVEL
-from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
@@ -17,14 +17,11 @@ from swarmd.model.storage.writers import (
     build_stop_command,
     describe_source,
     find_conflicts,
-    find_shared_source,
     needs_guard,
 )
 from swarmd.model.task import Task
 from swarmd.ports.engine import Writer
 from swarmd.store.view import View
-
-CollectWriters = Callable[[View, Collection[NodeID]], Awaitable[Mapping[NodeID, Sequence[Writer]]]]
 
 
 def list_guarded_tasks(view: View, service: Service) -> list[Task]:
@@ -55,24 +52,6 @@ def find_unchecked_nodes(view: View, facts: Facts) -> Iterator[Problem]:
             grace=SLOW,
             node_id=node.id,
         )
-
-
-def list_writer_faults(
-    guarded: Mapping[TaskID, Mapping[str, str]], writers: Sequence[Writer]
-) -> Iterator[Fault]:
-    """What a node reports of its own `writers`.  `guarded` has the labels of its tasks' services.
-
-    The count is that of the running tasks which share data with the container.
-    """
-    running = [writer for writer in writers if writer.task_id and writer.is_running]
-    for own in (writer for writer in writers if writer.task_id in guarded):
-        for foreign, source in find_conflicts(own, guarded[TaskID(own.task_id)], writers):
-            yield Fault(
-                kind=FaultKind.FOREIGN_WRITER,
-                subject=f"{own.task_id}/{foreign.id[:12]}",
-                detail=f"{foreign.name} {source}",
-                count=sum(bool(find_shared_source(t.sources, foreign.sources)) for t in running),
-            )
 
 
 def _read_faults(task: Task, faults: Iterable[Fault]) -> tuple[list[Conflict], list[Writer]]:

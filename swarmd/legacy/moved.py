@@ -278,6 +278,7 @@ OLD_NAMES = {
     "dispatcher.planeparts:PlainPart": "dispatcher.feed.build:StandalonePart",
     "dispatcher.planeparts:gone": "model.networking.dataplane_delta:gone",
     "dispatcher.planeparts:plain_parts": "dispatcher.feed.build:standalone_parts",
+    "dispatcher.session_facts:managers_of": "store.find:managers_of",
     "dispatcher.stacks": "stacks",
     "dispatcher.stacks.basis": "stacks.basis",
     "dispatcher.stacks.compare": "stacks.compare",
@@ -526,6 +527,7 @@ OLD_NAMES = {
     "sim.workload": "sim.workloads.workload",
     "sim.writers": "sim.managers.writers",
     "usage.reports": "model.usage",
+    "volumes.slots:name_of": "volumes.lookups:name_of",
     "wire.plain": "wire.standalone",
     "wire.templates:expand": "legacy.parsers:expand",
 }

@@ -10,12 +10,12 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection
 
-from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import SwarmError
 from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement
 from swarmd.model.ids import NodeID
 from swarmd.net.addresses import ip_in
 from swarmd.ports import Seconds
+from swarmd.store.find import managers_of
 from swarmd.store.store import Store
 
 log = logging.getLogger(__name__)

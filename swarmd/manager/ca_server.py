@@ -11,7 +11,6 @@ import msgspec
 
 from swarmd.ca.former import is_former_manager, last_end
 from swarmd.ca.issue import facts_of_node, role_of_token
-from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import (
     WAS_REMOVED,
     ErrorCode,
@@ -30,6 +29,7 @@ from swarmd.model.spec import SECOND
 from swarmd.peers import methods
 from swarmd.ports import Crypto, Peer, Seconds, Timestamp
 from swarmd.store.entry import Change, PutNode
+from swarmd.store.find import managers_of
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View

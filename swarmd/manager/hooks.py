@@ -4,9 +4,8 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
-from swarmd.autoscale.loop import CollectUsage
 from swarmd.dispatcher.down_checks import Witness
-from swarmd.health.writers import CollectWriters
+from swarmd.health.writer_faults import CollectWriters
 from swarmd.images.sources import OfferOn, PullOn
 from swarmd.manager.announce_leader import Announce
 from swarmd.model.assignment import ManagerAddress
@@ -15,6 +14,7 @@ from swarmd.ports import Credentials
 from swarmd.raft.interface import Believes
 from swarmd.routes.samples import ProxyCalls, ReadSamples
 from swarmd.store.store import Store
+from swarmd.usage.collector import CollectUsage
 from swarmd.volumes.report import VolumeReports
 
 

@@ -13,7 +13,6 @@ from swarmd.agent.assigned import SpecKey
 from swarmd.dataplane.withdrawal_delivery import Mailboxes
 from swarmd.dispatcher.nodes import left
 from swarmd.dispatcher.server import Dispatcher
-from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import NoLeaderError, NotFoundError, NotPermittedError, SwarmError
 from swarmd.images.pre_pull import planned_nodes
 from swarmd.images.sources import Search, answer_needed, find_source, send_image
@@ -41,6 +40,7 @@ from swarmd.raft.member import RaftDriver, RaftPorts
 from swarmd.raft.seal import KeySealer
 from swarmd.store.apply import Touched, touches
 from swarmd.store.entry import Change, Kind, PutNode
+from swarmd.store.find import managers_of
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View

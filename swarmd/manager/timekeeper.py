@@ -9,7 +9,6 @@ import contextlib
 import logging
 from collections.abc import Callable, Sequence
 
-from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.base import Record
 from swarmd.model.features import CLOCKS_LEVEL
@@ -20,6 +19,7 @@ from swarmd.ports import Clock, Peer, Seconds, Timestamp
 from swarmd.raft.member import RaftDriver
 from swarmd.store.clock import choose_start, find_agreed_offset, find_median_offset
 from swarmd.store.entry import level_of
+from swarmd.store.find import managers_of
 from swarmd.store.store import Store
 from swarmd.wire.packed import pack, unpack
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from swarmd.agent.local import Local
 from swarmd.dataplane.loop import DataPlanes
 from swarmd.errors import EngineError
-from swarmd.health.writers import list_writer_faults
+from swarmd.health.writer_faults import list_writer_faults
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.storage.writers import needs_guard
 from swarmd.ports import Seconds

@@ -25,6 +25,7 @@ failures the rows of `route logs`
 releases which updates are judged by their answers, and each version's figures (pure)
 release_watch  judges such an update (pure)
 feed     the leader issues certificates, and gives the table to the nodes
+messages what the managers and those nodes tell each other (pure)
 loop     a node's loop: it keeps the proxy in line with the table and the data plane
 refusals finds the routes and certificates that its proxy refuses
 report   what the nodes say of their proxies, and the rows of `route ls`

@@ -11,9 +11,9 @@ from swarmd.peers import methods
 from swarmd.ports import Timestamp
 from swarmd.ports.proxy import RouteKey
 from swarmd.ports.traffic import Ending
+from swarmd.routes.messages import proxy_nodes
 from swarmd.routes.meter import FailedRequest
 from swarmd.routes.samples import ProxyCalls
-from swarmd.routes.table import proxy_nodes
 from swarmd.store.view import View
 from swarmd.wire.packed import pack
 from swarmd.wire.times import rfc3339

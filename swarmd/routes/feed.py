@@ -30,7 +30,8 @@ from swarmd.routes.certificates import (
     records_of,
     wish_of,
 )
-from swarmd.routes.table import Routes, all_routes, proxy_nodes, trusted_proxies
+from swarmd.routes.messages import POLL_S, Published, proxy_nodes
+from swarmd.routes.table import Routes, all_routes, trusted_proxies
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind, PutCluster, level_of
 from swarmd.store.sequencer import Write
@@ -38,8 +39,6 @@ from swarmd.store.store import Store
 from swarmd.store.view import View
 from swarmd.wire.packed import pack
 
-#: After this long a node is told that nothing has changed.
-POLL_S: Seconds = 20.0
 #: The table is computed at most this often.
 _GATHER_S: Seconds = 0.1
 _DAY = 86_400 * 10**9
@@ -48,31 +47,6 @@ _LIFE, _RENEWAL = 90 * _DAY, 60 * _DAY
 #: The name in the default certificate, which must not tell a scanner the swarm's hosts.
 _DEFAULT_HOST = "default.invalid"
 _KINDS = frozenset((Kind.SERVICE, Kind.SPEC, Kind.SECRET, Kind.CLUSTER, Kind.NODE))
-
-
-class Published(msgspec.Struct, frozen=True, kw_only=True):
-    """The leader's answer.  Without routes, the node runs no proxy."""
-
-    digest: str = "none"
-    table: ProxyTable = ProxyTable()
-    #: the positions of the routes that are closed only for a node that does not know this field
-    gated: tuple[int, ...] = ()
-
-    def close_for_old_nodes(self) -> "Published":
-        """As it is sent.  No record of a node's version is needed, which could be out of date."""
-        gated = (index for index, route in enumerate(self.table.routes) if route.needs_new_proxy)
-        return self._set_closed(tuple(gated), is_closed=True)
-
-    def reopen(self) -> "Published":
-        """Undo `close_for_old_nodes`."""
-        return self._set_closed(self.gated, is_closed=False)
-
-    def _set_closed(self, gated: tuple[int, ...], *, is_closed: bool) -> "Published":
-        routes = list(self.table.routes)
-        for index in gated:
-            routes[index] = msgspec.structs.replace(routes[index], is_closed=is_closed)
-        table = msgspec.structs.replace(self.table, routes=tuple(routes))
-        return msgspec.structs.replace(self, table=table, gated=gated if is_closed else ())
 
 
 class RouteFeed:

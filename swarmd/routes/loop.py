@@ -33,10 +33,9 @@ from swarmd.ports.proxy import (
     SiteCertificate,
     Tasks,
 )
-from swarmd.routes.feed import POLL_S, Published
+from swarmd.routes.messages import POLL_S, ProxyReport, Published
 from swarmd.routes.meter import TrafficMeter
 from swarmd.routes.refusals import TableItem, find_refused, remove_refused
-from swarmd.routes.report import ProxyReport
 from swarmd.routes.shared_reading import SharedReading
 from swarmd.routes.start_budget import describe_slow_passwords
 from swarmd.routes.trust import find_trusted, has_new_sources

@@ -28,7 +28,8 @@ from swarmd.routes import certificates
 from swarmd.routes.certificates import ACCOUNT, Keys, Wish, opened, records_of
 from swarmd.routes.dns_challenges import DnsChallenges, NotReadyError
 from swarmd.routes.dns_settings import DnsSettings
-from swarmd.routes.table import all_routes, proxy_nodes
+from swarmd.routes.messages import proxy_nodes
+from swarmd.routes.table import all_routes
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Delete, Kind, PutCertificate
 from swarmd.store.sequencer import Write, nothing

@@ -16,27 +16,14 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Crypto, Seconds, Timestamp
 from swarmd.ports.proxy import ProxyRoute
 from swarmd.routes.certificates import find_issued, problem_of, records_of, wish_of
-from swarmd.routes.table import Entry, Routes, all_routes, proxy_nodes
+from swarmd.routes.messages import ProxyReport, proxy_nodes
+from swarmd.routes.table import Entry, Routes, all_routes
 from swarmd.store.view import View
 from swarmd.wire.packed import unpack
 from swarmd.wire.times import rfc3339
 
 ANSWER_S: Seconds = 2.0
 COLLECT_S: Seconds = 10.0
-
-
-class ProxyReport(msgspec.Struct, frozen=True, kw_only=True):
-    """One node's proxy."""
-
-    problems: tuple[str, ...] = ()
-    #: by a route's address, or a certificate's host
-    refusals: Mapping[str, str] = {}
-    #: (requests, errors) by a route's address
-    counts: Mapping[str, tuple[int, int]] = {}
-    #: the node has the floating address
-    holds_address: bool = False
-    #: it is a candidate for that address, and has not finished giving way to the others
-    may_hand_over: bool = False
 
 
 class Row(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):

@@ -17,7 +17,7 @@ from swarmd.peers.identity import Identity
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Seconds
 from swarmd.ports.proxy import ANSWER_TIMES_MS, Sample
-from swarmd.routes.table import proxy_nodes
+from swarmd.routes.messages import proxy_nodes
 from swarmd.routes.verdict import plus
 from swarmd.routes.windows import MAX_REPORT_BYTES
 from swarmd.store.view import View

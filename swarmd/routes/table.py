@@ -17,9 +17,8 @@ from swarmd.lib.sites import wildcard_for
 from swarmd.model import routes, settings
 from swarmd.model.autoscale import policy_of
 from swarmd.model.features import ROUTE_OPTIONS_LEVEL, ROUTES_LEVEL
-from swarmd.model.ids import NodeID, ServiceID
+from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.networking.floating import select_proxies
 from swarmd.model.route_options import COMPRESSED_TYPES, IDENTITY_HEADERS, MAX_HEADERS
 from swarmd.model.routes import host_matches, option, routes_of
 from swarmd.model.service import Service
@@ -31,6 +30,7 @@ from swarmd.ports.crypto import SiteFacts
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute, RateLimit
 from swarmd.routes import room, start_budget, traefik
 from swarmd.routes.auth_services import find_auth_route
+from swarmd.routes.messages import proxy_nodes
 from swarmd.routes.secrets import secret_text, users_in
 from swarmd.routes.traefik import Shadow
 from swarmd.store.view import View
@@ -395,8 +395,3 @@ def trusted_proxies(view: View) -> tuple[str, ...]:
             option(view.cluster.spec.labels if view.cluster else {}, routes.TRUSTED_PROXIES) or ()
         )
     return ()
-
-
-def proxy_nodes(view: View) -> frozenset[NodeID]:
-    """The nodes that answer routes, and so get their keys."""
-    return frozenset(node.id for node in select_proxies(view.nodes().values()))

@@ -8,12 +8,14 @@ from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 from swarmd.errors import AmbiguousError, InvalidArgumentError, NotFoundError
+from swarmd.model.assignment import ManagerAddress
 from swarmd.model.network import Network
 from swarmd.model.node import Node, NodeState
 from swarmd.model.payload import Config, Payload, Secret
 from swarmd.model.service import Service
 from swarmd.model.task import Task, TaskState
 from swarmd.store.entry import Kind
+from swarmd.store.marks import MANAGING
 from swarmd.store.rows import ROW_OF
 from swarmd.store.view import View
 
@@ -154,3 +156,12 @@ def _find_by_prefix(kind: Kind, reference: str, items: Iterable[T]) -> T:
     if not matches:
         raise NotFoundError(kind, reference)
     return matches[0]
+
+
+def managers_of(view: View) -> tuple[ManagerAddress, ...]:
+    """The addresses of all managers, which an agent may ask for the leader."""
+    return tuple(
+        ManagerAddress(node_id=n.id, raft_id=n.member.raft_id, address=n.member.address)
+        for n in view.nodes_marked(MANAGING)
+        if n.member is not None
+    )

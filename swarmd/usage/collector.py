@@ -12,7 +12,7 @@ from swarmd.errors import EngineError, UnavailableError
 from swarmd.ingress.virtual_ips.counters import ContainerCounts
 from swarmd.model.ids import NodeID, ServiceID
 from swarmd.model.node import Node
-from swarmd.model.usage import Current, Series
+from swarmd.model.usage import Current, Series, Usage
 from swarmd.peers import methods
 from swarmd.peers.fan_out import for_ready_nodes
 from swarmd.peers.identity import Identity
@@ -23,6 +23,8 @@ from swarmd.ports.traffic import Tally
 from swarmd.store.view import View
 from swarmd.usage.recorder import Recorder, Sample, TaskReading
 from swarmd.wire.packed import pack, unpack
+
+CollectUsage = Callable[[View], Awaitable[Usage]]
 
 T = TypeVar("T")
 

@@ -3,6 +3,7 @@
 Decide (no I/O):
 
     states      tells from the records who uses each volume, and which are left over
+    lookups     finds volumes, homes and nodes in the records
     slots       the volumes of a sticky slot, and the nodes that could take it
     requests    checks what a client asks for, and queues it
     archive_requests  finds the volume and the node of an import or export
@@ -12,6 +13,7 @@ Decide (no I/O):
     phases      takes each operation through its phases
     scratch     the service into which a dump is loaded
     orders      what the leader tells a node of an operation, and what it accepts from it
+    messages    the types of those orders and reports
     repository  where backups are, and the password of each service
     former_names  lets backups follow their volumes when a service is renamed
     status      an operation as users see it, and what is wrong with the backups

@@ -34,18 +34,16 @@ from swarmd.model.storage.operation import (
     Operation,
     SlotVolume,
 )
-from swarmd.model.storage.volumes import old_copy_label
+from swarmd.model.storage.volumes import VOLUME_NAME, old_copy_label
 from swarmd.store.entry import PutService, PutSpec
 from swarmd.store.homes import whereabouts
 from swarmd.store.losses import find_old_copies
 from swarmd.store.view import View
+from swarmd.volumes.lookups import absence, name_of
 from swarmd.volumes.slots import (
-    VOLUME_NAME,
-    absence,
     best_node,
     expanded,
     find_slot,
-    name_of,
     refusal,
     slot_volumes,
     split_slot,

@@ -45,16 +45,14 @@ from swarmd.store.homes import homes_of, is_down_since_restore
 from swarmd.store.losses import find_last_backup, find_mirror_copy
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
+from swarmd.volumes.lookups import absence, name_of, sharers
 from swarmd.volumes.repository import last_good
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import (
-    absence,
     best_node,
     bound_slots,
     follows_schedule,
-    name_of,
     refusal,
-    sharers,
     slot_volumes,
     slots_at_home,
     tasks_in,

@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from swarmd.explain.differences import volumes_of
 from swarmd.model.ids import id_from
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.service import Service
@@ -21,7 +20,7 @@ from swarmd.store.entry import Change, Delete, Kind, PutLoss, PutOperation
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import find_last_backup
 from swarmd.store.view import View
-from swarmd.volumes.slots import sharers
+from swarmd.volumes.lookups import sharers, volumes_of
 
 #: Each former name adds one run of restic to a listing of backups.
 _MAX_FORMER_NAMES = 8

@@ -17,8 +17,9 @@ from swarmd.store.sequencer import Write, nothing
 from swarmd.store.store import Store
 from swarmd.store.view import View
 from swarmd.volumes.failover import plan_failovers
-from swarmd.volumes.mirrors.plan import Round, accept_round, plan_mirrors
-from swarmd.volumes.orders import Report, accepted, make_mirror_order, order_for
+from swarmd.volumes.messages import Report, Round
+from swarmd.volumes.mirrors.plan import accept_round, plan_mirrors
+from swarmd.volumes.orders import accepted, make_mirror_order, order_for
 from swarmd.volumes.phases import advance
 from swarmd.volumes.schedule import due
 from swarmd.wire.packed import pack, unpack

@@ -4,7 +4,7 @@ The session names a node's operations.  The node asks for the order of a phase w
 work, so credentials go only to a node that needs them now.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 import msgspec
 
@@ -16,7 +16,6 @@ from swarmd.dispatcher.images import list_mirrored_versions, list_moving_version
 from swarmd.dispatcher.swarm_logins import header, login_of
 from swarmd.errors import NotPermittedError, PreconditionError
 from swarmd.lib.printable import one_line
-from swarmd.model.base import Record
 from swarmd.model.features import DUMP_FILES_LEVEL, FAILOVER_LEVEL, FORMER_NAMES_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.node import Node, Role
@@ -25,70 +24,20 @@ from swarmd.model.settings import BACKUP_COMMAND, BACKUP_KEEP, RESTORE_COMMAND, 
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase
 from swarmd.peers.pool import address_of
 from swarmd.ports import Crypto, Timestamp
-from swarmd.ports.volumes import Repository
 from swarmd.store.entry import Change, PutOperation, level_of
 from swarmd.store.losses import find_last_backup
 from swarmd.store.view import View
 from swarmd.volumes.former_names import find_former_names
+from swarmd.volumes.lookups import name_of
+from swarmd.volumes.messages import FormerRepository, Order, Report
 from swarmd.volumes.phases import fail_or_hold, failed, retry_or_fail
 from swarmd.volumes.repository import SNAPSHOT_ID, location_of, repository_of
 from swarmd.volumes.requests import describe_outdated_node
-from swarmd.volumes.slots import list_dumped_volumes, name_of
+from swarmd.volumes.slots import list_dumped_volumes
 
 _MAX_PROBLEM_CHARS, _MAX_NAME_CHARS = 600, 255
 _MAX_WARNINGS = 5
 _MAX_BYTES = 1 << 62
-
-
-class FormerRepository(Record, frozen=True, kw_only=True):
-    """Where a slot's backups are from before its service was renamed."""
-
-    service: str
-    #: the id of the last backup there that is the slot's
-    last_id: str
-    repository: Repository
-
-
-class Order(Record, frozen=True, kw_only=True):
-    """What a node needs for its work, beyond the operation's record."""
-
-    repository: Repository | None = None
-    #: the address of the node that a move copies from
-    source_address: str = ""
-    #: the command that makes or loads a dump
-    command: tuple[str, ...] = ()
-    keep: Mapping[str, int] = {}
-    stack: str = ""
-    #: the volumes that a dump covers; None if the service does not say
-    dumped: tuple[str, ...] | None = None
-    #: for each image that a move or a mirror needs, the pulls to try in turn; from `ROLLOUT_LEVEL` on
-    images: tuple[tuple[Pull, ...], ...] = ()
-    #: the leader stores the warnings of a report
-    keeps_warnings: bool = False
-    #: where else the backup to restore may be; from `FORMER_NAMES_LEVEL` on
-    former: tuple[FormerRepository, ...] = ()
-    #: the service has inherited backups, and so may have no repository of its own yet
-    is_renamed: bool = False
-
-
-class Report(Record, frozen=True, kw_only=True):
-    """A node's progress in one phase.  It also asks for that phase's order."""
-
-    id: str
-    run: str
-    phase: Phase
-    done_bytes: int = 0
-    total_bytes: int = 0
-    is_done: bool = False
-    error: str = ""
-    #: the snapshot that a backup has made
-    backup: Backup | None = None
-    kept: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
-    #: the error is a restart of swarmd
-    is_interrupted: bool = False
-    #: what the backup of the state lacks
-    unsaved: str = ""
 
 
 def _find_pending(view: View, node_id: str, report: Report) -> Operation | None:

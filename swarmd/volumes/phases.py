@@ -51,6 +51,7 @@ from swarmd.store.view import View
 from swarmd.volumes import scratch
 from swarmd.volumes.archive_requests import check_unmounted
 from swarmd.volumes.failover import record_lost_writes
+from swarmd.volumes.lookups import absence, homes_of, name_of, sharers
 from swarmd.volumes.mirrors.plan import restart_mirror
 from swarmd.volumes.passwords import check_passwords_saved
 from swarmd.volumes.requests import (
@@ -61,16 +62,7 @@ from swarmd.volumes.requests import (
     sharer_names,
     volumes_for,
 )
-from swarmd.volumes.slots import (
-    absence,
-    find_slot,
-    homes_of,
-    name_of,
-    refusal,
-    sharers,
-    slots_at_home,
-    tasks_in,
-)
+from swarmd.volumes.slots import find_slot, refusal, slots_at_home, tasks_in
 
 #: The longest that one phase keeps a slot stopped.
 HOLD_LIMIT = HOUR

@@ -37,17 +37,14 @@ from swarmd.store.homes import is_down_since_restore
 from swarmd.store.losses import find_mirror_copy
 from swarmd.store.view import View
 from swarmd.volumes import archive_requests, scratch
+from swarmd.volumes.lookups import absence, homes_of, name_of, sharers
 from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
 from swarmd.volumes.slots import (
-    absence,
     best_node,
     find_slot,
-    homes_of,
     is_home_serving,
     list_dumped_volumes,
-    name_of,
     refusal,
-    sharers,
     slot_volumes,
     tasks_in,
     volume_mounts,

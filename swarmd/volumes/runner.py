@@ -26,8 +26,8 @@ from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.volumes.images import PrePull, fetch_images
 from swarmd.volumes.local import LocalVolumes
+from swarmd.volumes.messages import Order
 from swarmd.volumes.mirrors.keeper import MirrorKeeper
-from swarmd.volumes.orders import Order
 from swarmd.volumes.repository import ArtifactBackups
 from swarmd.volumes.steps import Step
 from swarmd.volumes.transfer import Transfers

@@ -28,7 +28,8 @@ from swarmd.model.spec import (
 from swarmd.model.storage.operation import OPERATION_LABEL, Operation
 from swarmd.store.entry import Change, PutService, PutSpec
 from swarmd.store.view import View
-from swarmd.volumes.slots import expanded, name_of
+from swarmd.volumes.lookups import name_of
+from swarmd.volumes.slots import expanded
 
 _DROPPED_LABELS = (*PARTNER_LABELS, DEVICES, PRIVILEGED, POST_START, PRE_STOP)
 _VERSION = Version(1)

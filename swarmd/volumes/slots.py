@@ -11,10 +11,8 @@ from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.dispatcher.scheduler.stateful import find_project_homes
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
-from swarmd.explain.differences import volumes_of
 from swarmd.model.autoscale import scaled
 from swarmd.model.container_options import options_of
-from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.ids import TaskID
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.service import Service
@@ -23,33 +21,28 @@ from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.coverage import describe_unsaved_mounts, list_dumped_mounts
 from swarmd.model.storage.folders import is_folder_volume
 from swarmd.model.storage.operation import SlotVolume
-from swarmd.model.storage.volumes import DUMP_COVERS, REPLICA_SUFFIX, SHARED_HOME, Volume, home_slot
+from swarmd.model.storage.volumes import (
+    DUMP_COVERS,
+    REPLICA_SUFFIX,
+    SHARED_HOME,
+    VOLUME_NAME,
+    Volume,
+    home_slot,
+)
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.store.find import find_node
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
+from swarmd.volumes.lookups import absence, homes_of, sharers, volumes_of
 from swarmd.wire.container import volume_name
 
 _SLOT = re.compile(r"(.+)\.([1-9][0-9]{0,8})")
-#: The names that the engine accepts for a local volume.
-VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,200}")
-
-
-def name_of(node: Node) -> str:
-    """The node's display name: its hostname, or else its id."""
-    return node.hostname or node.id
 
 
 def split_slot(reference: str) -> tuple[str, int]:
     """Split `db.1` into service name and slot; the slot is 0 if there is none."""
     match = _SLOT.fullmatch(reference)
     return (match[1], int(match[2])) if match else (reference, 0)
-
-
-def homes_of(view: View, service: str, slot: int) -> list[Node]:
-    """The nodes with the slot's home label."""
-    label = home_label(service, slot)
-    return [node for node in view.nodes().values() if label in node.spec.labels]
 
 
 def bound_slots(view: View, nodes: Sequence[Node] = ()) -> Iterator[tuple[Service, int, Node]]:
@@ -103,17 +96,6 @@ def _find_home_owner(view: View, service: Service, name: str) -> Service:
             f"{SHARED_HOME}={name}: deploy it again"
         )
     return owner
-
-
-def sharers(view: View, service: Service, slot: int) -> list[Service]:
-    """The service, and then the others that share the home of this slot."""
-    if (view.spec(service).labels.get(SHARED_HOME), slot) != (service.name, 1):
-        return [service]
-    others = (other for other in view.services().values() if other.id != service.id)
-    members = (
-        other for other in others if view.spec(other).labels.get(SHARED_HOME) == service.name
-    )
-    return [service, *sorted(members, key=lambda other: other.name)]
 
 
 def follows_schedule(view: View, service: Service, slot: int) -> bool:
@@ -271,15 +253,6 @@ def _list_specs(view: View, service: Service, slot: int) -> Iterator[tuple[Servi
     for member, number in slots_at_home(view, service, slot):
         wanted = (task for task in tasks_in(view, member, number) if task.is_wanted)
         yield from ((member, spec) for spec in (*map(view.spec_of, wanted), view.spec(member)))
-
-
-def absence(node: Node) -> str:
-    """Why the node cannot work on volumes now, as a phrase like "is down"; empty if it can."""
-    if node.status.state is not NodeState.READY:
-        return f"is {node.status.state}"
-    if node.feature_level < OPERATIONS_LEVEL:
-        return "runs an older swarmd: upgrade it"
-    return "" if node.status.engine_reachable else "cannot reach its engine"
 
 
 def refusal(view: View, service: Service, slot: int, node: Node) -> str:

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 import msgspec
 
-from swarmd.explain.differences import volumes_of
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
@@ -19,8 +18,9 @@ from swarmd.ports import Volume
 from swarmd.store.homes import claims
 from swarmd.store.view import View
 from swarmd.volumes.local import name_kept_copy
+from swarmd.volumes.lookups import sharers, volumes_of
 from swarmd.volumes.repository import last_good
-from swarmd.volumes.slots import bound_slots, expanded, list_replicas, sharers
+from swarmd.volumes.slots import bound_slots, expanded, list_replicas
 from swarmd.wire.times import rfc3339
 
 #: A task's container may outlast the task's record.

@@ -23,8 +23,8 @@ from swarmd.ports.bundle import Ports
 from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
 from swarmd.volumes import archives
 from swarmd.volumes.local import LocalVolumes
+from swarmd.volumes.messages import Order, Report
 from swarmd.volumes.mirrors.pool import LocalPool, check_move_in_place
-from swarmd.volumes.orders import Order, Report
 from swarmd.volumes.repository import (
     SNAPSHOT_TAG,
     WITH_FILES_TAG,

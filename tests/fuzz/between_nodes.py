@@ -55,7 +55,7 @@ from swarmd.store.entry import (
 )
 from swarmd.store.history import NO_TASK_HISTORY, Chunk, _Head
 from swarmd.store.tables import Tables
-from swarmd.volumes.orders import Order, Report
+from swarmd.volumes.messages import Order, Report
 from swarmd.volumes.transfer import Answer, Ask
 from swarmd.wire.packed import unpack
 from tests.fuzz.damage import damaged, json, packed

@@ -56,8 +56,8 @@ from swarmd.store import entry
 from swarmd.store.entry import Change, Kind
 from swarmd.store.rows import ROW_OF_PUT
 from swarmd.store.view import View
+from swarmd.volumes.lookups import homes_of
 from swarmd.volumes.scratch import scratch_id
-from swarmd.volumes.slots import homes_of
 from swarmd.wire.service import with_defaults
 
 #: A longer refusal names each grant once.  The command line makes its advice of those lines.

@@ -13,7 +13,8 @@ from swarmd.model.node import Availability
 from swarmd.model.routes import host_matches
 from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.failures import DEFAULT_TAIL, MAX_TAIL, gather_failures
-from swarmd.routes.report import ProxyReport, certified, node_problems, row
+from swarmd.routes.messages import ProxyReport
+from swarmd.routes.report import certified, node_problems, row
 from swarmd.routes.samples import ProxyCalls
 from swarmd.routes.table import all_routes
 from swarmd.store.view import View

@@ -36,10 +36,10 @@ from swarmd.store.entry import Change, Kind, PutFailover, PutOperation
 from swarmd.store.homes import whereabouts
 from swarmd.store.losses import accept_loss, find_last_backup, find_newest_copy, keeps_data
 from swarmd.store.view import View
+from swarmd.volumes.lookups import absence
 from swarmd.volumes.phases import failed
 from swarmd.volumes.requests import Request, left_behind, planned, requested
 from swarmd.volumes.slots import (
-    absence,
     assume_moved,
     bound_slots,
     describe_unsaved_data,

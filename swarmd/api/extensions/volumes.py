@@ -20,7 +20,7 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.storage.folders import is_folder_volume
 from swarmd.model.storage.merge import FolderQuery
 from swarmd.model.storage.operation import Action, Operation, Phase
-from swarmd.model.storage.volumes import UNNAMED
+from swarmd.model.storage.volumes import UNNAMED, VOLUME_NAME
 from swarmd.model.storage.writers import build_stop_command, find_shared_source
 from swarmd.model.user import Rights
 from swarmd.ports import Connection, Timestamp, Volume
@@ -36,7 +36,6 @@ from swarmd.volumes.anonymous import NameOrder
 from swarmd.volumes.catalog import Catalog
 from swarmd.volumes.local import name_kept_copy
 from swarmd.volumes.report import VolumeReports
-from swarmd.volumes.slots import VOLUME_NAME
 from swarmd.volumes.states import NodeVolume, State, node_volumes
 from swarmd.volumes.status import shown_backup
 

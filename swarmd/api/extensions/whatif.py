@@ -14,7 +14,6 @@ from swarmd.api.message import Response
 from swarmd.api.writes import service as decide_service
 from swarmd.dispatcher.scheduler.lost_data import advise_restore
 from swarmd.errors import BadRequestError
-from swarmd.explain.differences import volumes_of
 from swarmd.explain.fast_forward import fast_forwarded
 from swarmd.explain.forecast import HORIZON, Forecast, Move, compared
 from swarmd.explain.host_failure import HostFailure, count_voters, mark_down, predict_failure
@@ -29,6 +28,7 @@ from swarmd.store.find import find_node, find_service
 from swarmd.store.losses import Slot, list_stranded_slots
 from swarmd.store.view import View
 from swarmd.volumes import failover
+from swarmd.volumes.lookups import volumes_of
 from swarmd.volumes.slots import best_node
 
 #: The copy has a record for each task.

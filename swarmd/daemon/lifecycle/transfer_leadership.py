@@ -12,7 +12,6 @@ import logging
 from typing import TYPE_CHECKING
 
 from swarmd.daemon.node_runner import NodeRunner
-from swarmd.dispatcher.session_facts import managers_of
 from swarmd.errors import (
     ConflictError,
     NoLeaderError,
@@ -24,6 +23,7 @@ from swarmd.errors import (
 from swarmd.model.ids import NodeID
 from swarmd.ports import Seconds
 from swarmd.raft.interface import NotLeaderError, RaftID
+from swarmd.store.find import managers_of
 
 if TYPE_CHECKING:
     from swarmd.manager.manager import Manager

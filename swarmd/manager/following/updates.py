@@ -31,8 +31,9 @@ from swarmd.stacks.progress import Judge, State
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change, PutOperation, PutService
 from swarmd.store.view import View
+from swarmd.volumes.lookups import sharers
 from swarmd.volumes.requests import queued
-from swarmd.volumes.slots import bound_slots, follows_schedule, sharers
+from swarmd.volumes.slots import bound_slots, follows_schedule
 
 PRINCIPAL = "follow-image"
 _BACKUP_ACTIONS = (Action.BACKUP, Action.TRIAL, Action.PRUNE)

@@ -11,6 +11,9 @@ from typing import Any, NamedTuple, TypeAlias
 from swarmd.model.features import DUMP_FILES_LEVEL, FAILOVER_LEVEL, MIRROR_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.setting_types import COMMA_LIST, DURATION, TEXT, Setting
 
+#: The names that the engine accepts for a local volume.
+VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,200}")
+
 Spec: TypeAlias = Mapping[str, Any]
 
 SHARED_HOME = "swarmd.shared-home"

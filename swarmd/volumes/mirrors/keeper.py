@@ -30,11 +30,10 @@ from swarmd.ports.pool import PoolInfo
 from swarmd.ports.volumes import Progress
 from swarmd.volumes.images import PrePull, StandbyImages
 from swarmd.volumes.local import SPARE_BYTES, LocalVolumes
-from swarmd.volumes.mirrors.plan import Round
+from swarmd.volumes.messages import Order, Round
 from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError
 from swarmd.volumes.mirrors.retention import Retention
 from swarmd.volumes.mirrors.streams import RefusedError, SnapshotSender, Source, fetch_snapshot
-from swarmd.volumes.orders import Order
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)

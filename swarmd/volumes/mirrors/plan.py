@@ -12,7 +12,6 @@ from swarmd.defaults import NODE_PORT
 from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
-from swarmd.model.base import Record
 from swarmd.model.features import MIRROR_LEVEL
 from swarmd.model.ids import NO_NODE, NodeID, id_from
 from swarmd.model.node import Node, NodeState, PoolState
@@ -27,9 +26,10 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutMirror, PutOperation, level_of
 from swarmd.store.homes import homes_of
 from swarmd.store.view import View
+from swarmd.volumes.lookups import absence
+from swarmd.volumes.messages import Round
 from swarmd.volumes.requests import queued, sharer_names
 from swarmd.volumes.slots import (
-    absence,
     bound_slots,
     list_new_homes,
     refusal,
@@ -44,23 +44,6 @@ _MIN_TASK_UPTIME = _MINUTE
 _MOVE_RETRY_DELAY = 30 * _MINUTE
 _MAX_PROBLEM_CHARS = 600
 _MAX_FORMER_TARGETS = 3
-
-
-class Round(Record, frozen=True, kw_only=True):
-    """What a mirror's target reports after each round."""
-
-    id: str
-    run: str
-    #: the volumes of the snapshot that it has stored
-    volumes: tuple[str, ...] = ()
-    volume_ids: tuple[str, ...] = ()
-    absent: tuple[str, ...] = ()
-    #: the nanoseconds since it asked for that snapshot
-    age: int = 0
-    problem: str = ""
-    is_refused: bool = False
-    needs_move: bool = False
-    image_problem: str = ""
 
 
 def plan_mirrors(view: View, now: Timestamp) -> list[Change]:

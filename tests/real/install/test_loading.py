@@ -22,11 +22,20 @@ UNWANTED = (
     "swarmd.compose",
     "swarmd.dispatcher.control.passes",
     "swarmd.dispatcher.server",
+    "swarmd.explain",
     "swarmd.health.find",
     "swarmd.manager.leader_loops",
     "swarmd.raft.core",
+    "swarmd.routes.table",
+    "swarmd.volumes.phases",
     *("acme", "apprise", "dns", "docker", "lexicon", "prometheus_client", "requests", "yaml"),
 )
+#: A manager loads these only when a stack follows a branch.
+BRANCH_MODULES = {
+    "swarmd.api.extensions.branches",
+    "swarmd.daemon.follower",
+    "swarmd.manager.branch_following",
+}
 
 
 @pytest.fixture
@@ -52,8 +61,13 @@ def await_manager(swarm):
 def test_a_worker_loads_the_managers_code_only_when_it_is_promoted(pair, tmp_path):
     for target in ("/info", "/networks", "/containers/json"):
         pair.daemons[2].get(target)
-    with pytest.raises(LabError, match="not a swarm manager"):
-        pair.daemons[2].get("/services")
+    for target in ("/services", "/swarm/unlockkey", "/swarmd/problems", "/swarmd/volumes"):
+        with pytest.raises(LabError, match="not a swarm manager"):
+            pair.daemons[2].get(target)
+    for flags in ((), ("--force-new-cluster",)):
+        with pytest.raises(Exception, match=r"already part of a swarm|not a swarm manager"):
+            pair.docker(2, "swarm", "init", *flags)
+    assert pair.daemons[2].get("/swarmd/doctor")["Nodes"] == [pair.host(2)]
     idle = read_trace(tmp_path / "trace")
     chains = [format_chain(idle, name) for name in UNWANTED if name in idle]
     assert not chains, "an idle worker has loaded:\n" + "\n".join(chains)
@@ -64,6 +78,7 @@ def test_a_worker_loads_the_managers_code_only_when_it_is_promoted(pair, tmp_pat
     await_manager(pair)
     promoted = read_trace(tmp_path / "trace")
     assert "swarmd.raft.core" in promoted
+    assert not BRANCH_MODULES & promoted.keys()
     stalling = [
         format_chain(promoted, name)
         for name, (_, thread) in promoted.items()
@@ -86,3 +101,24 @@ def test_a_worker_promoted_after_an_upgrade_stops_and_starts_as_the_new_version(
     pair.start(2)
     await_manager(pair)
     assert mark.exists()
+
+
+def test_an_autolocked_manager_refuses_new_code_and_keeps_running(pair, tmp_path):
+    manager = pair.daemons[2]
+    pair.docker(1, "node", "promote", pair.host(2))
+    await_manager(pair)
+    pair.docker(1, "swarm", "update", "--autolock")
+    pair.eventually(
+        "its keys are sealed", lambda: "are_sealed=true" in manager.log_path.read_text().lower()
+    )
+    pair.docker(1, "node", "demote", pair.host(1))
+    (tmp_path / "swarmd/api/extensions/branches.py").write_text("")
+
+    def is_refused():
+        with pytest.raises(LabError) as raised:
+            manager.get("/swarmd/stacks/shop/branch")
+        return "restart swarmd" in str(raised.value)
+
+    pair.eventually("it leads, and refuses the replaced handler", is_refused)
+    pair.docker(2, "node", "update", "--label-add", "alive=1", pair.host(2))
+    assert manager.log_path.read_text().count("this manager needs a restart") == 1

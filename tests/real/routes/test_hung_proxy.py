@@ -14,9 +14,9 @@ import pytest
 from swarmd.linux.kernel import LinuxKernel
 from swarmd.model.networking.dataplane import DataPlane, PlaneService, ServiceNetwork
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, Serving
-from swarmd.routes.feed import Published
 from swarmd.routes.haproxy import config, process, watchdog
 from swarmd.routes.loop import ProxyLoop
+from swarmd.routes.messages import Published
 from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
 
 pytestmark = pytest.mark.real

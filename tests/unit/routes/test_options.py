@@ -12,8 +12,8 @@ from swarmd.model.networking.dataplane import DataPlane, PlaneNetwork, PlaneNode
 from swarmd.model.routes import COMPRESS, STRIP_PATH, option
 from swarmd.ports.kernel import Link
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute, ProxyTable, RateLimit
-from swarmd.routes.feed import Published
 from swarmd.routes.haproxy.build import Lua, describe_unsupported
+from swarmd.routes.messages import Published
 from swarmd.routes.table import all_routes
 from swarmd.routes.trust import find_trusted
 from swarmd.stacks.content import forked

@@ -8,7 +8,8 @@ from swarmd.errors import NotPermittedError, PreconditionError
 from swarmd.model.storage.operation import Operation, Phase
 from swarmd.sim.workloads.client import answer
 from swarmd.sim.world import Machine
-from swarmd.volumes.orders import Report, accepted, order_for
+from swarmd.volumes.messages import Report
+from swarmd.volumes.orders import accepted, order_for
 from swarmd.volumes.transfer import Ask
 from tests.unit.volumes.scene import Scene
 

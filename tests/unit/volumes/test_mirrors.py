@@ -13,7 +13,8 @@ from swarmd.model.storage.operation import Phase
 from swarmd.sim.fakes.engine_state import POOL_PATH
 from swarmd.sim.workloads.client import answer
 from swarmd.sim.world import Machine
-from swarmd.volumes.mirrors.plan import Round, accept_round
+from swarmd.volumes.messages import Round
+from swarmd.volumes.mirrors.plan import accept_round
 from swarmd.volumes.mirrors.streams import RefusedError, Source, fetch_snapshot
 from swarmd.volumes.orders import make_mirror_order
 from tests.advice import terminal

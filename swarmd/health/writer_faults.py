@@ -1,0 +1,29 @@
+"""What a node reports about foreign writers.  `writers` turns that into problems on the leader."""
+
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+
+from swarmd.model.faults import Fault, FaultKind
+from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.storage.writers import find_conflicts, find_shared_source
+from swarmd.ports.engine import Writer
+from swarmd.store.view import View
+
+CollectWriters = Callable[[View, Collection[NodeID]], Awaitable[Mapping[NodeID, Sequence[Writer]]]]
+
+
+def list_writer_faults(
+    guarded: Mapping[TaskID, Mapping[str, str]], writers: Sequence[Writer]
+) -> Iterator[Fault]:
+    """What a node reports of its own `writers`.  `guarded` has the labels of its tasks' services.
+
+    The count is that of the running tasks which share data with the container.
+    """
+    running = [writer for writer in writers if writer.task_id and writer.is_running]
+    for own in (writer for writer in writers if writer.task_id in guarded):
+        for foreign, source in find_conflicts(own, guarded[TaskID(own.task_id)], writers):
+            yield Fault(
+                kind=FaultKind.FOREIGN_WRITER,
+                subject=f"{own.task_id}/{foreign.id[:12]}",
+                detail=f"{foreign.name} {source}",
+                count=sum(bool(find_shared_source(t.sources, foreign.sources)) for t in running),
+            )

@@ -1,0 +1,58 @@
+"""What a node's proxy loop and the managers tell each other, and which nodes take part."""
+
+from collections.abc import Mapping
+
+import msgspec
+
+from swarmd.model.ids import NodeID
+from swarmd.model.networking.floating import select_proxies
+from swarmd.ports import Seconds
+from swarmd.ports.proxy import ProxyTable
+from swarmd.store.view import View
+
+#: After this long a node is told that nothing has changed.
+POLL_S: Seconds = 20.0
+
+
+class Published(msgspec.Struct, frozen=True, kw_only=True):
+    """The leader's answer.  Without routes, the node runs no proxy."""
+
+    digest: str = "none"
+    table: ProxyTable = ProxyTable()
+    #: the positions of the routes that are closed only for a node that does not know this field
+    gated: tuple[int, ...] = ()
+
+    def close_for_old_nodes(self) -> "Published":
+        """As it is sent.  No record of a node's version is needed, which could be out of date."""
+        gated = (index for index, route in enumerate(self.table.routes) if route.needs_new_proxy)
+        return self._set_closed(tuple(gated), is_closed=True)
+
+    def reopen(self) -> "Published":
+        """Undo `close_for_old_nodes`."""
+        return self._set_closed(self.gated, is_closed=False)
+
+    def _set_closed(self, gated: tuple[int, ...], *, is_closed: bool) -> "Published":
+        routes = list(self.table.routes)
+        for index in gated:
+            routes[index] = msgspec.structs.replace(routes[index], is_closed=is_closed)
+        table = msgspec.structs.replace(self.table, routes=tuple(routes))
+        return msgspec.structs.replace(self, table=table, gated=gated if is_closed else ())
+
+
+class ProxyReport(msgspec.Struct, frozen=True, kw_only=True):
+    """One node's proxy."""
+
+    problems: tuple[str, ...] = ()
+    #: by a route's address, or a certificate's host
+    refusals: Mapping[str, str] = {}
+    #: (requests, errors) by a route's address
+    counts: Mapping[str, tuple[int, int]] = {}
+    #: the node has the floating address
+    holds_address: bool = False
+    #: it is a candidate for that address, and has not finished giving way to the others
+    may_hand_over: bool = False
+
+
+def proxy_nodes(view: View) -> frozenset[NodeID]:
+    """The nodes that answer routes, and so get their keys."""
+    return frozenset(node.id for node in select_proxies(view.nodes().values()))

@@ -1,0 +1,47 @@
+"""Looks up volumes, homes and nodes in the records.  It needs none of the scheduler's code."""
+
+import msgspec
+
+from swarmd.model.features import OPERATIONS_LEVEL
+from swarmd.model.node import Node, NodeState
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.volumes import SHARED_HOME, Volume, volumes
+from swarmd.store.view import View
+
+
+def volumes_of(spec: ServiceSpec) -> list[Volume]:
+    """The volumes that a stored spec mounts."""
+    return list(volumes(msgspec.to_builtins(spec)))
+
+
+def name_of(node: Node) -> str:
+    """The node's display name: its hostname, or else its id."""
+    return node.hostname or node.id
+
+
+def homes_of(view: View, service: str, slot: int) -> list[Node]:
+    """The nodes with the slot's home label."""
+    label = home_label(service, slot)
+    return [node for node in view.nodes().values() if label in node.spec.labels]
+
+
+def sharers(view: View, service: Service, slot: int) -> list[Service]:
+    """The service, and then the others that share the home of this slot."""
+    if (view.spec(service).labels.get(SHARED_HOME), slot) != (service.name, 1):
+        return [service]
+    others = (other for other in view.services().values() if other.id != service.id)
+    members = (
+        other for other in others if view.spec(other).labels.get(SHARED_HOME) == service.name
+    )
+    return [service, *sorted(members, key=lambda other: other.name)]
+
+
+def absence(node: Node) -> str:
+    """Why the node cannot work on volumes now, as a phrase like "is down"; empty if it can."""
+    if node.status.state is not NodeState.READY:
+        return f"is {node.status.state}"
+    if node.feature_level < OPERATIONS_LEVEL:
+        return "runs an older swarmd: upgrade it"
+    return "" if node.status.engine_reachable else "cannot reach its engine"
