@@ -366,12 +366,6 @@ class Daemon:
 
     async def init(self, request: InitRequest) -> NodeID:
         """See `Cluster`."""
-        if (
-            self.node is not None
-            and request.force_new_cluster
-            and self.node.identity.role is Role.WORKER
-        ):
-            raise NotManagerError(IS_WORKER)
         await self._ports.load_manager_code()
         from swarmd.daemon.lifecycle import init, recover  # noqa: PLC0415 - manager code
 

@@ -84,7 +84,7 @@ class SwarmHandlers:
         is_in_swarm = self._cluster.standing().state != "inactive"
         if not asked.force_new_cluster:
             self._require_outside()
-        elif self._cluster.standing().state == "locked":
+        elif is_in_swarm and not self._cluster.standing().has_log:
             self._cluster.require_manager()
         _check_settings(asked.spec)
         if asked.data_path_port and asked.data_path_port not in _PORTS:

@@ -8,13 +8,13 @@ import pytest
 from tests import import_trace
 from tests.house.tree import PRODUCT
 from tests.import_trace import format_chain, read_trace
-from tests.real.swarm import RealSwarm
+from tests.real.swarm import DockerError, RealSwarm
 from tools.lab.shell import LabError
 
 pytestmark = pytest.mark.real
 
 #: It leaves room for a few new ones.  A module takes 30 KiB on average.
-MAX_OWN_MODULES = 730
+MAX_OWN_MODULES = 690
 #: What only managers, other processes or optional features need.
 UNWANTED = (
     "swarmd.api.handlers",
@@ -65,7 +65,7 @@ def test_a_worker_loads_the_managers_code_only_when_it_is_promoted(pair, tmp_pat
         with pytest.raises(LabError, match="not a swarm manager"):
             pair.daemons[2].get(target)
     for flags in ((), ("--force-new-cluster",)):
-        with pytest.raises(Exception, match=r"already part of a swarm|not a swarm manager"):
+        with pytest.raises(DockerError, match=r"already part of a swarm|not a swarm manager"):
             pair.docker(2, "swarm", "init", *flags)
     assert pair.daemons[2].get("/swarmd/doctor")["Nodes"] == [pair.host(2)]
     idle = read_trace(tmp_path / "trace")
