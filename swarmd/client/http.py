@@ -15,6 +15,7 @@ from io import BufferedReader
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from swarmd.defaults import (
+    API_HOST,
     AS_HEADER,
     ERROR_CODE_HEADER,
     FOLLOWER_SOCKET,
@@ -426,8 +427,9 @@ def _connected(host: str, local: str, patience_s: float | None) -> socket.socket
             "this as root, or as a member of its group"
         ) from error
     except (OSError, ValueError) as error:
+        hint = " For a swarm on other hosts, use -H or `swarmd node add`." * (host == API_HOST)
         raise UnavailableError(
-            f"Cannot connect to the swarmd daemon at {host}. Is the swarmd daemon running?"
+            f"Cannot connect to the swarmd daemon at {host}. Is the swarmd daemon running?{hint}"
         ) from error
     raise InvalidArgumentError(
         f"unable to parse docker host `{host}`: use unix://, tcp://, ssh:// or https://"

@@ -47,7 +47,10 @@ _PACKAGE = f"""folder=$(mktemp -d); trap 'rm -rf "$folder"' EXIT; chmod 755 "$fo
 cat >"$folder/swarmd.deb"; {_INSTALL} "$folder/swarmd.deb" """
 #: Not in /tmp, where a host may forbid programs.  Only the package outlasts the build.
 _BUILD_FOLDER = "/var/cache/swarmd-build"
-_BUILD = f"""umask 022; rm -rf {_BUILD_FOLDER}; mkdir -p {_BUILD_FOLDER}/work; cd {_BUILD_FOLDER}/work
+#: The build of an interrupted command goes on, so the next one waits for it.
+_BUILD_LOCK = "/run/swarmd-build.lock"
+_BUILD = f"""umask 077; exec 9>{_BUILD_LOCK}; flock 9
+umask 022; rm -rf {_BUILD_FOLDER}; mkdir -p {_BUILD_FOLDER}/work; cd {_BUILD_FOLDER}/work
 trap 'rm -rf {_BUILD_FOLDER}/work' EXIT; tar -xzmf -
 add --no-install-recommends --no-upgrade python3-venv ca-certificates debian-archive-keyring
 sh {source.BUILD_SCRIPT} {{version}}; mv swarmd.deb .."""

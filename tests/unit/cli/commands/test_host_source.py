@@ -3,6 +3,7 @@
 import io
 import os
 import re
+import subprocess
 import sys
 import tarfile
 import tomllib
@@ -107,3 +108,13 @@ def test_the_address_of_ssh_is_the_last_candidate_unless_hosts_share_it(by_ssh, 
     host = Facts("a", addresses=("10.0.0.1/24",), ssh_address=by_ssh)
     other = Facts("b", ssh_address="11.0.0.2")
     assert joining.candidates([host, other], [], None)["a"] == ranked.split()
+
+
+def test_a_build_waits_for_that_of_an_interrupted_command(tmp_path):
+    work = f"echo begin >>{tmp_path}/log; touch swarmd.deb; sleep 0.2; echo end >>{tmp_path}/log"
+    script = f"set -e; tar() {{ :; }}; add() {{ :; }}; sh() {{ {work}; }}\n" + remote._BUILD
+    script = script.replace(remote._BUILD_FOLDER, f"{tmp_path}/build")
+    script = script.replace(remote._BUILD_LOCK, f"{tmp_path}/lock")
+    builds = [subprocess.Popen(["sh", "-c", script]) for _ in range(2)]
+    assert [build.wait(30) for build in builds] == [0, 0]
+    assert (tmp_path / "log").read_text().split() == ["begin", "end"] * 2
