@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import ctypes
-import dis
 import gc
 import importlib
 import linecache
@@ -21,8 +20,6 @@ _LARGE_BLOCK_BYTES = 2 << 20
 _TRIM_INTERVAL_S = 3.0
 #: A daemon that uses more of a core is busy, and will need its free memory again.
 _IDLE_CPU_SHARE = 0.1
-#: The instructions that read a function's first constant, which is its docstring.
-_DOCSTRING_READS = [bytes((opcode, 0)) for opcode in dis.hasconst]
 _AIOHTTP_ENVIRONMENT = {
     # Its two default contexts would each parse the host's CA bundle.  A request to a public server
     # passes `net.contexts.public_context()`.
@@ -53,7 +50,7 @@ async def trim_heap_when_idle() -> None:
 
 
 def compact_loaded_code() -> None:
-    """Free the garbage and docstrings of new modules, and the annotations of swarmd's functions.
+    """Free garbage, the docstrings of modules and classes, and the annotations of swarmd's functions.
 
     `python -OO` would also remove the assertions and the commands' help.  Call this only at the
     start: the collector never looks at the present objects again.
@@ -62,24 +59,12 @@ def compact_loaded_code() -> None:
     gc.collect()
     for item in gc.get_objects():
         kind = type(item)
-        if kind is FunctionType:
-            _strip_function(item)
+        if kind is FunctionType and item.__globals__.get("__name__", "").startswith("swarmd."):
+            del item.__annotations__
         elif issubclass(kind, (type, ModuleType)) and type(vars(item).get("__doc__")) is str:
             with contextlib.suppress(TypeError):  # a class of an extension may be immutable
                 item.__doc__ = ""
     gc.freeze()
-
-
-def _strip_function(function: FunctionType) -> None:
-    if function.__globals__.get("__name__", "").startswith("swarmd."):
-        del function.__annotations__
-    code, text = function.__code__, function.__doc__
-    if not (text and code.co_consts and code.co_consts[0] is text):
-        return
-    # An equal string in the body is the same constant.
-    if not any(map(code.co_code.__contains__, _DOCSTRING_READS)):
-        function.__doc__ = ""
-        function.__code__ = code.replace(co_consts=("", *code.co_consts[1:]))
 
 
 def import_lean_aiohttp() -> None:

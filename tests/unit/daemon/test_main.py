@@ -75,17 +75,10 @@ sys.exit(launch.launch(DaemonConfig(state_dir="state")))
 _COMPACTING = """
 from swarmd.daemon import footprint
 from swarmd.lib import tasks
-def described(number: int):
-    "Documentation."
-    return number, "text"
-def repeated():
-    "text"
-    return "text"
+def described(number: int): ...
 footprint.compact_loaded_code()
-assert "Documentation." not in (described.__doc__, *described.__code__.co_consts)
-assert (described(1), repeated()) == ((1, "text"), "text")
 assert described.__annotations__ == {"number": int}
-assert not (tasks.__doc__ or tasks.leaves.__doc__ or tasks.leaves.__annotations__)
+assert not (tasks.__doc__ or tasks.leaves.__annotations__)
 """
 
 _CA_BUNDLE = """
