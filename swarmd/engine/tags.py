@@ -2,8 +2,8 @@
 
 The engine can do that too, but it downloads the manifest, which Docker Hub counts as a pull, and it
 drops `Retry-After`.  So swarmd sends a HEAD request itself.  It leaves to the engine what needs the
-engine's settings or more of the protocol: proxies, insecure registries, client certificates,
-identity tokens and redirects.
+engine's settings or more of the protocol: proxies, mirrors, insecure registries, client
+certificates, identity tokens and redirects.  Also a 404, which some caches answer only to HEAD.
 
 No error quotes the body of an answer to swarmd's own requests: whoever deploys chooses the host.
 """
@@ -41,16 +41,39 @@ _DIGEST = re.compile("sha256:[0-9a-f]{64}")
 _LOOPBACK = re.compile(r"(localhost|127(\.[0-9]{1,3}){3}|\[::1\])(:[0-9]+)?")
 _CERTIFICATES = Path("/etc/docker/certs.d")
 _REQUEST_TIMEOUT_S: Seconds = 10.0
-#: After a 429 without a usable `Retry-After`.
-_DEFAULT_PAUSE_S: Seconds = 1800.0
+#: After a 429 without a usable `Retry-After`.  Docker Hub counts over hours, others over seconds.
+_DEFAULT_PAUSE_S: Seconds = 60.0
+_HUB_PAUSE_S: Seconds = 1800.0
+_HUB = "docker.io"
 _MAX_BODY_BYTES = 256 << 10
 _MAX_ERROR_CHARS = 300
-_REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
+_REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+_REFUSAL_ADVICE = "check that the tag exists, or run `swarmd registry login`"
 
 
 async def fetch_digest(socket_path: str, image: str, auth: str) -> str:
     """As `Registries.fetch_digest`."""
-    return await _ask_registry(image, auth) or await _ask_engine(socket_path, image, auth)
+    host, engine = image.partition("/")[0], EngineCalls(socket_path)
+    await engine.open()
+    try:
+        is_mirrored = host == _HUB and await _has_mirrors(engine)
+        digest = "" if is_mirrored else await _ask_registry(image, auth)
+        return digest or await _ask_engine(engine, image, auth)
+    except EngineError as error:
+        if error.status == HTTPStatus.TOO_MANY_REQUESTS or "toomanyrequests" in error.message:
+            raise _build_limit_error(host, None) from error
+        message = one_line(error.message)[:_MAX_ERROR_CHARS]
+        if error.status in (*_REFUSALS, HTTPStatus.NOT_FOUND):
+            message += f": {_REFUSAL_ADVICE}"
+        raise RegistryError(message) from error
+    finally:
+        await engine.close()
+
+
+async def _has_mirrors(engine: EngineCalls) -> bool:
+    async with engine.stream("GET", "/info", {}) as answer:
+        config = (await _read_object(answer)).get("RegistryConfig")
+    return isinstance(config, dict) and bool(config.get("Mirrors"))
 
 
 async def _ask_registry(image: str, auth: str) -> str:
@@ -59,7 +82,7 @@ async def _ask_registry(image: str, auth: str) -> str:
     repository, _, tag = name.rpartition(":")
     if (login := _read_login(auth)) is None:
         return ""
-    server = "registry-1.docker.io" if host == "docker.io" else host
+    server = "registry-1.docker.io" if host == _HUB else host
     # Like the engine, trust the loopback without TLS.
     for scheme in ("https", "http") if _LOOPBACK.fullmatch(host) else ("https",):
         with contextlib.suppress(aiohttp.ClientError, OSError, ValueError):
@@ -136,13 +159,9 @@ class _Lookup:
         if status == HTTPStatus.TOO_MANY_REQUESTS:
             raise _build_limit_error(self._host, _read_pause(answer.headers))
         if status in _REFUSALS:
-            raise RegistryError(
-                f"{self._host} answered {status}: check that the tag exists, or run "
-                "`swarmd registry login`"
-            )
+            raise RegistryError(f"{self._host} answered {status}: {_REFUSAL_ADVICE}")
         if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
-            pause_s = _read_pause(answer.headers) if "Retry-After" in answer.headers else None
-            raise RegistryError(f"{self._host} answered {status}", pause_s)
+            raise RegistryError(f"{self._host} answered {status}", _read_pause(answer.headers))
 
 
 async def _read_object(answer: aiohttp.ClientResponse) -> dict[str, object]:
@@ -153,7 +172,7 @@ async def _read_object(answer: aiohttp.ClientResponse) -> dict[str, object]:
         return {}
 
 
-def _read_pause(headers: Mapping[str, str]) -> Seconds:
+def _read_pause(headers: Mapping[str, str]) -> Seconds | None:
     """`Retry-After` holds seconds, or a date by the registry's own clock."""
     text = headers.get("Retry-After", "")
     if re.fullmatch("[0-9]{1,12}", text):
@@ -162,27 +181,20 @@ def _read_pause(headers: Mapping[str, str]) -> Seconds:
         end, now = map(parsedate_to_datetime, (text, headers.get("Date", "")))
         return end.timestamp() - now.timestamp()
     except (ValueError, OverflowError):
-        return _DEFAULT_PAUSE_S
+        return None
 
 
-def _build_limit_error(host: str, pause_s: Seconds) -> RegistryError:
+def _build_limit_error(host: str, pause_s: Seconds | None) -> RegistryError:
+    if pause_s is None:
+        pause_s = _HUB_PAUSE_S if host == _HUB else _DEFAULT_PAUSE_S
     advice = "check less often, or run `swarmd registry login` for a higher limit"
     return RegistryError(f"{host} has had too many requests: {advice}", pause_s)
 
 
-async def _ask_engine(socket_path: str, image: str, auth: str) -> str:
+async def _ask_engine(engine: EngineCalls, image: str, auth: str) -> str:
     host, path = image.partition("/")[0], f"/distribution/{quote(image, '/:')}/json"
-    calls = EngineCalls(socket_path)
-    await calls.open()
-    try:
-        async with calls.stream("GET", path, {}, headers={"X-Registry-Auth": auth}) as answer:
-            found = await _read_object(answer)
-    except EngineError as error:
-        if error.status == HTTPStatus.TOO_MANY_REQUESTS or "toomanyrequests" in error.message:
-            raise _build_limit_error(host, _DEFAULT_PAUSE_S) from error
-        raise RegistryError(one_line(error.message)[:_MAX_ERROR_CHARS]) from error
-    finally:
-        await calls.close()
+    async with engine.stream("GET", path, {}, headers={"X-Registry-Auth": auth}) as answer:
+        found = await _read_object(answer)
     match found:
         case {"Descriptor": {"digest": str(digest)}} if _DIGEST.fullmatch(digest):
             return digest

@@ -24,8 +24,10 @@ def find_image_problems(view: View, service: Service, state: Following) -> Itera
         )
     if state.is_watched and status and status.awaits is Awaited.PROMOTION:
         cause, command = "it runs as a canary, until you promote or abort it", "service ps"
-    elif state.is_offered and not updates_image(view.spec(service).labels):
+    elif state.is_offered and (state.is_held or not updates_image(view.spec(service).labels)):
         cause = f"{state.tag} is now {short_image(state.latest)}"
+        if state.is_held:
+            cause += ", which may have been taken back before the swarm was restored or recovered"
         command = f"service update --image {state.tag}@{state.latest}"
     elif state.is_offered and state.obstacle:
         cause, command = f"it was not updated, because {state.obstacle}", "history"

@@ -230,6 +230,10 @@ class Following(Record, frozen=True, kw_only=True):
     deployed: tuple[str, ...] = ()
     #: the digests that were taken back
     rejected: tuple[str, ...] = ()
+    #: `Cluster.begun_at` as last seen
+    epoch: int = 0
+    #: `latest` is the first answer since a restore, which may have lost its rejection
+    is_held: bool = False
 
     def without_offer(self) -> "Following":
         """The state once no new image is waiting."""

@@ -10,6 +10,7 @@ from swarmd.ports.registries import RegistryError
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from tests.advice import find_commands, terminal
+from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
 from tests.unit.daemon.swarm import Swarm
 
 HOST = "registry.test"
@@ -269,6 +270,36 @@ def test_a_project_keeps_its_image_through_stop_down_and_rollback(site):
     site.run("down")
     assert "that it ran last" in site.run("up")
     assert site.digest("blog_web") == good
+
+
+def test_a_deployment_warns_of_the_settings_that_its_file_lacks(site, tmp_path):
+    site.run("up")
+    site.run("service update -d --follow-image-action notify blog_web")
+    assert "blog_web now deploys new images by itself" in site.run("up")
+    project = PROJECT | {"services": {"web": {"image": TAG}}}
+    (tmp_path / "compose.yml").write_text(json.dumps(project))
+    assert "blog_web no longer follows its tag" in site.run("up")
+
+
+@pytest.mark.parametrize("is_wanted", [False, True])
+def test_a_restore_does_not_bring_back_an_image_that_was_taken_back(site, is_wanted):
+    run = site.swarm.loop.run_until_complete
+    site.create()
+    backup = run(taken(site.manager))
+    doubtful = site.release()
+    site.run("service rollback -d web")
+    run(empty(site.swarm, site.manager))
+    run(bring_back(site.manager, backup))
+    site.pass_check()
+    site.pass_check()
+    assert site.list_running() == {site.first_digest}
+    status = site.run("status")
+    assert "before the swarm was restored" in status
+    if is_wanted:
+        site.user.ok(site.manager, find_commands(status)[0])
+        assert site.list_running() == {doubtful}
+    assert {site.release()} == site.list_running()
+    assert "new image for" not in site.run("status")
 
 
 _LIST_MODULES = """

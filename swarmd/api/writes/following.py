@@ -3,7 +3,7 @@
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.names import BUILT, STACK_IMAGE_LABEL, short_image, tag_of
 from swarmd.model.service import Service
-from swarmd.model.settings import FOLLOW_IMAGE, updates_image
+from swarmd.model.settings import FOLLOW_IMAGE, FOLLOW_IMAGE_ACTION, updates_image
 from swarmd.model.spec import ServiceSpec
 
 
@@ -21,7 +21,7 @@ def check_followable(spec: ServiceSpec) -> None:
     elif updates_image(spec.labels) and "@" in spec.labels.get(STACK_IMAGE_LABEL, ""):
         problem = (
             "each deployment would return to the digest in the stack's file: remove the digest "
-            f"there, or set {FOLLOW_IMAGE}-action to notify"
+            f"there, or set {FOLLOW_IMAGE_ACTION} to notify"
         )
     else:
         return

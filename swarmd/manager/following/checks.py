@@ -57,11 +57,14 @@ def track_spec(view: View, service: Service, now: Timestamp) -> list[Change]:
         return put_state(service, None)
     current = view.current(service)
     tag, schedule = tag_of(current.spec.image), current.spec.labels[FOLLOW_IMAGE]
-    fresh = Following(tag=tag, schedule=schedule, since=now)
+    epoch = view.cluster.begun_at if view.cluster else 0
+    fresh = Following(tag=tag, schedule=schedule, since=now, epoch=epoch)
     state, digest = service.following or fresh, current.image_digest
+    if state.epoch != epoch:
+        state = replace(state.without_offer(), epoch=epoch, latest="", is_held=True)
     if (state.tag, state.schedule) != (tag, schedule):
         kept = replace(fresh, deployed=state.deployed, rejected=state.rejected)
-        state = replace(kept, is_watched=state.is_watched)
+        state = replace(kept, is_watched=state.is_watched, is_held=state.is_held)
     is_resolved = digest or not current.is_untried
     if state.deployed[-1:] == (digest,) or not is_resolved:
         return put_state(service, state)
@@ -106,7 +109,7 @@ def record_digest(view: View, service: Service, digest: str, now: Timestamp) -> 
     """Store the digest that the tag points to.  Within a window, a new one becomes an update."""
     old = service.following
     assert old is not None
-    state = replace(old, latest=digest, problem="", retry_at=0)
+    state = replace(old, latest=digest, problem="", retry_at=0, is_held=False)
     news = f"{old.tag} can be checked again" if old.problem else ""
     if digest == view.current(service).image_digest or digest in old.rejected:
         return put_state(service, state.without_offer(), news)
@@ -116,6 +119,8 @@ def record_digest(view: View, service: Service, digest: str, now: Timestamp) -> 
         return put_state(service, state, _describe_rejection(digest))
     if digest != old.latest:
         news = f"{old.tag} has the new image {short_image(digest)}"
+    if old.is_held and old.latest in ("", digest):
+        return put_state(service, replace(state, is_offered=True, is_held=True), news)
     due_at = _find_open_window(view, service, old, now)
     if due_at and updates_image(view.spec(service).labels) and not old.pending_since:
         # A backup that the same minute's schedule has queued need not be made twice.

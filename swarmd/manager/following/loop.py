@@ -77,7 +77,11 @@ class ImageFollower:
     def _list_services(self) -> list[Service]:
         view = self._store.glance()
         services = view.services().values()
-        return [s for s in services if s.following or checks.is_followed(view, s)]
+        return [
+            service
+            for service in services
+            if service.following or checks.is_followed(view, service)
+        ]
 
     def _is_idle(self) -> bool:
         is_in_progress = partial(updates.is_in_progress, self._store.glance())

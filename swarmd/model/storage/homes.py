@@ -13,6 +13,8 @@ from swarmd.model.base import Record
 from swarmd.model.names import dns_name_problem
 from swarmd.model.settings import (
     BACKUP,
+    FOLLOW_IMAGE,
+    FOLLOW_IMAGE_ACTION,
     MOVE_AFTER,
     STICKY,
     failover_max_loss,
@@ -20,6 +22,7 @@ from swarmd.model.settings import (
     is_sticky,
     mirror_interval,
     move_after,
+    updates_image,
 )
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, REPLICA_SUFFIX, SHARED_HOME
@@ -155,12 +158,15 @@ def check_failover_removal(old: Mapping[str, str], new: Mapping[str, str]) -> No
 
 
 def describe_lost_protection(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
-    """Warn of the copies that an update or a rollback ends, perhaps without anybody meaning to."""
+    """Warn of the copies and image checks that an update or a rollback ends, perhaps by mistake."""
     effects = {
         BACKUP: "is no longer backed up",
         MIRROR: "is no longer mirrored",
         FAILOVER_MAX_LOSS: "no longer fails over",
+        FOLLOW_IMAGE: "no longer follows its tag",
     }
+    if new.labels.get(FOLLOW_IMAGE) and not updates_image(old.labels):
+        effects[FOLLOW_IMAGE_ACTION] = "now deploys new images by itself"
     for label, effect in effects.items():
         if old.labels.get(label) and not new.labels.get(label):
             note = ". Its last copy stays as an old copy" if label == MIRROR else ""

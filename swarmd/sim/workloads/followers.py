@@ -102,6 +102,6 @@ class FollowerChecks:
             return f"{name} has not finished with {latest}: {state}"
         if name == "web" and current.is_untried and BROKEN_DIGEST in current.image_digest:
             return f"{name} keeps a broken image"
-        if name == "web" and (name, latest) not in self._deployed:
+        if name == "web" and (name, latest) not in self._deployed and not state.is_held:
             return f"{name} has not tried {latest}: {state}"
         return ""

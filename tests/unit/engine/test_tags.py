@@ -2,6 +2,7 @@
 
 import base64
 import json
+from types import SimpleNamespace
 
 import pytest
 from aiohttp import web
@@ -17,22 +18,30 @@ DATE = "Thu, 01 Jan 2026 00:0{}:00 GMT"
 
 
 @pytest.fixture
-async def look_up(tmp_path_factory):
-    async def engine(_request):
-        body = {"Descriptor": {"digest": ENGINE_DIGEST}}
-        return web.json_response(body, headers={"Api-Version": "1.45"})
+async def engine(tmp_path_factory):
+    async def answer(request):
+        status, body = 200, {"RegistryConfig": {"Mirrors": engine.mirrors}}
+        if "/distribution/" in request.path:
+            status, body = engine.status, {"Descriptor": {"digest": ENGINE_DIGEST}, "message": "no"}
+        return web.json_response(body, status=status, headers={"Api-Version": "1.45"})
 
+    socket, runner = str(tmp_path_factory.mktemp("e") / "s"), web.ServerRunner(web.Server(answer))
+    engine = SimpleNamespace(registries=EngineRegistries(socket, ()), mirrors=None, status=200)
+    await runner.setup()
+    await web.UnixSite(runner, socket).start()
+    yield engine
+    await runner.cleanup()
+
+
+@pytest.fixture
+def look_up(engine):
     async def look_up(handler, **login):
         auth = base64.urlsafe_b64encode(json.dumps(login).encode()).decode() if login else ""
         async with RawTestServer(handler) as server:
             image = f"127.0.0.1:{server.port}/team/app:1"
-            return await EngineRegistries(socket, ()).fetch_digest(image, auth)
+            return await engine.registries.fetch_digest(image, auth)
 
-    socket, runner = str(tmp_path_factory.mktemp("e") / "s"), web.ServerRunner(web.Server(engine))
-    await runner.setup()
-    await web.UnixSite(runner, socket).start()
-    yield look_up
-    await runner.cleanup()
+    return look_up
 
 
 def answering(status, headers):
@@ -77,11 +86,11 @@ async def test_basic_authentication(look_up):
     [
         (429, {"Retry-After": "120"}, 120),
         (429, {"Retry-After": DATE.format(5), "Date": DATE.format(0)}, 300),
-        (429, {"Retry-After": "soon"}, 1800),
-        (429, {}, 1800),
+        (429, {"Retry-After": "soon"}, 60),
+        (429, {}, 60),
         (503, {"Retry-After": "7"}, 7),
         (503, {}, None),
-        (404, {}, None),
+        (403, {}, None),
     ],
 )
 async def test_a_refusal_says_how_long_to_wait(look_up, status, headers, pause_s):
@@ -94,6 +103,7 @@ async def test_a_refusal_says_how_long_to_wait(look_up, status, headers, pause_s
     ("status", "headers", "login"),
     [
         (200, {"Docker-Content-Digest": "sha256:nonsense"}, {}),
+        (404, {}, {}),
         (307, {"Location": "/elsewhere", **FOUND}, {}),
         (401, {"WWW-Authenticate": 'Bearer service="no realm"'}, {}),
         (200, FOUND, {"identitytoken": "t"}),
@@ -101,3 +111,25 @@ async def test_a_refusal_says_how_long_to_wait(look_up, status, headers, pause_s
 )
 async def test_the_engine_asks_where_a_head_request_cannot(look_up, status, headers, login):
     assert await look_up(answering(status, headers), **login) == ENGINE_DIGEST
+
+
+async def test_a_tag_is_missing_only_if_the_engine_says_so(look_up, engine):
+    engine.status = 404
+    with pytest.raises(RegistryError, match="check that the tag exists"):
+        await look_up(answering(404, {}))
+
+
+async def test_an_engine_with_mirrors_answers_for_docker_hub(engine, monkeypatch):
+    async def ask_registry(_image, _auth):
+        return DIGEST
+
+    monkeypatch.setattr("swarmd.engine.tags._ask_registry", ask_registry)
+    fetch, image = engine.registries.fetch_digest, "docker.io/library/app:1"
+    assert await fetch(image, "") == DIGEST
+    engine.mirrors = ["https://mirror.test"]
+    assert await fetch(image, "") == ENGINE_DIGEST
+    assert await fetch("registry.test/app:1", "") == DIGEST
+    engine.status = 429
+    with pytest.raises(RegistryError) as raised:
+        await fetch(image, "")
+    assert raised.value.retry_after_s == 1800
