@@ -12,7 +12,7 @@ from swarmd.api.listing import encoded_list
 from swarmd.api.message import Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
 from swarmd.api.writes import payload as decide_payload
-from swarmd.api.writes.generated import fill_secret
+from swarmd.api.writes.generated import check_limited_replacement, fill_secret
 from swarmd.errors import BadRequestError
 from swarmd.model.generators import parse_generator
 from swarmd.model.ids import ConfigID, SecretID
@@ -82,7 +82,8 @@ class Payloads:
 
     async def _remove(self, call: Call) -> Response:
         """204; refused while a service uses it."""
-        reference, force = call.request.params["id"], call.request.flag("force")
+        reference = call.request.params["id"]
+        force = call.request.flag("force") and call.rights.is_root  # others do not see all data
         await call.write(decide_payload.remove(self._kind, reference, force=force))
         return respond.empty(204)
 
@@ -92,7 +93,10 @@ class Payloads:
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             if isinstance(wanted, Secret) and wanted.spec.generator and not has_data(wanted):
                 return store(fill_secret(view, wanted, self._crypto, call.cluster.token))(view, now)
-            return store(wanted)(view, now)
+            changes = store(wanted)(view, now)
+            if not call.rights.is_root:
+                check_limited_replacement(view, changes)
+            return changes
 
         await call.write(decide)
 

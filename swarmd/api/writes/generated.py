@@ -4,17 +4,17 @@ It is decided within the write, so no repeated or concurrent request replaces a 
 """
 
 import codecs
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
 from swarmd.api.writes.swarm_secrets import is_named
-from swarmd.errors import InvalidArgumentError
+from swarmd.errors import InvalidArgumentError, NotPermittedError
 from swarmd.model.generators import JWT_PREFIX, JwtGenerator, parse_generator
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.payload import KEY_BYTES, Secret, seal, unseal
 from swarmd.ports import Crypto
-from swarmd.store.entry import Kind
+from swarmd.store.entry import Change, Kind, PutSecret
 from swarmd.store.find import find_newest
 from swarmd.store.view import View
 
@@ -43,6 +43,22 @@ def fill_secret(
         data = generator.generate(random_bytes)
     key = random_bytes(KEY_BYTES)
     return replace(wanted, sealed=seal(crypto, key, data), key=key, is_generated=True)
+
+
+def check_limited_replacement(view: View, changes: Sequence[Change]) -> None:
+    """Raise NotPermittedError if a limited caller overwrites a generated value that is not in use.
+
+    Only its services show which grants the data behind it needs.
+    """
+    for new in (change.record for change in changes if isinstance(change, PutSecret)):
+        old = find_newest(view, Kind.SECRET, new.spec.name)
+        if not (isinstance(old, Secret) and old.is_generated and old.spec.generator):
+            continue
+        if not (new.is_generated or view.users(old.id)):
+            raise NotPermittedError(
+                f"secret '{new.spec.name}' is generated, and data may depend on it: while no "
+                "service uses it, ask an administrator to replace it"
+            )
 
 
 def _read_signing_key(view: View, token: Secret, name: str, crypto: Crypto) -> bytes:

@@ -174,7 +174,8 @@ def remove(kind: Kind, reference: str, *, force: bool = False) -> Decide:
         if view.newest(payload).spec.generator and not force:
             raise InvalidArgumentError(
                 f"secret '{payload.spec.name}' is kept, because it is generated and data may depend "
-                f"on it. If none does: swarmd secret rm --force {payload.spec.name}"
+                "on it. If none does, an administrator can remove it: "
+                f"swarmd secret rm --force {payload.spec.name}"
             )
         return [Delete(kind=kind, id=identity) for identity in view.revisions(payload)]
 

@@ -371,7 +371,7 @@ def _check_relations(view: View, spec: ServiceSpec) -> None:
         check_level(view, TASK_API_LEVEL, "--api discover")
     if options.ready or options.live:
         check_level(view, PROBES_LEVEL, "probes")
-    if options_of(spec).command_secrets:
+    if options.command_secrets:
         check_level(view, GENERATED_SECRETS_LEVEL, "secrets in commands")
     if has_secret_variables(spec):
         check_level(view, SECRET_VARIABLES_LEVEL, "secrets in variables")

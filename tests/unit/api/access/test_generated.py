@@ -79,3 +79,24 @@ async def test_older_managers_must_be_upgraded_first(root: Client, line: str, bo
     cluster = root.api.cluster
     await cluster.commit(PutCluster(record=replace(cluster.view().cluster, feature_level=8)))
     assert "too old" in (await root.ask(line, body, version=root.version)).text
+
+
+async def test_a_deployer_does_not_destroy_a_value_that_has_outlasted_its_services(
+    root: Client,
+) -> None:
+    ci, update = root.of(), ("POST /secrets/shop_pw/update", {**PASSWORD, "Data": "bmV3"})
+    secret_id = (await root.ok(CREATE, PASSWORD))["ID"]
+    value = await root.ok(REVEAL)
+    assert "an administrator can" in (await ci.ask("DELETE /secrets/shop_pw", force=1)).text
+    assert "ask an administrator" in await ci.refused(*update, version=root.version)
+    assert await root.ok(REVEAL) == value
+    file = {"Name": "pw", "UID": "0", "GID": "0", "Mode": 0o444}
+    secrets = [{"SecretID": secret_id, "SecretName": "shop_pw", "File": file}]
+    await ci.ok("POST /services/create", spec(container={"Secrets": secrets}))
+    await ci.ok(*update, version=root.version)
+
+
+async def test_a_reveal_does_not_show_the_name_to_another_stack(root: Client) -> None:
+    await root.ok(CREATE, PASSWORD)
+    await root.ok(REVEAL)
+    assert "shop_pw" not in str(await root.of(stacks="bank").ok("GET /swarmd/history", limit=1000))
