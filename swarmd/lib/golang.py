@@ -82,6 +82,12 @@ def moment_ns(text: str, now_ns: int) -> int:
     return round(moment.timestamp() * 1e6) * 1000
 
 
+def lifetime_text(value_ns: int) -> str:
+    """As `duration_text`, but whole days as `3d`."""
+    days, rest = divmod(value_ns, 86_400 * 10**9)
+    return f"{days}d" if days and not rest else duration_text(value_ns)
+
+
 def duration_text(value_ns: int) -> str:
     """As Go prints a duration: `1m30s`, `500ms`, `1h0m0s`, `0s`."""
     sign, rest = ("-", -value_ns) if value_ns < 0 else ("", value_ns)

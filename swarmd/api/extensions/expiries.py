@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from swarmd.api import respond
+from swarmd.api.access.writes import check_volume
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.message import Response
@@ -36,15 +37,14 @@ class ExpiryHandlers:
 
     async def _update(self, call: Call) -> Response:
         """Set, renew or end a stack's TTL.  With `dry-run`, only raise what that would."""
-        from swarmd.api.writes.ttl import set_ttl  # noqa: PLC0415 - most swarms never need it
+        from swarmd.api.writes.ttl import list_data_nodes, set_ttl  # noqa: PLC0415 - rarely needed
 
         ttl = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body()).ttl
         stack, before = call.request.params["id"], call.view
         known = before.expiries().get(stack)
         has_new_nodes = known is None or before.nodes().keys() - set(known.clean_nodes)
-        inventory = (
-            await self._volumes.collect() if self._volumes and ttl != 0 and has_new_nodes else {}
-        )
+        needs_inventory = (ttl != 0 and has_new_nodes) or _hastens_expiry(before, stack, ttl)
+        inventory = await self._volumes.collect() if self._volumes and needs_inventory else {}
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             # A TTL removes the stack, so it needs the rights for that.
@@ -52,6 +52,9 @@ class ExpiryHandlers:
             call.permitted(
                 view, [Delete(kind=Kind.SERVICE, id=service.id) for service in services], now
             )
+            if _hastens_expiry(view, stack, ttl):  # volumes outlast their services
+                for node in list_data_nodes(view, stack, inventory):
+                    check_volume(view, f"{stack}_*", node, call.request.caller)
             is_new = ttl and stack not in view.expiries()
             if is_new and (known or revisions(view, stack) != revisions(before, stack)):
                 raise ConflictError(f"stack {stack} has changed meanwhile: try again")
@@ -65,6 +68,11 @@ class ExpiryHandlers:
             )
             call.index = await call.cluster.write(write)
         return respond.empty()
+
+
+def _hastens_expiry(view: View, stack: str, ttl: int | None) -> bool:
+    expiry = view.expiries().get(stack)
+    return bool(expiry and ttl and (ttl < expiry.ttl or is_suspended(view, expiry)))
 
 
 async def _list(call: Call) -> Response:

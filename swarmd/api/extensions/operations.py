@@ -67,7 +67,7 @@ async def list_operations(call: Call) -> Response:
     unsaved = [
         {"Service": service.name, "Stack": stack_of(view.spec(service))}
         for service in (list_unsaved_services(view) if call.request.flag("unsaved") else ())
-        if is_seen(service.name)
+        if is_seen(service.name) and stack_of(view.spec(service)) not in view.expiries()
     ]
     mirrors = [
         shown_mirror(view, mirror, now)

@@ -11,9 +11,10 @@ from msgspec.structs import replace
 from swarmd.api.writes.expired import Inventory, is_stack_volume, list_data_labels, remove_objects
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError
-from swarmd.lib.golang import duration_text
+from swarmd.lib.golang import lifetime_text
 from swarmd.model.features import PREVIEWS_LEVEL
 from swarmd.model.names import dns_name_problem
+from swarmd.model.node import Node
 from swarmd.model.spec import SECOND
 from swarmd.model.stack import Expiry
 from swarmd.ports import Timestamp
@@ -67,7 +68,7 @@ def set_ttl(
         clean_nodes=tuple(sorted(clean_nodes & view.nodes().keys())),
     )
     is_event = ttl != expiry.ttl or is_suspended(view, expiry)
-    reason = make_reason(stack, f"expires {duration_text(ttl)} after its last `up`")
+    reason = make_reason(stack, f"expires {lifetime_text(ttl)} after its last `up`")
     return [PutExpiry(record=renewed, reason=reason if is_event else None)]
 
 
@@ -101,6 +102,15 @@ def _find_traces(view: View, stack: str, inventory: Inventory) -> Iterator[str]:
     for label in list_data_labels(view, stack, view.losses()):
         if not (loss := view.losses()[label]).is_accepted:
             yield f"the lost data of {loss.subject}"
+
+
+def list_data_nodes(view: View, stack: str, inventory: Inventory) -> Iterator[Node]:
+    """Yield the nodes that have data of the stack, by their answer or by their labels."""
+    for node in view.nodes().values():
+        has_label = any(list_data_labels(view, stack, node.spec.labels))
+        volumes = inventory.get(node.id, ())
+        if has_label or any(is_stack_volume(view, stack, volume) for volume in volumes):
+            yield node
 
 
 def count_down(stack: str, view: View, now: Timestamp) -> Sequence[Change]:

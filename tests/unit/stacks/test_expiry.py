@@ -1,9 +1,11 @@
 """`swarmd up --ttl` against a simulated swarm: what expires, when, and what stays."""
 
 import json
+from functools import partial
 
 import pytest
 
+from swarmd.api import message
 from swarmd.api.writes.ttl import count_down
 from swarmd.client.http import ApiError
 from swarmd.model.names import NAMESPACE_LABEL
@@ -11,6 +13,7 @@ from swarmd.model.spec import SECOND
 from swarmd.model.time_reset import TimeReset
 from swarmd.stacks.content import forked
 from swarmd.store.stored_times import shift_times
+from tests.unit.api.access.parts import caller
 from tests.unit.cli.conftest import Ran
 from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
 from tests.unit.stacks import simulated
@@ -65,7 +68,9 @@ def test_a_stack_expires_with_all_that_it_made_and_frees_its_name(shop: Shop) ->
     history = shop.ok("history")
     for event in ("expires 20s after its last `up`", "has expired", "was removed with its volumes"):
         assert f"stack shop {event}" in history
-    up(shop, "--ttl 3d")
+    output = up(shop, "--ttl 3d")
+    assert "its volumes 3d after" in output
+    assert "no backup" not in output
     codes = [try_up(shop, f"--dry-run --ttl {ttl}").code for ttl in ("3d", "1d", "none")]
     assert codes == [0, 2, 2]
 
@@ -100,6 +105,26 @@ def test_a_permanent_stack_stays_so_even_after_a_rollback(shop: Shop, way: str) 
     shop.ok("stack rollback -d shop 1")
     assert not shop.view.expiries()
     assert "only a new stack" in try_up(shop, "--ttl 1h").err
+
+
+@pytest.mark.parametrize("is_away", [False, True])
+def test_a_token_does_not_hasten_the_end_of_data_on_a_manager(
+    shop: Shop, monkeypatch, is_away: bool
+) -> None:
+    def set_ttl(ttl: str, grants: str = "") -> Ran:
+        with monkeypatch.context() as patch:
+            token = caller(stacks="sh*", grants=grants)
+            patch.setattr(message, "Request", partial(message.Request, caller=token))
+            return shop(f"stack ttl shop {ttl}")
+
+    up(shop, f"--ttl 1h --node {shop.swarm.third.name}")
+    shop.ok("stack rm --detach=false shop")
+    if is_away:
+        shop.swarm.world.kill(shop.swarm.third, power=True)
+        shop.wait(20)
+    assert "needs the grant managers" in set_ttl("1s").err
+    assert set_ttl("2h").code == 0
+    assert set_ttl("1s", "managers").code == 0
 
 
 def test_a_failed_first_deployment_expires_too(shop: Shop) -> None:

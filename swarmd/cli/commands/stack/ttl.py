@@ -8,7 +8,7 @@ from swarmd.client.expiries import fetch_expiries, format_expiry, send_ttl
 from swarmd.client.http import Client, Json
 from swarmd.client.polling import retry
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.lib.golang import duration_text
+from swarmd.lib.golang import lifetime_text
 
 
 def _parse_ttl(text: str) -> int:
@@ -83,7 +83,7 @@ class TtlPlan:
             raise InvalidArgumentError("data that is taken over must not expire: use --ttl none")
         send_ttl(self._client, self._stack, self._requested, is_dry_run=True)
         if self._requested:
-            duration = duration_text(self._requested)
+            duration = lifetime_text(self._requested)
             click.echo(f"  it is deleted with its volumes {duration} after its last `up`")
         elif not self._expires:
             click.echo("  it loses its TTL, and becomes permanent")
