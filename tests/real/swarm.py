@@ -205,13 +205,23 @@ class RealSwarm:
         return [str(one["Id"]) for number in self.numbers for one in self.get(number, target)]
 
     def empty(self) -> None:
-        """Remove all stacks and services; returns when no container of theirs is left."""
+        """Remove all stacks, services and generated secrets; returns when no task has a container."""
         services: list[Any] = self.get(1, "/services")
         stacks = {one["Spec"]["Labels"].get("com.docker.stack.namespace") for one in services}
         for name in sorted(stacks - {None}):
-            self.docker(1, "stack", "rm", name)
+            try:
+                self.docker(1, "stack", "rm", name)
+            except DockerError as error:
+                if "is kept, because it is generated" not in str(error):
+                    raise
         if left := [str(one["ID"]) for one in self.get(1, "/services")]:
             self.docker(1, "service", "rm", *left)
+        secrets: list[Any] = self.get(1, "/secrets")
+        for secret in secrets:
+            if secret["Spec"].get("Generator"):
+                target = f"/secrets/{secret['ID']}?force=1"
+                answer = call(self.daemons[1].socket_path, "DELETE", target, longest_s=_CALL_S)
+                assert answer.status == 204, answer
         self.eventually("no container of a task is left", lambda: not self.task_containers())
 
     def settled(self, service: str, count: int, *, by: int = 1) -> tuple[Running, ...]:

@@ -451,3 +451,11 @@ def test_the_former_password_is_supplied_instead_of_generated(blog: Blog) -> Non
     blog.check_is_back()
     blog.user.ok(blog.manager, supply)
     blog.take_over()
+
+
+def test_data_that_is_taken_over_gets_no_ttl(blog: Blog) -> None:
+    assert "use --ttl none" in blog.user.refused(blog.manager, f"{TAKE_OVER} --ttl 1h")
+    blog.check_is_back()
+    blog.user.ok(blog.manager, f"{TAKE_OVER} --ttl none")
+    blog.check_is_taken_over()
+    assert "only a new stack" in blog.user.refused(blog.manager, "swarmd up --ttl 1h")

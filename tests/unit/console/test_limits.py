@@ -17,8 +17,10 @@ from tests.unit.console.test_access import PASSWORD, account
 from tests.unit.console.test_changes import WEB, upload
 
 
-async def limited(daemon: Daemon, shared: SimpleNamespace, role: str = "deploy") -> Page:
-    rights = {"Stacks": ["shop"], "Grants": ["managers"] * (role == "deploy")}
+async def limited(
+    daemon: Daemon, shared: SimpleNamespace, role: str = "deploy", scope: str = "shop"
+) -> Page:
+    rights = {"Stacks": [scope], "Grants": ["managers"] * (role == "deploy")}
     await daemon.api.ask("user_create", body=account(role) | rights)
     await shared.page.log_in(name="bob", password=PASSWORD)
     return shared.page
@@ -37,12 +39,12 @@ async def deploy(page: Page, text: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("role", ["read", "deploy"])
+@pytest.mark.parametrize(("role", "scope"), [("read", "shop"), ("deploy", "shop"), ("read", "sh*")])
 async def test_the_feed_and_the_lists_show_only_the_own_stacks(
-    daemon: Daemon, shared: SimpleNamespace, role: str
+    daemon: Daemon, shared: SimpleNamespace, role: str, scope: str
 ) -> None:
     own, other = await create(daemon, "shop"), await create(daemon, "bank")
-    page = await limited(daemon, shared, role)
+    page = await limited(daemon, shared, role, scope)
     async with page.stream("/state") as stream:
         seen = [await stream.receive_json()]
         tables = seen[0]["tables"]
@@ -80,10 +82,11 @@ async def test_other_stacks_and_the_whole_swarm_are_refused(
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("scope", ["shop", "sh*"])
 async def test_a_deployer_deploys_and_rolls_back_as_far_as_the_api_allows(
-    daemon: Daemon, shared: SimpleNamespace
+    daemon: Daemon, shared: SimpleNamespace, scope: str
 ) -> None:
-    page = await limited(daemon, shared)
+    page = await limited(daemon, shared, scope=scope)
     daemon.requests.clear()
     status, refusal = await page.call("/api/stacks/plan", upload(WEB + "    volumes: [/a:/a]\n"))
     assert (status, "needs the grant bind=/a\n" in refusal["message"]) == (400, True)

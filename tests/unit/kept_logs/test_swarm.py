@@ -146,6 +146,8 @@ def test_a_limited_caller_reads_no_other_stack_and_no_former_owner_of_a_name(sho
     (first,) = shop.view.tasks()
     assert (found("shop", name="web"), found("bank", name="web")) == (1, 0)
     assert found("bank", name=first.id) == 0
+    assert (found("sh*", name="web"), found("sh*", stack="shop")) == (1, 1)
+    assert found("ba*", name="web") == found("ba*", name=first.id) == 0
     shop.ok("service rm web")
     shop.wait(5)
     shop.ok(create)

@@ -9,6 +9,8 @@ import pytest
 from aiohttp import web
 
 from swarmd.health.doctor.facts import Limit, Limits
+from swarmd.model.names import NAMESPACE_LABEL
+from tests.unit.api.access.parts import caller
 from tests.unit.api.parts import Swarm, serving
 from tests.unit.engine.fake import FakeEngine, says
 
@@ -164,6 +166,18 @@ async def test_a_task_is_a_container_with_our_label(
         assert [container["Id"] for container in await answer.json()] == ids
     sent = engine.asked[-1].query.get("filters")
     assert (None if sent is None else msgspec.json.decode(sent)) == asked
+
+
+async def test_a_pattern_of_stacks_limits_the_list_of_containers(
+    client: aiohttp.ClientSession, engine: FakeEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    listed = [
+        {"Id": name, "Labels": {NAMESPACE_LABEL: name}} for name in ("pr-1", "pr-1_x", "prod")
+    ]
+    engine.on("GET /containers/json", lambda: says(msgspec.json.encode([*listed, PLAIN])))
+    monkeypatch.setattr("swarmd.api.message.Request.rights", caller("read", "pr-*").rights)
+    async with client.get("/containers/json") as answer:
+        assert [container["Id"] for container in await answer.json()] == ["pr-1"]
 
 
 @pytest.mark.slow
