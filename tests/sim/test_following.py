@@ -279,6 +279,11 @@ def test_a_deployment_warns_of_the_settings_that_its_file_lacks(site, tmp_path):
     project = PROJECT | {"services": {"web": {"image": TAG}}}
     (tmp_path / "compose.yml").write_text(json.dumps(project))
     assert "blog_web no longer follows its tag" in site.run("up")
+    output = site.run(
+        f"service update -d --follow-image @daily --image {TAG}@{site.first_digest} blog_web"
+    )
+    assert "add it to deploy.labels" in output
+    assert "the digest lasts only until" in output
 
 
 @pytest.mark.parametrize("is_wanted", [False, True])

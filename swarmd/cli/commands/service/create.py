@@ -22,6 +22,8 @@ from swarmd.client.http import ApiError, Client, path
 from swarmd.client.payload_refs import name_of, named, with_ids
 from swarmd.client.services import is_scheduled
 from swarmd.errors import InvalidArgumentError
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.settings import FOLLOW_IMAGE, updates_image
 
 
 @plannable
@@ -41,6 +43,7 @@ def create(session: Session, args: list[str], /, **flags: Any) -> None:
     spec, warning = _resolved(client, spec, headers, flags)
     answer = client.post("/services/create", spec, headers=headers)
     show_warnings(answer, warning)
+    _warn_of_following({}, spec, args[0])
     assert isinstance(answer, dict)
     click.echo(answer["ID"])
     if not (flags["detach"] or _runs_later(spec, flags)):
@@ -108,7 +111,22 @@ def _update(client: Client, service: Json, flags: dict[str, Any]) -> Json:
         spec, warning = _resolved(client, spec, headers, flags)
     query = {} if headers else {"registryAuthFrom": "spec"}
     show_warnings(post_update(client, service, spec, query, headers), warning)
+    _warn_of_following(service["Spec"], spec, flags["image"] or "")
     return spec
+
+
+def _warn_of_following(old: Json, new: Json, typed_image: str) -> None:
+    """Warn if a followed tag will undo what the user has typed, or a deployment the following."""
+    old_labels, labels = old.get("Labels") or {}, new.get("Labels") or {}
+    if "@" in typed_image and updates_image(labels):
+        click.echo(f"the digest lasts only until {FOLLOW_IMAGE} finds a new image", err=True)
+    stack = old_labels.get(NAMESPACE_LABEL)
+    if stack and labels.get(FOLLOW_IMAGE) and not old_labels.get(FOLLOW_IMAGE):
+        click.echo(
+            f"the next deployment of its stack removes the label {FOLLOW_IMAGE}: add it to "
+            "deploy.labels in the Compose file, or in an app's --override",
+            err=True,
+        )
 
 
 def _roll_back(client: Client, service: Json) -> Json:
