@@ -144,7 +144,7 @@ async def test_the_daemon_knows_a_slow_engines_version_before_it_serves(
     async def start(_daemon: object) -> None:
         pass
 
-    async def serve(_config: object, _daemon: object, upstream: Upstream, *_: object) -> None:
+    async def serve(_config, _daemon, upstream: Upstream, *_, **_keywords) -> None:
         offered.append(str(upstream.facts.offered))
 
     engine, offered = FakeEngine(api="1.45"), []
