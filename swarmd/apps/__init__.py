@@ -6,7 +6,9 @@
     secrets     the markers that stand for secrets until a node fills them in
     convert     makes a plain Compose project of it
     record      what a stack remembers of its template
-    install     plans an installation or an upgrade; exports a project
+    export      writes a converted template into a folder
+    losses      finds the data and the users' changes that an upgrade would lose
+    install     plans an installation or an upgrade
 
 A template is untrusted.  `convert` is pure, and lets no path of the client through.  The leader
 judges the specs as it would for a token of that one stack, and the user must allow what they need

@@ -1,6 +1,7 @@
 """Finds templates in a folder or a git repository, and caches those of a repository."""
 
 import contextlib
+import difflib
 import hashlib
 import os
 import re
@@ -12,7 +13,8 @@ from pathlib import Path
 import msgspec
 
 from swarmd.deploy import git
-from swarmd.errors import InvalidArgumentError
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.lib.printable import one_line, quote_word
 
 TEMPLATE_FILE, COMPOSE_FILE, _META_FILE = "template.toml", "docker-compose.yml", "meta.json"
 _MAX_FILE_BYTES = 1 << 20
@@ -68,32 +70,60 @@ def search(source: str, words: Sequence[str], *, refresh: bool = False) -> list[
 
 def find(source: str, name: str, *, refresh: bool = False) -> Entry:
     """Find a template by its name.  Raises InvalidArgumentError."""
-    for entry in _list_entries(source, refresh=refresh):
-        if entry.name == name:
-            return entry
-    raise InvalidArgumentError(
-        f"{git.redact(source)} has no template {name}: `swarmd app search` lists the names"
-    )
+    entries = {entry.name: entry for entry in reversed(_list_entries(source, refresh=refresh))}
+    if name not in entries:
+        similar = difflib.get_close_matches(name, entries, n=1)
+        advice = f"did you mean {similar[0]}?" if similar else "`swarmd app search` lists the names"
+        raise InvalidArgumentError(f"{git.redact(source)} has no template {name}: {advice}")
+    return entries[name]
+
+
+def confirm_source(remembered: str, default: str) -> str:
+    """Return the catalogue that a stack names, if this user has chosen it before.
+
+    The stack's deployers can write that name, and it is read with this user's credentials.
+    """
+    if default and _normalize(default) == remembered:
+        return default
+    if not _get_cache_path(remembered).exists():
+        raise PreconditionError(
+            "the app names a catalogue that you have not used on this machine. If it is the right "
+            f"one, add --catalogue {one_line(quote_word(remembered))}"
+        )
+    return remembered
+
+
+def _normalize(source: str) -> str:
+    return git.redact(source) if _GIT_URL.match(source) else str(Path(source).resolve())
+
+
+def _get_cache_path(source: str) -> Path:
+    home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+    key = hashlib.sha256(os.fsencode(_normalize(source))).hexdigest()
+    return home / "swarmd" / "catalogues" / f"{key}.json"
 
 
 def _list_entries(source: str, *, refresh: bool) -> list[Entry]:
+    cache = _get_cache_path(source)
     if not _GIT_URL.match(source):
-        folder = Path(source).resolve()
-        return _read_folder(folder, str(folder), "")
-    home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    key = hashlib.sha256(os.fsencode(git.redact(source))).hexdigest()
-    cache = home / "swarmd" / "catalogues" / f"{key}.json"
+        entries = _read_folder(Path(source).resolve(), _normalize(source), "")
+        _write_cache(cache, [])  # only for `confirm_source`
+        return entries
     with contextlib.suppress(OSError, msgspec.DecodeError):
         age = time.time() - cache.stat().st_mtime  # noqa: TID251 - a client has no Clock
         if not refresh and 0 <= age < _CACHE_LIFETIME_S:
             return msgspec.json.decode(cache.read_bytes(), type=list[Entry])
     entries = _fetch(source)
+    _write_cache(cache, entries)
+    return entries
+
+
+def _write_cache(cache: Path, entries: list[Entry]) -> None:
     with contextlib.suppress(OSError):  # a read-only home only costs time
         cache.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         with tempfile.NamedTemporaryFile(dir=cache.parent, delete=False) as file:
             file.write(msgspec.json.encode(entries))
         Path(file.name).replace(cache)
-    return entries
 
 
 def _fetch(source: str) -> list[Entry]:

@@ -8,7 +8,7 @@ import json
 import posixpath
 import re
 import zlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -27,12 +27,14 @@ from swarmd.compose.render import to_yaml
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.container_options import COMMAND_SECRETS
 from swarmd.model.routes import ROUTE, STRIP_PATH
+from swarmd.model.settings import FOLLOW_IMAGE
 from swarmd.model.storage.writers import is_within
 
 #: Dokploy runs Compose in `code`, and writes inline files into `files` beside it.
 _ROOT, _CODE, _FILES = "/app", "/app/code", "/app/files"
 _PROXY_NETWORK = "dokploy-network"
 _SECCOMP_FILE = re.compile(r"seccomp[=:](?!(unconfined|builtin)\Z)")
+_SCHEME_NAME = re.compile("(PROTOCOL|SCHEME)$", re.IGNORECASE)
 _OUTSIDE = "a template cannot use files outside its own"
 
 _Section = dict[str, Any]
@@ -57,10 +59,10 @@ def convert(template: Template, record: Record) -> Converted:
     return _Converter(template, record).convert()
 
 
-def render(model: _Section) -> str:
-    """Write a Compose file that uses no variables."""
+def render(model: _Section, finish: Callable[[str], str] = str) -> str:
+    """Write a Compose file that uses no variables but those that `finish` adds to its texts."""
     sections = {key: section for key, section in model.items() if section}
-    return to_yaml(_map_texts(sections, lambda text, _: text.replace("$", "$$")))
+    return to_yaml(_map_texts(sections, lambda text, _: finish(text.replace("$", "$$"))))
 
 
 def render_env(env: Mapping[str, str]) -> str:
@@ -82,6 +84,8 @@ class _Converter:
 
     def __init__(self, template: Template, record: Record) -> None:
         self._template, self._values = template, Values(template, record)
+        self._record, self._warnings = record, self._values.warnings
+        self._hosts: set[str] = set()
         self._env = {"COMPOSE_PROJECT_NAME": record.stack, **self._values.make_env()}
         self._inline = self._expand_files()
         texts = [(f"{template.entry.name}/{COMPOSE_FILE}", template.entry.compose_text)]
@@ -104,6 +108,9 @@ class _Converter:
         for section in ("secrets", "configs"):
             for name, payload in self._model[section].items():
                 self._convert_payload(section, name, payload)
+        for volume in self._model["volumes"].values():
+            if not any(volume.get("driver_opts", {}).values()):  # parameters that nobody has set
+                volume.pop("driver_opts", None)
         self._add_routes()
         for name, service in self._model["services"].items():
             self._convert_service(service, self._loaded.place("services", name))
@@ -111,7 +118,7 @@ class _Converter:
             model=_map_texts(self._model, self._check_unmarked),
             files=self._files,
             secrets=tuple(sorted(self._secrets)),
-            warnings=self._values.warnings,
+            warnings=self._warnings,
             original=self._loaded,
         )
 
@@ -158,6 +165,7 @@ class _Converter:
             if domain.host in ("", DOMAIN) and (host, path) in addresses:
                 host = make_subdomain(f"{name}-{domain.port}", host)
             addresses.add((host, path))
+            self._hosts.add(host)
             port = self._values.expand(str(domain.port), "domains.port")
             routes.setdefault(name, []).append(f"{host}{path}:{port}")
         for name, texts in routes.items():
@@ -195,10 +203,15 @@ class _Converter:
             policy["condition"] = "any"
         if service.get("logging", {}).get("options"):
             service["logging"].setdefault("driver", "json-file")  # a node's own may be remote
+        self._warnings += (str(at.refusal(text)) for text in self._list_surprises(service))
         variables = service.pop("environment", {})
         kept = {
             # One without a value would take the client's.
-            "environment": {name: text for name, text in variables.items() if text is not None},
+            "environment": {
+                name: self._use_https(name, text, at)
+                for name, text in variables.items()
+                if text is not None
+            },
             # Templates write `ports: [5432]` for `expose`, and a swarm would open it on all nodes.
             "ports": [port for port in service.pop("ports", ()) if port.get("published")],
             "volumes": [
@@ -210,6 +223,36 @@ class _Converter:
         }
         service.update({key: value for key, value in kept.items() if value})
         self._insert_secrets(service, at)
+
+    def _list_surprises(self, service: _Section) -> Iterator[str]:
+        for port in service.get("ports", ()):
+            protocol = port.get("protocol", "tcp")
+            if not port.get("published") and (protocol != "tcp" or not self._hosts):
+                yield (
+                    f"port {port['target']}/{protocol} is not published: if clients outside the "
+                    "swarm need it, give it a port of the hosts with --override"
+                )
+        labels = service.get("labels", {}) | service.get("deploy", {}).get("labels", {})
+        if any(re.match(r"traefik\.\w+\.routers\.", label) for label in labels):
+            yield "its Traefik routers may have no effect: compare them with `swarmd route ls`"
+        if labels.get(FOLLOW_IMAGE):
+            yield f"{FOLLOW_IMAGE} lets the publisher of its image update it, with all its access"
+
+    def _use_https(self, name: str, text: str, at: Place) -> str:
+        """Correct the app's own URL, since its route redirects to HTTPS.
+
+        Within a longer text the URL may tell a server how to listen, so that only gets a warning.
+        """
+        if not self._hosts or text in self._record.settings.values():
+            return text
+        if re.search(rf"\b{re.escape(name)}\b", self._record.override):
+            return text
+        url = rf"http://({'|'.join(map(re.escape, self._hosts))})(?::80)?(?![\w.:-])"
+        text = re.sub(f"^{url}", r"https://\1", text)
+        if re.search(url, text) or (text == "http" and _SCHEME_NAME.search(name)):
+            problem = f"{name} says http, but routes use https: if links fail, use --override"
+            self._warnings.append(str(at.refusal(problem)))
+        return text
 
     def _convert_mount(self, service: _Section, mount: _Section, at: Place) -> bool:
         """Mount inline files, those with secrets as configs.  Return whether the mount remains."""

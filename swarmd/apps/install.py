@@ -1,4 +1,4 @@
-"""Plans the installation or upgrade of an app, and exports one as a Compose project.
+"""Plans the installation or upgrade of an app.
 
 app = new_app(catalogue.find(source, "wordpress"), "blog", Choices(domain="blog.example.com"))
 with plan_app(client, app, Request(), warn) as plan:
@@ -8,6 +8,7 @@ with plan_app(client, app, Request(), warn) as plan:
 
 import base64
 import contextlib
+import copy
 import re
 import tempfile
 import time
@@ -19,23 +20,42 @@ from typing import NamedTuple
 import msgspec
 
 from swarmd import compose
-from swarmd.apps import catalogue
-from swarmd.apps.convert import Converted, convert, render, render_env
-from swarmd.apps.record import RECORD_CONFIG, RECORD_LABEL, Record, list_records
+from swarmd.apps import catalogue, losses
+from swarmd.apps.convert import Converted, convert, render
+from swarmd.apps.export import PROJECT_FILE, write_files
+from swarmd.apps.record import RECORD_CONFIG, Record, fetch_record
 from swarmd.apps.template import Template, parse
 from swarmd.apps.values import is_password, name_secret
+from swarmd.client.expiries import fetch_expiries
 from swarmd.client.http import Client, Json
+from swarmd.compose.relations import name_in
 from swarmd.compose.single_host import escape_templates
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project
 from swarmd.deploy.project import Project
 from swarmd.deploy.revision import Deployment, has_safeguards, terms_of
-from swarmd.deploy.up import stack_services
+from swarmd.deploy.up import look_at
 from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.lib.sites import is_host
+from swarmd.model.names import APP_RECORD_LABEL
+from swarmd.model.settings import BACKUP, FOLLOW_IMAGE, MOVE_AFTER, RESTORE_COMMAND
+from swarmd.model.storage.volumes import DUMP_COVERS, FAILOVER_MAX_LOSS, MIRROR, Spec
 
-_COMPOSE_FILE = "compose.yaml"
+#: These give nothing of a host: its time zone, and devices that each container has anyway.
+_HARMLESS_GRANTS = frozenset(
+    f"bind={path}:ro" for path in ("/etc/localtime", "/etc/timezone", "/dev/random", "/dev/urandom")
+)
+#: How the settings begin that are the operator's business, and that an upgrade therefore keeps.
+_KEPT_SETTINGS = (
+    BACKUP,
+    RESTORE_COMMAND,
+    DUMP_COVERS,
+    MIRROR,
+    FAILOVER_MAX_LOSS,
+    MOVE_AFTER,
+    FOLLOW_IMAGE,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,12 +70,18 @@ class Choices:
     override: str | None = None
     #: whether an upgrade may generate passwords; a renamed one would lock the app out of its data
     allows_new_passwords: bool = False
+    #: whether it may leave data behind
+    abandons_data: bool = False
+    #: whether it may undo what users have changed in the services
+    discards_changes: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class App:
     """A template with a user's choices."""
 
+    entry: catalogue.Entry
+    choices: Choices
     record: Record
     project: Converted
     #: secret → the value that the user has just given
@@ -63,40 +89,34 @@ class App:
     is_new: bool
 
 
-def new_app(entry: catalogue.Entry, stack: str, choices: Choices) -> App:
-    """Configure a template for a new stack.  Raises InvalidArgumentError."""
+def new_app(entry: catalogue.Entry, stack: str, choices: Choices, old: Record | None = None) -> App:
+    """Configure a template for a new stack, or a removed one.  Raises InvalidArgumentError."""
     if not re.fullmatch(r"[a-z0-9][a-z0-9_-]*", stack):
         raise InvalidArgumentError(
             f'"{stack}" cannot name a stack: give --name lowercase letters, digits, - and _'
         )
+    if old and old.template == entry.name:
+        return replace(_configure(entry, old, choices), is_new=True)
     now = int(time.time())  # noqa: TID251 - a client has no Clock
     return _configure(entry, Record(stack=stack, installed_at=now), choices)
 
 
 def find_record(client: Client, stack: str) -> Record:
     """Fetch the record of an installed app.  Raises InvalidArgumentError."""
-    if not (records := list_records(client, stack) if stack else []):
+    if not (record := fetch_record(client, stack)):
         raise InvalidArgumentError(f"no app is installed as {stack}: `swarmd app ls` lists them")
-    return records[0]
+    return record
 
 
-def upgraded_app(record: Record, choices: Choices, source: str = "") -> App:
+def upgraded_app(record: Record, choices: Choices, source: str) -> App:
     """Configure the newest version of an installed app's template."""
-    entry = catalogue.find(source or record.source, record.template, refresh=True)
-    app = _configure(entry, record, choices)
-    added = sorted(set(app.record.secrets) - {*record.secrets, *app.passwords})
-    if added and not choices.allows_new_passwords:
-        raise PreconditionError(
-            f"the template now generates {', '.join(added)}. If the app's data has such a password "
-            "already, give it with --set NAME=VALUE; otherwise add --new-passwords"
-        )
-    return app
+    return _configure(catalogue.find(source, record.template, refresh=True), record, choices)
 
 
-def installed_app(record: Record, choices: Choices) -> App:
+def installed_app(record: Record, choices: Choices, source: str) -> App:
     """Configure the version of the template that is installed."""
-    url = record.source.partition("#")[0]
-    source = f"{url}#{record.commit}" if record.commit else record.source
+    if record.commit:
+        source = f"{source.partition('#')[0]}#{record.commit}"
     entry = catalogue.find(source, record.template)
     if entry.digest != record.digest:
         raise PreconditionError(
@@ -129,8 +149,14 @@ def _configure(entry: catalogue.Entry, old: Record, choices: Choices) -> App:
         if name_secret(template, name) not in project.secrets:
             advice = "leave it out" if name in given else f"add --unset {quote_word(name)}"
             raise InvalidArgumentError(f"no service of {entry.name} uses {name}: {advice}")
+    labels = {
+        name: tuple(sorted(service.get("deploy", {}).get("labels", ())))
+        for name, service in project.model["services"].items()
+    }
     return App(
-        record=msgspec.structs.replace(record, secrets=project.secrets),
+        entry=entry,
+        choices=choices,
+        record=msgspec.structs.replace(record, secrets=project.secrets, labels=labels),
         project=project,
         passwords={name_secret(template, name): given[name] for name in sorted(hidden)},
         is_new=not old.template,
@@ -158,6 +184,16 @@ def _check_choices(template: Template, old: Record, choices: Choices) -> None:
         )
 
 
+def keep_settings(app: App, old: Record, deployed: Mapping[str, Spec]) -> App:
+    """Add the backups and like settings that the services have, and that no file has given them."""
+    model = copy.deepcopy(app.project.model)
+    for name, service in model["services"].items():
+        for label, text in deployed.get(name_in(old.stack, name), {}).get("Labels", {}).items():
+            if label.startswith(_KEPT_SETTINGS) and label not in old.labels.get(name, ()):
+                service.setdefault("deploy", {}).setdefault("labels", {}).setdefault(label, text)
+    return replace(app, project=replace(app.project, model=model))
+
+
 class Need(NamedTuple):
     """Something that an app asks for beyond its own stack."""
 
@@ -178,9 +214,13 @@ class AppPlan:
     outcome: Json
     #: without what the stack has already, and without the user's domains
     needs: Sequence[Need]
+    #: what it would lose without the user's word, as the lines of a refusal
+    objections: Sequence[str]
 
     def check(self, allowed: Collection[str]) -> None:
-        """Raises NotPermittedError unless the user has allowed all needs."""
+        """Raises SwarmError unless the user has agreed to all losses and needs."""
+        if self.objections:
+            raise PreconditionError("\n".join(map(one_line, self.objections)))
         if missing := [need for need in self.needs if not need.grant or need.grant not in allowed]:
             grants = sorted({need.grant for need in missing})
             flags = " ".join(f"--allow {quote_word(grant)}" for grant in grants)
@@ -196,8 +236,8 @@ class AppPlan:
         """Pull the images, and send the app as one revision."""
         self.check(allowed)
         record = self.app.record
-        message = f"app {record.template[:64]} {record.commit[:12]}".strip()
-        specs = _add_passwords(self.project.prepare(messages), self.app)
+        message = f"{losses.MESSAGE_PREFIX}{record.template[:64]} {record.commit[:12]}".strip()
+        specs = _complete_specs(self.project.prepare(messages), self.app)
         return self.project.deploy(specs, terms_of(message, is_atomic=False, timeout=0), messages)
 
 
@@ -219,24 +259,25 @@ def plan_app(
     client: Client, app: App, request: Request, warn: Callable[[str], None]
 ) -> Iterator[AppPlan]:
     """Plan a deployment, changing nothing.  The plan can be deployed only within the block."""
-    stack, model = app.record.stack, app.project.model
-    if app.is_new and stack_services(client, stack):
-        raise PreconditionError(
-            f"the stack {stack} exists: choose another --name, or use `swarmd app upgrade`"
-        )
-    if not has_safeguards(client):
-        raise PreconditionError("apps need swarmd 0.4: upgrade all managers")
+    stack = app.record.stack
+    deployed = look_at(client, stack).services
+    old = fetch_record(client, stack)
+    _check_stack(client, app, old, is_deployed=bool(deployed))
+    if old and app.is_new:
+        warn(f"{stack} was installed before, and keeps the parameters that you do not give again")
+        app = _configure(app.entry, old, app.choices)
+    if old:
+        _check_passwords(app, old, warn)
+        app = keep_settings(app, old, deployed)
     for warning in app.project.warnings:
         warn(warning)
-    if app.passwords and not app.is_new:
-        warn("--set changes no password inside a database: that must have the new one too")
-    content = msgspec.json.encode(app.record, order="deterministic").decode()
-    record = {RECORD_CONFIG: {"content": content, "labels": {RECORD_LABEL: "yes"}}}
-    texts = {_COMPOSE_FILE: render({**model, "configs": model["configs"] | record})}
+    model = app.project.model
+    record = {RECORD_CONFIG: {"content": "{}", "labels": {APP_RECORD_LABEL: "yes"}}}
+    texts = {PROJECT_FILE: render({**model, "configs": model["configs"] | record})}
     supplied = [f"{stack}_{name}" for name in app.passwords]
     request = replace(request, remove_orphans=True, supplied_secrets=supplied)
     with tempfile.TemporaryDirectory(prefix="swarmd-app-") as folder:
-        _write_files(Path(folder), app.project.files)
+        write_files(Path(folder), app.project.files)
         project = _AppProject(
             name=stack,
             folder=Path(folder),
@@ -245,54 +286,113 @@ def plan_app(
             original=app.project.original,
         )
         plan = plan_project(client, project, request, warn)
-        plan = replace(plan, specs=_add_passwords(plan.specs, app))
+        plan = replace(plan, specs=_complete_specs(plan.specs, app))
         outcome = plan.preview(warn).outcome(needs_of=stack)
         if outcome.get("Needs") is None:
             raise PreconditionError("the leader is too old to check an app: upgrade all managers")
-        needs = dict.fromkeys(_list_needs(outcome["Needs"], plan.specs, app.record))
-        yield AppPlan(app=app, project=plan, outcome=outcome, needs=list(needs))
+        yield AppPlan(
+            app=app,
+            project=plan,
+            outcome=outcome,
+            needs=list(dict.fromkeys(_list_needs(outcome["Needs"], plan.specs, app.choices))),
+            objections=list(_list_objections(plan, outcome, old, app.choices)) if old else [],
+        )
 
 
-def _list_needs(needs: Sequence[Json], specs: compose.StackSpecs, record: Record) -> Iterator[Need]:
+def _check_stack(client: Client, app: App, old: Record | None, *, is_deployed: bool) -> None:
+    stack = app.record.stack
+    if app.is_new and is_deployed:
+        raise PreconditionError(
+            f"the stack {stack} exists: choose another --name, or use `swarmd app upgrade`"
+        )
+    if old and old.template != app.record.template:
+        raise PreconditionError(f"{stack} has the data of another app: choose another --name")
+    if not has_safeguards(client):
+        raise PreconditionError("apps need swarmd 0.4: upgrade all managers")
+    if stack in fetch_expiries(client):
+        raise PreconditionError(
+            f"the stack {stack} has a TTL, and an app cannot: use another name, or make it "
+            f"permanent with `swarmd stack ttl {stack} none`"
+        )
+
+
+def _check_passwords(app: App, old: Record, warn: Callable[[str], None]) -> None:
+    added = sorted(set(app.record.secrets) - {*old.secrets, *app.passwords})
+    if added and not app.choices.allows_new_passwords:
+        raise PreconditionError(
+            f"the template now generates {', '.join(added)}. If the app's data has such a password "
+            "already, give it with --set NAME=VALUE; otherwise add --new-passwords"
+        )
+    if app.passwords:
+        warn("--set changes no password inside a database: that must have the new one too")
+
+
+def _list_objections(
+    plan: ProjectPlan, outcome: Json, old: Record, choices: Choices
+) -> Iterator[str]:
+    deployed = plan.data.swarm.services
+    before = {**old.mounts, **losses.list_data_mounts(deployed)}
+    after = losses.list_data_mounts(plan.specs.services)
+    abandoned = list(losses.describe_abandoned_data(old.stack, before, after))
+    if abandoned and not choices.abandons_data:
+        yield "The app would start without some of its data:"
+        yield from (f"  {line}" for line in abandoned)
+        yield "Mount that with --override. To leave it unused on its node, add --abandon-data."
+    if choices.discards_changes or not deployed:
+        return
+    undone = list(losses.describe_undone_changes(plan.client, old.stack, outcome["Differences"]))
+    undone += [
+        f"{name}: {label} is {text}, and the service is removed"
+        for name in sorted(deployed.keys() - after.keys())
+        for label, text in deployed[name]["Labels"].items()
+        if label.startswith(_KEPT_SETTINGS)
+    ]
+    if undone:
+        yield "The upgrade would undo these changes to the app:"
+        yield from (f"  {line}" for line in undone)
+        yield "Write them into the file of --override. To give them up, add --discard-changes."
+
+
+def _list_needs(
+    needs: Sequence[Json], specs: compose.StackSpecs, choices: Choices
+) -> Iterator[Need]:
+    """Only the hosts of this command count as allowed: others can write the remembered ones."""
+    domain = choices.domain.lower()
     for need in needs:
         subject, grant = need["Object"], need["Grant"]
         kind, _, host = grant.partition("=")
-        is_below = record.domain and f".{host}".endswith(f".{record.domain}") and "*" not in host
-        if kind == "host" and (is_below or host in record.settings.values()):
+        is_below = domain and f".{host}".endswith(f".{domain}") and "*" not in host
+        is_chosen = kind == "host" and (is_below or host in choices.settings.values())
+        if is_chosen or grant in _HARMLESS_GRANTS:
             continue
         text = f"{subject} needs {grant}" if grant else f"{subject} may not have {need['Field']}"
         at = specs.declared.get(subject)
         yield Need(grant, str(at.error(text)) if at else text)
 
 
-def _add_passwords(specs: compose.StackSpecs, app: App) -> compose.StackSpecs:
-    """Give generated secrets the user's data, which thus touches no file."""
-    secrets = dict(specs.secrets.specs)
-    for name, text in app.passwords.items():
-        full_name, data = f"{specs.stack}_{name}", base64.b64encode(text.encode()).decode()
-        secrets[full_name] = {**secrets[full_name], "Data": data}
-    return replace(specs, secrets=replace(specs.secrets, specs=secrets))
+def _complete_specs(specs: compose.StackSpecs, app: App) -> compose.StackSpecs:
+    """Add what the Compose file cannot say, and the user's passwords, which thus touch no file."""
 
+    def add_data(
+        payloads: compose.StackPayloads, texts: Mapping[str, str]
+    ) -> compose.StackPayloads:
+        filled = dict(payloads.specs)
+        for name, text in texts.items():
+            full_name, data = name_in(specs.stack, name), base64.b64encode(text.encode()).decode()
+            filled[full_name] = {**filled[full_name], "Data": data}
+        return replace(payloads, specs=filled)
 
-def export(app: App, folder: Path) -> None:
-    """Write a project for `swarmd up` into a new or empty folder."""
-    if folder.exists() and any(folder.iterdir()):
-        raise InvalidArgumentError(f"{folder} is not empty: name a new folder")
-    folder.mkdir(parents=True, exist_ok=True)
-    model = app.project.model
-    given = {name: {"environment": name} for name in app.passwords}
-    text = render({"name": app.record.stack, **model, "secrets": model["secrets"] | given})
-    _write_files(folder, {**app.project.files, _COMPOSE_FILE: text})
-    if app.passwords:
-        (folder / ".env").touch(0o600)
-        (folder / ".env").write_bytes(render_env(app.passwords).encode())
-
-
-def _write_files(folder: Path, files: Mapping[str, str]) -> None:
-    """The modes reach the containers, so they must not depend on the user's umask."""
-    for name, text in files.items():
-        for parent in reversed(Path(name).parents[:-1]):
-            (folder / parent).mkdir(exist_ok=True)
-            (folder / parent).chmod(0o755)
-        (folder / name).write_bytes(text.encode())
-        (folder / name).chmod(0o644)
+    services: Mapping[str, Spec] = copy.deepcopy(specs.services)
+    for spec in services.values():
+        for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ()):
+            if mount.get("Type") == "bind" and mount.get("ReadOnly"):
+                # Old engines and kernels would leave the mounts below it writable.
+                mount.setdefault("BindOptions", {})["NonRecursive"] = True
+    record = msgspec.structs.replace(app.record, mounts=losses.list_data_mounts(services))
+    content = msgspec.json.encode(record, order="deterministic").decode()
+    return replace(
+        specs,
+        services=services,
+        secrets=add_data(specs.secrets, app.passwords),
+        configs=add_data(specs.configs, {RECORD_CONFIG: content}),
+    )

@@ -11,10 +11,9 @@ import msgspec
 
 from swarmd.client.http import Client, filters
 from swarmd.errors import StateError
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 
 RECORD_CONFIG = "swarmd-app"
-RECORD_LABEL = "io.swarmd.app"
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,11 +36,20 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     secrets: tuple[str, ...] = ()
     #: the user's own Compose file, which is merged over the template's
     override: str = ""
+    #: service → the names of the labels that those two files set
+    labels: Mapping[str, tuple[str, ...]] = {}
+    #: service → target → where it has its data, which must be known also after `down`
+    mounts: Mapping[str, Mapping[str, str]] = {}
+
+
+def fetch_record(client: Client, stack: str) -> Record | None:
+    """Fetch the record of a stack, if it has one."""
+    return next(iter(list_records(client, stack)), None) if stack else None
 
 
 def list_records(client: Client, stack: str = "") -> list[Record]:
     """Fetch the record of one stack, or those of all.  Raises StateError for a damaged one."""
-    labels = [RECORD_LABEL, f"{NAMESPACE_LABEL}={stack}" if stack else NAMESPACE_LABEL]
+    labels = [APP_RECORD_LABEL, f"{NAMESPACE_LABEL}={stack}" if stack else NAMESPACE_LABEL]
     records = []
     for config in client.list("/configs", filters({"label": labels})):
         spec = config["Spec"]

@@ -5,11 +5,14 @@ place, and finally becomes a `{{secret "NAME"}}` for the node.
 """
 
 import re
+from collections.abc import Callable, Mapping
+from urllib.parse import quote_plus
 
 _START, _END = "\ue000", "\ue001"  # for private use, so no syntax gives them a meaning
 _MARKER = re.compile(rf"{_START}([\w.-]+){_END}", re.ASCII)
 _OPENING_BRACE = re.compile(rf"\{{(?=[{{{_START}])")
 _URL_PASSWORD = re.compile(rf"(://[^\s:/@]*:){_MARKER.pattern}@", re.ASCII)
+_ACTION = re.compile(r'\{\{(?:"\{"|secret "([\w.-]+)"( \| urlquery)?)\}\}', re.ASCII)
 
 
 def mark(name: str) -> str:
@@ -27,3 +30,17 @@ def to_go_template(text: str) -> str:
     text = _OPENING_BRACE.sub('{{"{"}}', text)
     text = _URL_PASSWORD.sub(r'\1{{secret "\2" | urlquery}}@', text)
     return _MARKER.sub(r'{{secret "\1"}}', text)
+
+
+def expand_go_template(
+    text: str, secrets: Mapping[str, str], write: Callable[[str, str], str]
+) -> str:
+    """Expand a result of `to_go_template`.  `write` gets each secret's name and encoded value."""
+
+    def replace(match: re.Match[str]) -> str:
+        name, is_in_url = match.groups()
+        if name not in secrets:
+            return match[0] if name else "{"
+        return write(name, quote_plus(secrets[name]) if is_in_url else secrets[name])
+
+    return _ACTION.sub(replace, text)

@@ -24,8 +24,11 @@ _REFERENCE = re.compile(r"\$\{([^${}]+)\}")
 #: Dokploy's name → the swarm's generator, and Dokploy's default length
 _RANDOM = {"password": ("password", 16), "base64": ("base64", 32), "hash": ("hex", 8)}
 _SECRET_GENERATORS = frozenset({*_RANDOM, "uuid", "jwt"})
-_URL_WITH_PASSWORD = re.compile(r"://[^\s:/]*:\S+@")
+_URL_WITH_PASSWORD = re.compile(r"://[^\s:/]*:\S+@|https?://[^\s/]+@")
+#: More than plans hide: a needless secret costs little.
+_PASSWORD_NAME = re.compile(rf"{CONFIDENTIAL_NAME.pattern}|pass$|key$|salt|dsn", re.IGNORECASE)
 _TOKEN_LIFETIME_S = 20 * 365 * 24 * 3600
+_EMAIL = "admin@example.com"
 _PORTS = range(20000, 30000)
 _MAX_DEPTH = 20
 _MAX_SECRETS = 200
@@ -36,7 +39,7 @@ def is_password(template: Template, name: str, value: str = "") -> bool:
     """Whether a parameter belongs in a secret, by its value, its name, its default or its uses."""
     texts = {**template.env, **template.variables}
     aliases = (key for key, text in texts.items() if text == f"${{{name}}}")
-    if any(map(CONFIDENTIAL_NAME.search, (name, *aliases))) or _URL_WITH_PASSWORD.search(value):
+    if any(map(_PASSWORD_NAME.search, (name, *aliases))) or _URL_WITH_PASSWORD.search(value):
         return True
     pending, seen = [texts.get(name, "")], set[str]()
     while pending:
@@ -118,7 +121,7 @@ class Values:
             is_domain = self._template.variables.get(match[2], match[1]) == DOMAIN
             return f"https://{match[1]}" if is_domain else match[0]
 
-        return re.sub(r"http://(\$\{(\w+)\})(?!:)", replace, text)
+        return re.sub(r"http://(\$\{(\w+)\})(?::80\b)?(?!:)", replace, text)
 
     def _evaluate(self, reference: str, owner: str) -> str | None:
         if reference in self._template.variables and reference != owner:
@@ -156,8 +159,13 @@ class Values:
         if kind in ("timestamp", "timestampms", "timestamps"):
             seconds = _parse_time(argument) if argument else self._record.installed_at
             return str(seconds if kind == "timestamps" else seconds * 1000)
+        if kind == "email":
+            name = owner.removeprefix("env.")
+            is_parameter = name in self._template.variables or name in self._template.env
+            advice = f": if it must, add --set {name}=ADDRESS" if is_parameter else ""
+            self.warnings.append(f"{name} has {_EMAIL}, where no mail arrives{advice}")
+            return _EMAIL
         return {
-            "email": "admin@example.com",
             "username": f"user{number:08x}",
             "randomPort": str(_PORTS[number % len(_PORTS)]),
         }.get(kind)

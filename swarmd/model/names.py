@@ -6,6 +6,8 @@ from typing import NamedTuple
 
 #: Names the stack of whatever `stack deploy` makes.
 NAMESPACE_LABEL = "com.docker.stack.namespace"
+#: Marks the config with an app's parameters, which outlives its stack as the data does.
+APP_RECORD_LABEL = "io.swarmd.app"
 #: The image as the stack's file names it.
 STACK_IMAGE_LABEL = "com.docker.stack.image"
 #: Networks that every engine has.  A container in one gets no address from the swarm, and no alias.

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from swarmd.errors import NotFoundError
 from swarmd.model.ids import PROPOSED
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 from swarmd.model.network import NetworkSpec
 from swarmd.model.payload import PayloadSpec
 from swarmd.model.settings import is_one_off
@@ -115,9 +115,13 @@ def content_at(view: View, stack: str, number: int) -> Content:
 
 
 def is_empty_at(view: View, stack: str, number: int) -> bool:
-    """Whether a revision has nothing but generated secrets, which outlive their stack."""
+    """Whether a revision has only what outlives a stack: generated secrets, an app's parameters."""
     content = content_at(view, stack, number).values()
-    return all(member.secret and member.secret.spec.generator for member in content)
+    return all(
+        (member.secret and member.secret.spec.generator)
+        or (member.config and APP_RECORD_LABEL in member.config.spec.labels)
+        for member in content
+    )
 
 
 def changed_in(view: View, revision: StackRevision) -> list[StackObject]:

@@ -7,8 +7,9 @@ from collections.abc import Iterator
 
 import msgspec
 
-from swarmd.api.access import admission
-from swarmd.api.access.grants import covers
+from swarmd.api.access import admission, placement
+from swarmd.api.access.grants import MANAGERS, covers
+from swarmd.api.access.writes import lock_out_warnings
 from swarmd.model.network import NetworkSpec
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.user import Rights, UserRole
@@ -30,8 +31,20 @@ def list_new_needs(before: View, after: View, stack: str) -> list[StackNeed]:
     """List what a token of this stack would need for it afterwards, and did not need before."""
     old = set(_list_needs(before, stack))
     granted = {need.grant for need in old if need.grant and "*" not in need.grant}
+    if not _is_kept_off_managers(before, after, stack):
+        granted.add(MANAGERS)
     needs = _list_needs(after, stack)
     return [need for need in needs if need not in old and not covers(granted, need.grant)]
+
+
+def _is_kept_off_managers(before: View, after: View, stack: str) -> bool:
+    """Whether somebody without the grant `managers` may have written what the stack has."""
+    if specs := [before.spec(service) for service in before.services_in(stack)]:
+        return all(map(placement.is_confined, specs))
+    return bool(members(before, stack)) and any(
+        lock_out_warnings(before, placement.confined(spec), spec)
+        for spec in map(after.spec, after.services_in(stack))
+    )
 
 
 def _list_needs(view: View, stack: str) -> Iterator[StackNeed]:
@@ -39,7 +52,9 @@ def _list_needs(view: View, stack: str) -> Iterator[StackNeed]:
     for (kind, name), (_, spec) in members(view, stack).items():
         needs = list(admission.object_needs(view, rights, Kind(kind), spec))
         if isinstance(spec, ServiceSpec):
-            needs += admission.service_needs(view, rights, admission.with_safe_binds(spec, rights))
+            needs += admission.service_needs(view, rights, spec)
+            if not placement.is_confined(spec):
+                needs += placement.placement_needs(view, spec)
             needs += admission.name_needs(view, rights, spec)
         elif isinstance(spec, NetworkSpec):
             needs += admission.network_needs(spec)

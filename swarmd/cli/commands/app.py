@@ -9,19 +9,23 @@ from typing import Any
 import click
 
 from swarmd.apps import install as apps
+from swarmd.apps.catalogue import confirm_source
+from swarmd.apps.export import export_for_swarm, export_plain
+from swarmd.apps.record import Record, fetch_record
 from swarmd.cli.command import Function, Parsed, Session, command, repeated, switch
 from swarmd.cli.commands.app_catalogue import catalogue_flags, find_entry
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.commands.status import describe_missing_backups
 from swarmd.cli.flags.parse import positive_duration
-from swarmd.cli.plan.run import CHANGES, show
+from swarmd.cli.plan.differences import objects
+from swarmd.cli.plan.run import CHANGES, print_lines, show
 from swarmd.client.files import text
 from swarmd.client.http import Client
 from swarmd.client.polling import retry
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.pipeline import Request
-from swarmd.deploy.up import addresses
+from swarmd.deploy.up import addresses, look_at
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.rollout import PullPolicy
@@ -47,6 +51,9 @@ def _deploy_flags(function: Function) -> Function:
     duration = Parsed("duration", positive_duration)
     for option in (
         repeated("--allow", text='Give the app a grant that it asks for ("port=2222")'),
+        repeated("--unset", text="Return a remembered parameter to its default"),
+        switch("--new-passwords", text="Generate the passwords that the template has added"),
+        switch("--abandon-data", text="Go on without the volumes that the template has dropped"),
         switch("--dry-run", text="Only show the plan; the exit status is 2 if it has changes"),
         switch("-d", "--detach", text="End when the new tasks run"),
         click.option("--timeout", type=duration, help='Wait at most this long ("10m")'),
@@ -70,24 +77,23 @@ def install(session: Session, args: list[str], /, **flags: Any) -> int:
 
     The swarm generates its passwords.
     """
-    app = _make_app(args[0], flags)
+    app = _make_app(args[0], flags, session.client)
     return _deploy(session.client, app, flags)
 
 
 @command("upgrade", "APP", count=(1, 1))
 @click.option("--catalogue", default="", help="Take the template from here from now on")
 @_choice_flags
-@repeated("--unset", text="Return a parameter to its default")
-@switch("--new-passwords", text="Generate the passwords that the template has added")
+@switch("--discard-changes", text="Undo what was changed in its services since the last upgrade")
 @_deploy_flags
 @click.option("--pull", default="always", help='When to pull images (default "always")')
 def upgrade(session: Session, args: list[str], /, **flags: Any) -> int:
     """Deploy the newest template and images of an app.
 
-    Its parameters, passwords and data stay.
+    Its parameters, passwords, data and backups stay.
     """
     record = apps.find_record(session.client, args[0])
-    app = apps.upgraded_app(record, _read_choices(flags), flags["catalogue"])
+    app = apps.upgraded_app(record, _read_choices(flags), _choose_source(record, flags))
     return _deploy(session.client, app, flags)
 
 
@@ -96,24 +102,41 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> int:
 @click.option("--name", default="", help=_NAME_HELP)
 @_choice_flags
 @switch("--installed", text="Export the installed app of this name, with its parameters")
+@switch("--swarm-secrets", text="Let the swarm generate the passwords; only swarmd can run that")
 def export(session: Session, args: list[str], /, **flags: Any) -> None:
-    """Write an app as a plain Compose project for `swarmd up`."""
+    """Write an app as a plain Compose project, with new passwords in its .env.
+
+    An installed app keeps its secrets in the swarm, so only `swarmd up` can run it.
+    """
     if not flags["installed"]:
         app = _make_app(args[0], flags)
-    elif flags["name"] or flags["catalogue"]:
-        raise InvalidArgumentError("an installed app has its --name and --catalogue: omit them")
+    elif flags["name"]:
+        raise InvalidArgumentError("an installed app has its name: omit --name")
     else:
-        app = apps.installed_app(apps.find_record(session.client, args[0]), _read_choices(flags))
-    apps.export(app, Path(args[1]))
+        record = apps.find_record(session.client, args[0])
+        app = apps.installed_app(record, _read_choices(flags), _choose_source(record, flags))
+        app = apps.keep_settings(app, record, look_at(session.client, record.stack).services)
+    if flags["installed"] or flags["swarm_secrets"]:
+        write, note = export_for_swarm, "Docker Compose cannot use its generated secrets."
+    else:
+        write, note = export_plain, "Keep its .env, if it has one. Docker Compose ignores routes."
+    write(app.project, app.record.stack, app.passwords, Path(args[1]))
     for warning in (*app.project.warnings, *app.project.original.notes):
         _ESCAPED.warn(str(warning))
-    click.echo(f"Wrote {args[1]}. Read it first: `swarmd up` gives it all that it asks for.")
+    click.echo(f"Wrote {args[1]}. {note}")
+    click.echo("Read it first: `swarmd up` gives it all that it asks for.")
 
 
-def _make_app(template: str, flags: Mapping[str, Any]) -> apps.App:
+def _choose_source(record: Record, flags: Mapping[str, Any]) -> str:
+    default = os.environ.get("SWARMD_CATALOGUE", "")
+    return str(flags["catalogue"]) or confirm_source(record.source, default)
+
+
+def _make_app(template: str, flags: Mapping[str, Any], client: Client | None = None) -> apps.App:
     entry = find_entry(template, flags)
     stack = flags["name"] or re.sub(r"[^a-z0-9]+", "-", entry.name.lower())
-    return apps.new_app(entry, stack, _read_choices(flags))
+    old = fetch_record(client, stack) if client else None
+    return apps.new_app(entry, stack, _read_choices(flags), old)
 
 
 def _read_choices(flags: Mapping[str, Any]) -> apps.Choices:
@@ -128,6 +151,8 @@ def _read_choices(flags: Mapping[str, Any]) -> apps.Choices:
         settings=settings,
         unset=flags.get("unset", ()),
         allows_new_passwords=flags.get("new_passwords", False),
+        abandons_data=flags.get("abandon_data", False),
+        discards_changes=flags.get("discard_changes", False),
         override=flags["override"] and text(flags["override"]),
     )
 
@@ -144,10 +169,12 @@ def _deploy(client: Client, app: apps.App, flags: Mapping[str, Any]) -> int:
     )
     with apps.plan_app(client, app, request, _ESCAPED.warn) as plan:
         _print_plan(plan)
-        status = show(plan.outcome, is_json=False) if flags["dry_run"] or not app.is_new else 0
         if flags["dry_run"]:
+            status = show(plan.outcome, is_json=False)
             plan.check(flags["allow"])
             return CHANGES if plan.project.tasks.starts_services else status
+        if not plan.app.is_new:
+            print_lines(objects(plan.outcome["Differences"]))
         sent, timeout = plan.deploy(flags["allow"], _ESCAPED), flags["timeout"] or 0
         wait_for(client, sent, is_quiet=False, timeout=timeout, is_start_enough=flags["detach"])
         plan.project.folders.check_arrival()
@@ -162,6 +189,8 @@ def _print_plan(plan: apps.AppPlan) -> None:
     title = f"App {record.stack}: {record.template} from {record.source} {record.commit[:12]}"
     for line in (title.rstrip(), *(f"  {line}" for line in plan.project.describe())):
         click.echo(one_line(line))
+    if names := ", ".join(record.settings):
+        click.echo(one_line(f"  these parameters are stored as plain text: {names}"))
 
 
 def _print_result(client: Client, app: apps.App) -> None:
@@ -170,6 +199,6 @@ def _print_result(client: Client, app: apps.App) -> None:
         click.echo(hint)
     if app.is_new and app.record.secrets:
         names = ", ".join(f"{stack}_{name}" for name in app.record.secrets)
-        click.echo(f"Its passwords are in the secrets {names}.")
+        click.echo(f"Its passwords are in the secrets {names}: see `swarmd secret reveal`.")
     for name, address in retry(lambda: list(addresses(client, stack))):
         click.echo(one_line(f"{name}  {address}"))

@@ -14,6 +14,7 @@ from swarmd.cli.command import Function, LazyGroup, Session, command, switch
 from swarmd.cli.format.tables import ellipsis, table
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import one_line
+from swarmd.model.names import NAMESPACE_LABEL
 
 _CELL_WIDTH = 80
 
@@ -90,9 +91,19 @@ def show(_session: Session, args: list[str], /, **flags: Any) -> None:
 
 @command("ls")
 def ls(session: Session, _args: list[str]) -> None:
-    """List the installed apps."""
+    """List the installed apps, and the removed ones whose parameters are kept."""
+    services = session.client.list("/services")
+    states = {service["Spec"]["Labels"].get(NAMESPACE_LABEL): "installed" for service in services}
     rows = (
-        (app.stack, app.template, app.version, app.domain, app.source, app.commit[:12])
+        (
+            app.stack,
+            states.get(app.stack, "removed"),
+            app.template,
+            app.version,
+            app.domain,
+            app.source,
+            app.commit[:12],
+        )
         for app in list_records(session.client)
     )
-    _print_table("NAME TEMPLATE VERSION DOMAIN CATALOGUE COMMIT", rows)
+    _print_table("NAME STATE TEMPLATE VERSION DOMAIN CATALOGUE COMMIT", rows)

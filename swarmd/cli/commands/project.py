@@ -35,6 +35,7 @@ from swarmd.deploy.generated import list_generated, may_leave_data, remove_gener
 from swarmd.deploy.messages import SILENT
 from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project, plan_pull
 from swarmd.deploy.project import Asked, Project, find
+from swarmd.deploy.remove import remove_app_record
 from swarmd.deploy.revision import Deployment, terms_of
 from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.up import (
@@ -323,6 +324,8 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         )
     names = [name_in(project.name, name) for name in (loaded.model["services"] if loaded else ())]
     forget_homes(client, swarm, names, volumes, kept)
+    if not kept:
+        remove_app_record(client, project.name, PRINTED)
     if generated:
         has_data = may_leave_data(project.name, swarm, loaded if are_its_files else None, volumes)
         remove_generated(client, generated, PRINTED, has_data=has_data or bool(kept))

@@ -43,7 +43,7 @@ COMMAND_HEADINGS: Mapping[str, Mapping[str, str]] = {
 _PROJECT = "file project-name project-directory env-file profile"
 _APP = {
     "Common options": "domain set override allow catalogue dry-run",
-    "Images and data": "pull node keep-files overwrite-files ignore-node",
+    "Images and data": "pull node abandon-data keep-files overwrite-files ignore-node",
     "Waiting": "detach timeout",
 }
 _SERVICE = {

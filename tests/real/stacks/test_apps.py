@@ -38,12 +38,24 @@ def install(blog: Blog) -> None:
 
 def upgrade(blog: Blog) -> None:
     database = blog.swarm.running("blog_db")
+    blog.run("swarmd service update -d --backup @yearly blog_db")
     blog.release("2")
     blog.run(f"sed -i '/^post_max/i max_input_vars = 2000' wordpress/template.toml && {COMMIT}")
     assert "~ service blog_web" in blog.run("swarmd app upgrade blog")
     files = blog.run("swarmd -p blog exec web cat /release /usr/local/etc/php/conf.d/limits.ini")
     assert files.startswith("2max_input_vars = 2000\npost_max_size = 7M\n")
     assert blog.swarm.running("blog_db") == database
+    assert "@yearly" in blog.run("swarmd service inspect blog_db")
+
+
+def reinstall(blog: Blog) -> None:
+    blog.run("swarmd down -p blog")
+    blog.run(
+        f"swarmd app install wordpress --catalogue file://$PWD --name blog --domain {SITE} "
+        f"--allow image={blog.registry}/mariadb --allow image={blog.registry}/wordpress"
+    )
+    assert "7M" in blog.run("swarmd -p blog exec web cat /usr/local/etc/php/conf.d/limits.ini")
+    blog.swarm.awaited("the site answers", lambda: blog.request("/?p=1"), 60)
 
 
 def rebuild(blog: Blog) -> None:
@@ -75,7 +87,7 @@ def test_wordpress_keeps_its_passwords_and_posts(hosts: RealSwarm, tmp_path: Pat
         install(blog)
         given, generated = read_passwords(blog)
         assert (given, len(generated)) == ("chosen-by-ada", 32)
-        for step in (upgrade, rebuild):
+        for step in (upgrade, reinstall, rebuild):
             blog.publish(f"Before the {step.__name__}")
             step(blog)
             blog.check_content()

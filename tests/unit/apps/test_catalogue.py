@@ -45,8 +45,7 @@ def test_links_are_not_followed(tmp_path, name):
     assert ("not as a link" in bad.problem, good.problem) == (True, "")
 
 
-def test_a_repository_is_cached_and_an_app_keeps_its_commit(tmp_path, monkeypatch):
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+def test_a_repository_is_cached_and_an_app_keeps_its_commit(tmp_path):
     folder, url = tmp_path / "all", f"file://{tmp_path}/all"
     entries = []
     for description in ("old", "new"):
@@ -55,7 +54,7 @@ def test_a_repository_is_cached_and_an_app_keeps_its_commit(tmp_path, monkeypatc
         entries.append(catalogue.find(url, "wiki", refresh=True))
     old, new = entries
     record = new_app(old, "wiki", Choices()).record
-    assert installed_app(record, Choices()).record.commit == old.commit != new.commit
+    assert installed_app(record, Choices(), url).record.commit == old.commit != new.commit
     shutil.rmtree(folder)
     assert catalogue.find(url, "wiki") == new
     with pytest.raises(ProgramError, match="cannot fetch"):
@@ -75,6 +74,7 @@ def test_a_template_cannot_drive_the_terminal(tmp_path, capsys, verb):
     [
         ("wiki", "name a catalogue"),
         ("--catalogue . mail", "has no template mail"),
+        ("--catalogue . wikki", "did you mean wiki?"),
         ("./mail", "has no folder with a template.toml"),
     ],
 )

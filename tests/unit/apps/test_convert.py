@@ -5,7 +5,8 @@ import json
 import pytest
 
 from swarmd.apps.catalogue import Entry
-from swarmd.apps.install import Choices, export, new_app
+from swarmd.apps.export import export_for_swarm, export_plain
+from swarmd.apps.install import Choices, new_app
 from swarmd.apps.secrets import mark, to_go_template
 from swarmd.deploy.project import Asked, find
 from swarmd.errors import InvalidArgumentError
@@ -18,6 +19,10 @@ def make_app(toml="", service=USES_VALUE, top=None, domain="a.test", **settings)
     text = json.dumps({"services": {"web": {"image": "app", **service}}, **(top or {})}, indent=1)
     entry = Entry(name="wiki", source="/", template_text=toml, compose_text=text)
     return new_app(entry, "wiki", Choices(domain=domain, settings=settings))
+
+
+def export(app, folder, write=export_for_swarm):
+    write(app.project, "wiki", app.passwords, folder)
 
 
 def get_web(app):
@@ -174,3 +179,65 @@ def test_a_refusal_names_file_and_line(toml, service, message):
 def test_bad_choices_are_refused(choices, message):
     with pytest.raises(InvalidArgumentError, match=message):
         make_app(VARIABLE % "x", **choices)
+
+
+def test_a_plain_export_needs_nothing_of_a_swarm(tmp_path):
+    toml = """
+        variables = {key = "${password}", given = "${password}", token = "${jwt:key}"}
+        config.env = {KEY = "${key}", URL = "db://me:${given}@db", TOKEN = "${token}"}
+        config.mounts = [{filePath = "a", content = "{{a}} $b ${key}"}]
+    """
+    service = {"env_file": ".env", "command": "run $KEY", "volumes": ["../files/a:/a"]}
+    export(make_app(toml, service, given="p@$s"), tmp_path, export_plain)
+    project = find(Asked(directory=str(tmp_path)), {}, pytest.fail)
+    model, key = project.load()[0].model, project.variables["SECRET_KEY"]
+    web, [config] = model["services"]["web"], model["configs"].values()
+    assert (len(key), web["environment"]["KEY"], web["command"]) == (16, key, ["run", key])
+    assert web["environment"]["URL"] == "db://me:p%40%24s@db"
+    assert web["environment"]["TOKEN"].count(".") == 2
+    assert project.variables[config["environment"]] == "{{a}} $b " + key
+    text = (tmp_path / "compose.yaml").read_text()
+    assert not any(word in text for word in (key, "swarmd", "{{"))
+
+
+ROUTED = VARIABLE % "${domain}" + '[[config.domains]]\nserviceName = "web"\nport = 80\n'
+
+
+@pytest.mark.parametrize(
+    ("written", "value"),
+    [
+        ("http://$VALUE", "https://a.test"),
+        ("http://$VALUE:80/x", "https://a.test/x"),
+        ("http://$VALUE:8080", "http://a.test:8080"),
+        ("http://$VALUE.other", "http://a.test.other"),
+        ("$TYPED", "http://a.test/typed"),
+    ],
+)
+def test_the_apps_own_url_has_https(written, value):
+    service = {"environment": {"URL": written, "TYPED": "$TYPED"}}
+    app = make_app(ROUTED, service, TYPED="http://a.test/typed")
+    assert (get_web(app)["environment"]["URL"], app.project.warnings) == (value, [])
+
+
+@pytest.mark.parametrize(
+    ("toml", "service", "warning"),
+    [
+        (ROUTED, {"environment": {"A": "listen 'http://$VALUE'"}}, "A says http"),
+        (ROUTED, {"environment": {"HTTP_PROTOCOL": "http"}}, "HTTP_PROTOCOL says http"),
+        (ROUTED, {"ports": [80, "53/udp"]}, "53/udp is not published"),
+        ("", {"ports": [64738]}, "64738/tcp is not published"),
+        ("", {"labels": ["traefik.tcp.routers.a.tls=true"]}, "Traefik routers"),
+        ("", {"deploy": {"labels": ["swarmd.follow-image=@daily"]}}, "publisher of its image"),
+        (VARIABLE % "${email}", USES_VALUE, "--set value=ADDRESS"),
+    ],
+)
+def test_what_may_surprise_gets_a_warning(toml, service, warning):
+    [text] = make_app(toml, service).project.warnings
+    assert warning in text
+
+
+@pytest.mark.parametrize("setting", ["DBPASS=a", "MASTERKEY=a", "SALT=a", "URL=https://k@h/1"])
+def test_what_looks_like_a_password_is_not_remembered(setting):
+    name, value = setting.split("=")
+    record = make_app("", {"environment": {"A": f"${name}"}}, **{name: value}).record
+    assert (record.settings, record.passwords) == ({}, (name,))

@@ -75,8 +75,7 @@ def test_passwords_stay_and_show_nowhere(shop):
     ]
     assert not any(password in str(shown) for password in passwords)
     shop.ok("down -p wiki")
-    assert "wiki" not in shop.ok("app ls")
-    assert "no app is installed as wiki" in shop("app upgrade wiki").err
+    assert " removed " in shop.ok("app ls")
     shop.ok(install)
     assert read_passwords(shop) == passwords
     assert "keeps its value" not in shop("app upgrade wiki --set admin=another").err
@@ -114,6 +113,11 @@ def test_a_renamed_password_needs_a_decision(shop, flag):
 
 NEEDS = {
     "bind=/srv:ro": {"volumes": ["/srv:/a:ro"]},
+    "bind=/etc/localtime": {"volumes": ["/etc/localtime:/a"]},
+    "volume-driver=local": {
+        "volumes": ["db:/a"],
+        "top": {"volumes": {"db": {"driver_opts": {"type": "tmpfs", "device": "tmpfs"}}}},
+    },
     "port=2222": {"ports": ["2222:22"]},
     "capability=CAP_SYS_ADMIN": {"cap_add": ["SYS_ADMIN"]},
     "network=host": {"network_mode": "host"},
@@ -135,7 +139,7 @@ def test_all_beyond_the_stack_needs_the_users_word(shop):
     shop.deploy({"db": {"secrets": ["key"]}}, key="theirs")
     before = read_state(shop)
     for grant, keys in NEEDS.items():
-        install = f"{write(shop, **keys)} --domain a.test"
+        install = f"{write(shop, **keys)} --domain a.test --node h1"
         refusal = shop(install).err
         assert f"wiki/docker-compose.yml:1: service wiki_web needs {grant}" in refusal
         assert shop(f"{install} --dry-run {refusal.rpartition('add:')[2]}").code == 2
@@ -173,3 +177,113 @@ def test_plans_and_refusals_cannot_drive_the_terminal(shop):
         ran = shop(f"{write(shop, **keys)} --dry-run")
         assert "0;title" in ran.out + ran.err
         assert "\x1b" not in ran.out + ran.err
+
+
+def get_container(shop):
+    return read_state(shop)["wiki_web"].task_template.container_spec
+
+
+def write_with_volume(shop, name, **service):
+    return write(shop, top={"volumes": {name: {}}}, volumes=[f"{name}:/data"], **service)
+
+
+def test_what_gives_no_host_needs_no_word(shop):
+    top = {"volumes": {"db": {"driver_opts": {"device": "${UNSET:-}"}}}}
+    shop.ok(write(shop, top=top, volumes=["/etc/localtime:/etc/localtime:ro", "db:/a"]))
+    [bind] = (mount for mount in get_container(shop).mounts if mount.type == "bind")
+    assert bind.bind_options.non_recursive
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_renamed_volume_needs_a_decision(shop, is_removed):
+    install = write_with_volume(shop, "old")
+    shop.ok(install)
+    if is_removed:
+        shop.ok("down -p wiki")
+    command, before = install if is_removed else "app upgrade wiki", read_state(shop)
+    write(shop, volumes=[])
+    assert "would lose wiki_old at /data" in shop(f"{command} --dry-run").err
+    write_with_volume(shop, "new")
+    assert "wiki_new at /data, in place of wiki_old" in shop(command).err
+    assert read_state(shop) == before
+    (shop.folder / "mine.yml").write_text("volumes: {new: {name: wiki_old}}")
+    assert shop(f"{command} --dry-run --override {shop.folder}/mine.yml").code == 2
+    shop.ok(f"{command} --abandon-data")
+    shop.ok("app upgrade --dry-run wiki")
+
+
+def test_an_upgrade_keeps_backups_and_followed_tags(shop):
+    shop.ok(write_with_volume(shop, "db", deploy={"labels": {"swarmd.backup-mode": "live"}}))
+    shop.ok("service update -d --backup @daily --follow-image @weekly wiki_web")
+    for image in ("app:2", "app:3"):
+        write_with_volume(shop, "db", image=image)
+        shop.ok("app upgrade wiki")
+    labels = read_state(shop)["wiki_web"].labels
+    assert (labels["swarmd.backup"], labels["swarmd.follow-image"]) == ("@daily", "@weekly")
+    assert "swarmd.backup-mode" not in labels
+    shop.ok(f"app export --installed wiki {shop.folder}/out")
+    assert "@daily" in (shop.folder / "out/compose.yaml").read_text()
+
+
+def test_other_changes_are_undone_only_on_the_users_word(shop):
+    shop.ok(write(shop))
+    shop.ok("service update -d --env-add A=1 --env-rm TITLE --image app:7 wiki_web")
+    refusal = shop("app upgrade wiki").err
+    assert all(text in refusal for text in ("A is 1", "TITLE is unset", "image is app:7"))
+    (shop.folder / "mine.yml").write_text("services: {web: {environment: {A: 1}}}")
+    assert "A is 1" not in shop(f"app upgrade wiki --override {shop.folder}/mine.yml").err
+    shop.ok("app upgrade wiki --discard-changes")
+    assert "A=1" not in get_container(shop).env
+    shop.ok("stack rollback wiki")
+    assert "A is 1" in shop("app upgrade wiki").err
+
+
+def test_a_change_that_is_older_than_the_history_is_not_undone(shop, monkeypatch):
+    monkeypatch.setattr("swarmd.stacks.recording.KEPT", 2)
+    shop.ok(write(shop))
+    for name in "abc":
+        shop.ok(f"service update -d --label-add {name}=1 wiki_web")
+        shop.wait(11)
+    assert "labels.a is 1 (the history is too short" in shop("app upgrade wiki").err
+
+
+def test_parameters_last_as_long_as_the_volumes(shop):
+    install = write(shop, user="${UID:?}")
+    shop.ok(f"{install} --set title=Ours --set UID=7")
+    before = get_container(shop).env
+    shop.ok("down -p wiki")
+    assert "removed" in shop.ok("stack history wiki")
+    assert "stored as plain text: UID, title" in shop.ok(install)
+    assert get_container(shop).env == before
+    shop.ok("down -v -p wiki")
+    assert "no app is installed as wiki" in shop("app upgrade wiki").err
+
+
+def test_what_a_stack_remembers_allows_nothing(shop):
+    shop.ok(
+        write(shop, deploy={"replicas": 0, "placement": {"constraints": ["node.role!=manager"]}})
+    )
+    record = json.loads(read_state(shop)["wiki_swarmd-app"])
+    write(shop)
+    route = "services: {web: {deploy: {labels: {swarmd.route: 'login.a.test:80'}}}}"
+    for changes, advice in (
+        ({"domain": "a.test", "override": route}, "--allow host=login.a.test --allow managers"),
+        ({"source": str(shop.folder)}, f"--catalogue {shop.folder}"),
+    ):
+        (shop.folder / "record").write_text(json.dumps(record | changes))
+        shop.ok(f"config update wiki_swarmd-app {shop.folder}/record")
+        assert shop("app upgrade wiki").err.endswith(f"{advice}\n")
+
+
+def test_a_token_cannot_write_the_record_of_an_app_beyond_its_grants(shop, monkeypatch):
+    shop.ok(f"{write(shop, ports=['2222:22'])} --allow port=2222")
+    rights = Rights(role=UserRole.DEPLOY, stacks=("wiki",), grants=("managers",))
+    request = partial(Request, caller=Caller(name="ci", rights=rights))
+    monkeypatch.setattr("swarmd.api.message.Request", request)
+    (shop.folder / "record").write_text("{}")
+    assert "port=2222" in shop(f"config update wiki_swarmd-app {shop.folder}/record").err
+
+
+def test_an_app_takes_no_name_that_expires(shop, monkeypatch):
+    monkeypatch.setattr("swarmd.apps.install.fetch_expiries", lambda _: {"wiki": {}})
+    assert "swarmd stack ttl wiki none" in shop(write(shop)).err
