@@ -323,6 +323,8 @@ def _check_passwords(app: App, old: Record, warn: Callable[[str], None]) -> None
             f"the template now generates {', '.join(added)}. If the app's data has such a password "
             "already, give it with --set NAME=VALUE; otherwise add --new-passwords"
         )
+    for name in sorted(set(old.passwords) & set(app.choices.unset)):
+        warn(f"--unset generates no new password: to replace that of {name}, use --set")
     if app.passwords:
         warn("--set changes no password inside a database: that must have the new one too")
 

@@ -41,7 +41,7 @@ IO = {
     "artifacts": "backups",
     "autoscale": "loop",
     "cli": "board main registry",
-    "apps": "catalogue export install losses",
+    "apps": "catalogue export install",
     "cli.bundle": "archive gist",
     "cli.commands": (
         "background backup completion console_run docker_cli doctor front importing pipe project rebuild "

@@ -26,7 +26,7 @@ services:
       WORDPRESS_DB_PASSWORD: ${DB_PASSWORD}
     volumes:
       - site:/var/www/html
-      - ../files/limits.ini:/usr/local/etc/php/conf.d/limits.ini
+      - ../files/limits.ini:/usr/local/etc/php/conf.d/limits.ini:ro
 volumes:
   db:
   site:

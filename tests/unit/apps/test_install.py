@@ -76,10 +76,12 @@ def test_passwords_stay_and_show_nowhere(shop):
     assert not any(password in str(shown) for password in passwords)
     shop.ok("down -p wiki")
     assert " removed " in shop.ok("app ls")
+    assert "inside a database" in shop(f"{install} --dry-run --set admin=other").err
     shop.ok(install)
     assert read_passwords(shop) == passwords
     assert "keeps its value" not in shop("app upgrade wiki --set admin=another").err
     assert read_passwords(shop) == ("another", passwords[1])
+    assert "generates no new password" in shop("app upgrade --dry-run wiki --unset admin").err
 
 
 def test_rollbacks_take_the_parameters_back(shop):
