@@ -38,7 +38,7 @@ class Backend(BaseHTTPRequestHandler):
             return
         path, _, query = self.path.partition("?")
         variables = {
-            "GIT_PROJECT_ROOT": sys.argv[2],
+            "GIT_PROJECT_ROOT": self.server.folder,
             "GIT_HTTP_EXPORT_ALL": "1",
             "GIT_PROTOCOL": self.headers.get("Git-Protocol", ""),
             "REQUEST_METHOD": self.command,
@@ -59,5 +59,6 @@ if __name__ == "__main__":  # ADDRESS FOLDER; the folder has the repositories, c
     context.load_cert_chain(f"{sys.argv[2]}/ca.crt", f"{sys.argv[2]}/key.pem")
     TCPServer.allow_reuse_address = True
     server = TCPServer((sys.argv[1], 443), Backend)
+    server.folder = sys.argv[2]
     server.socket = context.wrap_socket(server.socket, server_side=True)
     server.serve_forever()

@@ -3,6 +3,7 @@
     main          the table of commands, imported lazily, and the one place for failures
     command       click with pflag's rules: flags with values, exit codes 125 and 1
     swarm_choice  which swarm a command goes to
+    advice  makes suggested commands name that swarm
     suggestions   what a mistyped word may mean
     completer     what may follow on an unfinished line
     registry      the credentials of `docker login`

@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 from click.core import ParameterSource
 
-from swarmd.client.named_swarms import DEFAULT
 from swarmd.errors import InvalidArgumentError, SwarmError
 
 if TYPE_CHECKING:
@@ -83,6 +82,9 @@ class Session:
     def pin_host(self) -> None:
         """Let no other manager stand in, because the command acts on the host itself."""
 
+    def keep_swarm(self) -> None:
+        """Let a pin refuse this swarm, but not choose another: the user has not seen the files."""
+
     def follow_pin(self, pin: "Pin | None") -> None:
         """Turn to the project's swarm; a `client` from before is of the former.  Raises SwarmError.
 
@@ -93,11 +95,6 @@ class Session:
         """As `follow_pin`, but with a session for each swarm if there are several."""
         del pin
         return [self]
-
-    @property
-    def program(self) -> str:
-        """How advice begins a command for this swarm."""
-        return "swarmd" if self.swarm in ("", DEFAULT) else f"swarmd --swarm {self.swarm}"
 
 
 class Command(click.Command):
@@ -232,6 +229,8 @@ class _Parser:
     def _long(self, arg: str, remaining: Iterator[str], values: dict[str, object]) -> None:
         name, equals, value = arg.partition("=")
         option = self._options.get(name)
+        if option is None and name == "--swarm":
+            raise UsageError("--swarm comes before the command: swarmd --swarm NAME COMMAND", 125)
         if option is None:
             raise UsageError(f"unknown flag: {name}{self._question(name[2:])}", 125)
         if option.is_flag:

@@ -11,10 +11,10 @@ from typing import NoReturn
 
 import click
 
+from swarmd.cli.advice import address_advice, restore_streams
 from swarmd.cli.command import COMPLETION_VARIABLE, LazyGroup, UsageError
 from swarmd.cli.flags import project
-from swarmd.cli.swarm_choice import SWARM_OPTION, open_session
-from swarmd.defaults import API_HOST
+from swarmd.cli.swarm_choice import HOST_OPTION, SWARM_OPTION, open_session
 from swarmd.errors import SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.linux.core_dumps import dump_no_core
@@ -423,6 +423,8 @@ front = LazyGroup(
 @click.pass_context
 def _start(ctx: click.Context, /, **flags: object) -> None:
     ctx.obj = open_session(ctx)
+    if ctx.obj.swarm and (names := ctx.params["swarm"]):
+        address_advice(",".join(names))
     ctx.obj.project_flags = project.read_flags(ctx, flags)
 
 
@@ -439,13 +441,7 @@ root = LazyGroup(
     _GROUPS,
     "Docker Swarm mode as one daemon beside a stock Docker Engine",
     params=[
-        click.Option(
-            ["-H", "--host"],
-            envvar="SWARMD_HOST",
-            default=API_HOST,
-            show_default=True,
-            help="Daemon socket to connect to, ssh://USER@HOST or https://HOST (also SWARMD_HOST)",
-        ),
+        HOST_OPTION,
         SWARM_OPTION,
         *project.OPTIONS,
         click.Option(
@@ -478,6 +474,8 @@ def run(args: list[str]) -> int:
         return _failed(explained(error), 1)
     except (KeyboardInterrupt, click.Abort):
         return 130
+    finally:
+        restore_streams()
     return result if isinstance(result, int) else 0
 
 

@@ -6,8 +6,10 @@ from typing import TYPE_CHECKING, NamedTuple
 import click
 from click.core import ParameterSource
 
+from swarmd.cli.advice import address_advice
 from swarmd.cli.command import Session, UsageError
 from swarmd.client.named_swarms import DEFAULT, open_host, read_record
+from swarmd.defaults import API_HOST
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
 
@@ -15,6 +17,13 @@ if TYPE_CHECKING:
     from swarmd.client.http import Client
     from swarmd.compose.pin import Pin
 
+HOST_OPTION = click.Option(
+    ["-H", "--host"],
+    envvar="SWARMD_HOST",
+    default=API_HOST,
+    show_default=True,
+    help="Daemon socket to connect to, ssh://USER@HOST or https://HOST (also SWARMD_HOST)",
+)
 SWARM_VARIABLE = "SWARMD_SWARM"
 SWARM_OPTION = click.Option(
     ["--swarm"],
@@ -97,16 +106,22 @@ class _UserSession(Session):
         if self.swarm:
             self._switch_to(self.swarm, is_pinned=True)
 
+    def keep_swarm(self) -> None:
+        """See `Session`."""
+        if not self._choice.source:
+            self._choice = _Choice("--git without --swarm", swarms=(DEFAULT,))
+
     def follow_pin(self, pin: "Pin | None") -> None:
         """See `Session`."""
         if pin is None:
             return
         names = self._select(pin)
         if len(names) > 1:
-            raise PinError(f"{_describe(pin)}: choose one, as in `swarmd --swarm {names[0]} …`")
+            raise PinError(f"{pin}: choose one, as in `swarmd --swarm {names[0]} …`")
         if names and names[0] != self.swarm:
             self._switch_to(names[0])
-            print_note(f"{_describe(pin)}. Commands that read no project need --swarm {names[0]}.")
+            address_advice(self.swarm)
+            print_note(f"{pin}. Commands that read no project need --swarm {names[0]}.")
 
     def split(self, pin: "Pin | None") -> list[Session]:
         """See `Session`."""
@@ -127,10 +142,10 @@ class _UserSession(Session):
             if host is not None and not any(map(self._is_host_in, pin.swarms)):
                 strays = [host]
         except SwarmError as error:
-            raise PinError(f"{_describe(pin)}, but {error}") from error
+            raise PinError(f"{pin}, but {error}") from error
         if strays:
             raise PinError(
-                f"{_describe(pin)}, but {source} names {strays[0]}. Nothing was done: decide "
+                f"{pin}, but {source} names {strays[0]}. Nothing was done: decide "
                 "which is right, and change the other"
             )
         return names
@@ -141,7 +156,3 @@ class _UserSession(Session):
             return True
         cluster = self.client.get("/info")["Swarm"].get("Cluster") or {}
         return "ClusterID" in record and cluster.get("ID") == record["ClusterID"]
-
-
-def _describe(pin: "Pin") -> str:
-    return f"{pin.location} pins the project to {' and '.join(pin.swarms)}"

@@ -30,6 +30,10 @@ _ESCAPES = {"n": "\n", "r": "\r", "t": "\t"}
 _COMPOSE_ESCAPES = _ESCAPES | {"a": "\a", "b": "\b", "f": "\f", "v": "\v", "$": "$$"}
 _COMPOSE_SINGLE = re.compile(r"'((?:[^'\\]|\\.)*)'", re.DOTALL)
 _COMPOSE_COMMENT = re.compile(r" #.*$")
+EMPTIED_NOTE = (
+    "names a variable that is not set, which is left empty: "
+    "to keep a $, put the value in single quotes"
+)
 
 
 def parse_env_file(
@@ -100,10 +104,7 @@ def parse_as_compose(
             problem = "invalid ${…}: write $$" if str(error) == content else str(error)
             raise _error(name, line, problem) from None
         if unset:
-            warn(
-                f"{name}:{line}: {key} names a variable that is not set, which is left empty: "
-                "to keep a $, put the value in single quotes"
-            )
+            warn(f"{name}:{line}: {key} {EMPTIED_NOTE}")
     return found
 
 

@@ -1,5 +1,6 @@
 """Reads the key that pins a project to named swarms, before anything is asked of a swarm."""
 
+import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
@@ -7,6 +8,7 @@ from swarmd.compose.document import Document, Place, parse
 from swarmd.compose.interpolate import interpolate
 
 PIN_KEY = "x-swarmd-swarm"
+_SIMILAR_KEY = r"x-swarmd?[-_.]swarms?"
 
 
 class Pin(NamedTuple):
@@ -17,12 +19,16 @@ class Pin(NamedTuple):
     #: FILE:LINE
     location: str
 
+    def __str__(self) -> str:
+        return f"{self.location} pins the project to {' and '.join(self.swarms)}"
+
 
 def read_pin(texts: Mapping[str, str], variables: Mapping[str, str]) -> Pin | None:
     """The pin of the last file that has one, unless a later one resets it.  Raises ComposeError."""
     last = None
     for file, text in texts.items():
-        for document in parse(file, text, is_compose=True) if PIN_KEY in text else ():
+        for document in parse(file, text, is_compose=True) if "x-swarm" in text else ():
+            _refuse_misspelt(document)
             _refuse_misplaced(document)
             if PIN_KEY in document.values:
                 last = document
@@ -39,6 +45,13 @@ def _parse_pin(document: Document, variables: Mapping[str, str]) -> Pin:
         raise place.refusal("write the name of a swarm, or a list such as [staging, production]")
     location = f"{document.name}:{document.line(place.path)}"
     return Pin(tuple(dict.fromkeys(map(str, names))), location)
+
+
+def _refuse_misspelt(document: Document) -> None:
+    for key, value in document.values.items():
+        spellings = [f"{key}.{inner}" for inner in value] if isinstance(value, dict) else [key]
+        if key != PIN_KEY and any(re.fullmatch(_SIMILAR_KEY, text) for text in spellings):
+            raise Place(document, (key,)).refusal(f"to pin the project, write `{PIN_KEY}: NAME`")
 
 
 def _refuse_misplaced(document: Document) -> None:

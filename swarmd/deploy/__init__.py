@@ -21,6 +21,7 @@
     git       fetches one commit of a repository
     checkout  confines the project of such a commit
     follower  the process that deploys a followed branch for the leader
+    followed_commit  its deployment of one commit
 
     image_volumes   keeps the volumes that images declare
     volume_copies   imports and exports a volume of any node

@@ -2,13 +2,14 @@
 
 import contextlib
 import re
-from collections.abc import Callable, Sequence
-from dataclasses import replace
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from swarmd import compose
 from swarmd.client.files import text
 from swarmd.client.http import Json
+from swarmd.compose.envfile import EMPTIED_NOTE
 from swarmd.compose.interpolate import UNSET_NOTE
 from swarmd.compose.project.mounts import find_uses
 from swarmd.deploy.builds import replace_builds
@@ -26,22 +27,22 @@ def name_project(url: str, given: str) -> str:
     return name
 
 
-def open_checkout(root: Path, asked: Asked, variables: str, warn: Callable[[str], None]) -> Project:
+def open_checkout(root: Path, asked: Asked, variables: str) -> Project:
     """Find the project, by paths that are relative to `root`.  `variables` are added to its `.env`.
 
     Raises InvalidArgumentError or OSError.
     """
-    root = root.resolve()
+    root, dotenv = root.resolve(), None
     with contextlib.chdir(root):
         directory = asked.directory or (str(Path(asked.files[0]).parent) if asked.files else ".")
         folder = Path(confine(root, directory)).resolve()
         if variables:
-            dotenv = Path(confine(root, str(folder / ".env")))
+            dotenv = Path(confine(root, str(folder / ".env"))).resolve()
             tracked = text(str(dotenv)) if dotenv.exists() else ""
             dotenv.write_text(f"{tracked}\n{variables}", encoding="utf-8")
             dotenv.chmod(0o644)
         try:
-            found = find(replace(asked, env_files=()), {"PWD": str(folder)}, warn, root=root)
+            found = find(replace(asked, env_files=()), {"PWD": str(folder)}, _refuse, root=root)
         except NoProjectError:
             raise NoProjectError("the commit has no compose.yaml: name one with --file") from None
     confine(root, str(found.folder))
@@ -51,27 +52,54 @@ def open_checkout(root: Path, asked: Asked, variables: str, warn: Callable[[str]
         texts=found.texts,
         variables=found.variables,
         root=root,
+        private_file=dotenv,
     )
 
 
+def _refuse(warning: str) -> None:
+    raise InvalidArgumentError(warning)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class _Checkout(Project):
+    #: the `.env`, if variables were added to it
+    private_file: Path | None
+
     def load(
         self, profiles: Sequence[str] = (), named: Sequence[str] = ()
     ) -> tuple[compose.Loaded, list[Json]]:
-        """As `Project.load`, without builds.  Refuses unset variables and mounts from outside."""
-        loaded, files = super().load(profiles, named)
+        """As `Project.load`, without builds.  Refuses unset variables and unsafe mounts."""
+        loaded, files = Project.load(self, profiles, named)
         _check_variables(loaded)
         for path, uses in find_uses(loaded).items():
             try:
-                confine(self.root, path)
+                self._check_mount(Path(confine(self.root, path)).resolve())
             except InvalidArgumentError as error:
                 raise uses[0].at.refusal(str(error)) from error
         return _drop_builds(loaded), files
+
+    def _check_mount(self, source: Path) -> None:
+        if self.private_file and source in self.private_file.parents:
+            raise InvalidArgumentError(
+                "this folder has the .env with the given variables, which the service might "
+                "publish: mount only the files and subfolders that it needs"
+            )
+        nearest = next(path for path in (source, *source.parents) if path.exists())
+        for path in (nearest, *source.rglob("*")):
+            if path.is_file():
+                confine(self.root, str(path))
+            elif path.is_dir() and not any(path.iterdir()):  # git has no other empty folders
+                raise InvalidArgumentError(
+                    f"{path.name} is a submodule, which is not fetched: commit its files, or copy "
+                    "them into the image"
+                )
 
 
 def _check_variables(loaded: compose.Loaded) -> None:
     """Nobody reads a follower's warnings, and an empty password must not go live."""
     for note in loaded.notes:
+        if note.text.endswith(EMPTIED_NOTE):
+            _refuse(note.text)
         if note.text.endswith(UNSET_NOTE):
             raise InvalidArgumentError(
                 f"{note.file}:{note.line}: {note.text.removesuffix(UNSET_NOTE)}is not set, and a "

@@ -14,15 +14,12 @@ from urllib.parse import quote, urlsplit
 
 import msgspec
 
-from swarmd.client.http import Client
 from swarmd.defaults import FOLLOWER_SOCKET
 from swarmd.deploy import git
-from swarmd.deploy.messages import SILENT
-from swarmd.deploy.revision import terms_of
-from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError
+from swarmd.errors import InvalidArgumentError, ProgramError
 from swarmd.linux.ca_roots import read_roots
 from swarmd.linux.sandbox import enter_sandbox
-from swarmd.model.branch import BranchSpec, describe_commit
+from swarmd.model.branch import BranchSpec
 from swarmd.ports.follower import FollowerJob, FollowerResult
 
 _CHECKOUT = Path("/repository")
@@ -35,15 +32,9 @@ _GIT_VARIABLES = {
     "GIT_SSH_COMMAND": f"ssh -i {_KEY} -oUserKnownHostsFile={_KNOWN_HOSTS} -oBatchMode=yes",
 }
 _PRIVATE_KEY = re.compile(r"-----BEGIN .*PRIVATE KEY-----", re.DOTALL)
-_TRANSIENT = (
-    ErrorCode.NO_LEADER,
-    ErrorCode.NO_QUORUM,
-    ErrorCode.NOT_AUTHENTICATED,
-    ErrorCode.NOT_MANAGER,
-    ErrorCode.OUT_OF_SEQUENCE,
-    ErrorCode.OUTCOME_UNKNOWN,
-    ErrorCode.UNAVAILABLE,
-    ErrorCode.UNREACHABLE,
+_LOGIN_ADVICE = (
+    "Follow with --git-secret, and store in that secret USER:TOKEN, or for ssh a private key and "
+    "the server's line of known_hosts"
 )
 
 
@@ -57,17 +48,24 @@ def main(socket_path: Path) -> None:
     environ = proxies | _GIT_VARIABLES
     os.environ.clear()
     enter_sandbox(socket_path.with_name("root"), {FOLLOWER_SOCKET: socket_path})
-    with _provide(files):
-        if job.commit:
-            commit = git.fetch(spec.url, job.commit, _CHECKOUT, environ=environ)
-        else:
-            commit = git.find_head(spec.url, spec.branch, environ=environ)
-    refusal = _deploy(job, spec) if job.commit else ""
+    try:
+        with _provide(files):
+            if job.commit:
+                commit = git.fetch(spec.url, job.commit, _CHECKOUT, environ=environ)
+            else:
+                commit = git.find_head(spec.url, spec.branch, environ=environ)
+    except git.LoginError as error:
+        raise ProgramError(f"{error.failure}. {_LOGIN_ADVICE}") from error
+    refusal = ""
+    if job.commit:
+        from swarmd.deploy.followed_commit import deploy_commit  # noqa: PLC0415 - slow to import
+
+        refusal = deploy_commit(f"unix://{FOLLOWER_SOCKET}", _CHECKOUT, job, spec)
     sys.stdout.buffer.write(msgspec.json.encode(FollowerResult(commit=commit, refusal=refusal)))
 
 
 def _make_credential_files(url: str, secret: bytes) -> dict[str, bytes]:
-    text = secret.decode(errors="replace").replace("\r", "").strip()
+    text = secret.decode("utf-8-sig", errors="replace").replace("\r", "").strip()
     if url.startswith(("http://", "https://", "git://")):
         if not text:
             return {}
@@ -92,32 +90,3 @@ def _provide(files: Mapping[str, bytes]) -> Iterator[None]:
     yield
     for name in files:
         Path(name).unlink()
-
-
-def _deploy(job: FollowerJob, spec: BranchSpec) -> str:
-    """Send the project as `swarmd up` does, and return the refusal if there is one."""
-    # Most jobs only look up a commit, and these are slow to import.
-    from swarmd.deploy.checkout import open_checkout  # noqa: PLC0415
-    from swarmd.deploy.pipeline import Request, plan_project  # noqa: PLC0415
-    from swarmd.deploy.project import Asked  # noqa: PLC0415
-
-    asked = Asked(files=spec.files, name=job.stack, directory=spec.directory)
-    request = Request(profiles=spec.profiles, remove_orphans=spec.remove_orphans)
-    terms = terms_of(describe_commit(job.commit), is_atomic=False, timeout=0)
-    try:
-        project = open_checkout(_CHECKOUT, asked, job.variables.decode("utf-8-sig"), SILENT.warn)
-        plan = plan_project(Client(f"unix://{FOLLOWER_SOCKET}"), project, request, SILENT.warn)
-        plan.rehearse(plan.specs)
-        plan.deploy(plan.prepare(SILENT), terms, SILENT)
-    except (SwarmError, OSError, UnicodeError) as error:
-        if _is_transient(error):
-            raise
-        return str(error).encode(errors="replace").decode()
-    return ""
-
-
-def _is_transient(error: BaseException | None) -> bool:
-    if error is None:
-        return False
-    is_outage = isinstance(error, SwarmError) and error.code in _TRANSIENT
-    return is_outage or isinstance(error, ConnectionError) or _is_transient(error.__cause__)

@@ -8,19 +8,42 @@ import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from urllib.parse import unquote
 
 from swarmd.errors import InvalidArgumentError, ProgramError
+from swarmd.model.branch import REF_PATTERN
 
 _TIMEOUT_S, _LOOKUP_TIMEOUT_S = 300.0, 30.0
 _MAX_ERROR_CHARS = 400
-_REF = re.compile(r"\w[\w./+@-]*")
 _HTTP_USER = re.compile(r"(https?://)[^/\s]*@", re.IGNORECASE)
 _PASSWORD = re.compile(r"(://[^/\s:@]*):[^/\s]*@")
+_HTTP_LOGIN = re.compile(r"(https?://)([^/:]*):([^/]*)@([^/]*)", re.IGNORECASE)
+_DENIED = re.compile(
+    r"Permission denied \(|Host key verification|Authentication failed|prompts disabled"
+)
+_SHORT_COMMIT = re.compile(r"couldn't find remote ref [0-9a-f]{7,39}\b")
 
 #: Of git's variables, those that say how to connect.  Others, as in a hook, name another repository.
 _CONNECTION_VARIABLES = ("GIT_SSH", "GIT_SSL_", "GIT_CONFIG_", "GIT_ASKPASS", "GIT_EXEC_PATH")
-_VARIABLES = {"GIT_TERMINAL_PROMPT": "0", "GIT_ALLOW_PROTOCOL": "file:git:http:https:ssh"}
+_VARIABLES = {
+    "GIT_TERMINAL_PROMPT": "0",
+    "GIT_ALLOW_PROTOCOL": "file:git:http:https:ssh",
+    "LC_ALL": "C",
+}
+_LOGIN_HELPER = '!printf %s "$SWARMD_GIT_LOGIN" #'
 _OPTIONS = ("-c", f"core.hooksPath={os.devnull}", "-c", "maintenance.auto=false")
+
+
+class LoginError(ProgramError):
+    """git has no credentials that the server accepts, or does not know the server's key."""
+
+    def __init__(self, failure: str) -> None:
+        super().__init__(
+            f"{failure}. git cannot ask you here: use `ssh-add` or a credential helper, until "
+            "`git ls-remote URL` asks nothing"
+        )
+        #: the message without its advice
+        self.failure = failure
 
 
 def redact(text: str) -> str:
@@ -47,16 +70,33 @@ def fetch(
     online = _make_environment(environ)
     # Without the user's configuration, .gitattributes can name no filter program.
     offline = {"PATH": online.get("PATH", os.defpath), "GIT_CONFIG_NOSYSTEM": "1"}
-    with tempfile.TemporaryDirectory(prefix="swarmd-git-") as git_dir:
+    login_options = []
+    if login := _HTTP_LOGIN.match(url):  # every user of this machine can read git's arguments
+        scheme, user, password, host = login.groups()
+        online["SWARMD_GIT_LOGIN"] = unquote(f"username={user}\npassword={password}\n")
+        helper = f"credential.{scheme}{host}.helper={_LOGIN_HELPER}"
+        url, login_options = redact(url), ["-c", "credential.helper=", "-c", helper]
 
-        def run(variables: Mapping[str, str], *args: str) -> str:
-            return _run([f"--git-dir={git_dir}", *args], variables, f"{ref} of {url}", timeout_s)
+    def check_out(hash_name: str) -> str:
+        with tempfile.TemporaryDirectory(prefix="swarmd-git-") as git_dir:
 
-        run(offline, "init", "--quiet", "--bare", "--template=")
-        run(online, "fetch", "--quiet", "--depth=1", "--no-tags", "--", url, ref)
-        commit = run(offline, "rev-parse", "--verify", "FETCH_HEAD^{commit}")
-        run(offline, f"--work-tree={folder}", "read-tree", "--reset", "-u", commit)
-    return commit
+            def run(variables: Mapping[str, str], *args: str) -> str:
+                return _run(
+                    [f"--git-dir={git_dir}", *args], variables, f"{ref} of {url}", timeout_s
+                )
+
+            run(offline | {"GIT_DEFAULT_HASH": hash_name}, "init", "-q", "--bare", "--template=")
+            run(online, *login_options, "fetch", "-q", "--depth=1", "--no-tags", "--", url, ref)
+            commit = run(offline, "rev-parse", "--verify", "FETCH_HEAD^{commit}")
+            run(offline, f"--work-tree={folder}", "read-tree", "--reset", "-u", commit)
+        return commit
+
+    try:
+        return check_out("sha256" if re.fullmatch("[0-9a-f]{64}", ref) else "sha1")
+    except ProgramError as error:
+        if "mismatched algorithms" not in str(error):
+            raise
+        return check_out("sha256")
 
 
 def find_head(url: str, branch: str, *, environ: Mapping[str, str] | None = None) -> str:
@@ -73,7 +113,7 @@ def find_head(url: str, branch: str, *, environ: Mapping[str, str] | None = None
 def _check(url: str, ref: str) -> None:
     if not url or url.startswith("-") or not url.isprintable():
         raise InvalidArgumentError(f"{redact(url)!r} is not the URL of a git repository")
-    if not _REF.fullmatch(ref):
+    if not re.fullmatch(REF_PATTERN, ref):
         raise InvalidArgumentError(f"{ref!r} is not the name of a branch, a tag or a commit")
 
 
@@ -113,7 +153,16 @@ def _run(args: Sequence[str], environ: Mapping[str, str], source: str, timeout_s
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(process.pid, signal.SIGKILL)  # with ssh or git-remote-https
     if process.returncode:
-        cause = " ".join(redact(errors).replace("fatal: ", "").split())
-        printable = "".join(filter(str.isprintable, cause))
-        raise ProgramError(f"{failure}: {printable[:_MAX_ERROR_CHARS]}")
+        raise _explain_failure(failure, errors)
     return output.strip()
+
+
+def _explain_failure(failure: str, errors: str) -> ProgramError:
+    cause = " ".join(redact(errors).replace("fatal: ", "").split())
+    printable = "".join(filter(str.isprintable, cause))
+    message = f"{failure}: {printable[:_MAX_ERROR_CHARS].rstrip('.')}"
+    if _DENIED.search(cause):
+        return LoginError(message)
+    if _SHORT_COMMIT.search(cause):
+        message += ". Give all digits of a commit, as `git rev-parse` prints them"
+    return ProgramError(message)

@@ -31,6 +31,7 @@ _OVERRIDE_FILES = (
 _NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
 #: Upload limits per bind-mounted directory.
 MOST_FILES, MOST_BYTES = 100, 2 << 20
+_LFS_POINTER = b"version https://git-lfs.github.com/spec/"
 _COPY_ADVICE = "copy it into the image instead"
 
 
@@ -95,13 +96,19 @@ class Project:
 
 
 def confine(root: Path | None, path: str) -> str:
-    """Return the path.  Raises InvalidArgumentError if it leads out of `root`, also by a link."""
+    """Return the path.  Raises InvalidArgumentError unless its content is in the repository `root`."""
     if root is None:
         return path
     # Unless it is strict, realpath skips the links of an overlong path, which the kernel follows.
     real = Path(os.path.realpath(path, strict=Path(path).exists()))
     if path == STDIN or not real.is_relative_to(root):
         raise InvalidArgumentError(f"{path} leads out of the repository: name a committed file")
+    if real.is_file():
+        with real.open("rb") as file:
+            if file.read(len(_LFS_POINTER)) == _LFS_POINTER:
+                raise InvalidArgumentError(
+                    f"{real.relative_to(root)} is in Git LFS, which is not fetched: {_COPY_ADVICE}"
+                )
     return path
 
 

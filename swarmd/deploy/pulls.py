@@ -29,6 +29,10 @@ from swarmd.model.storage.volumes import Spec
 Logins = Callable[[str], dict[str, str]]
 
 
+class MissingImageError(PreconditionError):
+    """No node can get an image at present.  Nothing was changed."""
+
+
 def read_policies(loaded: compose.Loaded, stack: str, flag: str) -> dict[str, PullPolicy]:
     """The policy of each service, by its full name.  The flag overrides the files."""
     known = {policy.value: policy for policy in PullPolicy}
@@ -169,7 +173,7 @@ class ProjectImages:
         return f"keeps its image, though {others[0]['Hostname']} has another {image}: see --pull always"
 
     def fetch(self, messages: Messages) -> None:
-        """Bring new images to their nodes.  Raises PreconditionError if none of them gets one.
+        """Bring new images to their nodes.  Raises MissingImageError if none of them gets one.
 
         The leader's pre-pull covers the other nodes, but comes after other services have changed.
         """
@@ -180,19 +184,35 @@ class ProjectImages:
                     one_line(f"Pulling {self._images[name]} for {self._short_name(name)}")
                 )
             with report_progress(messages.progress, "still pulling"):
-                answers = [
-                    node
-                    for node in self._query_nodes(name, image, policy)
-                    if "IsSilent" not in node
-                ]
-            if answers and all("Error" in node or "ImageID" not in node for node in answers):
-                reason = answers[0].get("Error", "the pull policy is never")
-                raise PreconditionError(
-                    one_line(
-                        f"{self._short_name(name)} cannot get {self._images[name]} on {answers[0]['Hostname']}, so "
-                        f"nothing was changed ({reason}). Correct the name, log in, or load the image there"
-                    )
+                self._check_pulled(name, self._query_nodes(name, image, policy))
+
+    def check_available(self) -> None:
+        """Raise MissingImageError unless one node gets each new image, even if `fetch` skips it."""
+        for name, image in self.lookups.items():
+            if self._is_idle(name) or shares_image(self._specs[name]["Labels"]):
+                continue
+            if image.startswith("sha256:"):  # nodes are not asked by id
+                continue
+            nodes = self._query_nodes(name, image, PullPolicy.NEVER)
+            answers = [node for node in nodes if "ImageID" in node]
+            for node in nodes:
+                if not any("ImageID" in answer for answer in answers):
+                    answers += self._query_nodes(name, image, PullPolicy.MISSING, node["Hostname"])
+            self._check_pulled(name, answers)
+
+    def _check_pulled(self, name: str, nodes: Sequence[Json]) -> None:
+        answers = [node for node in nodes if "IsSilent" not in node]
+        if answers and all("Error" in node or "ImageID" not in node for node in answers):
+            reason = answers[0].get("Error", "the pull policy is never")
+            raise MissingImageError(
+                one_line(
+                    f"{self._short_name(name)} cannot get {self._images[name]} on {answers[0]['Hostname']}, so "
+                    f"nothing was changed ({reason}). Correct the name, log in, or load the image there"
                 )
+            )
+
+    def _is_idle(self, name: str) -> bool:
+        return bool(self._specs[name]["Mode"].get("Replicated", {}).get("Replicas") == 0)
 
     def fetch_volumes(self, unknown: Collection[str], messages: Messages) -> dict[str, list[str]]:
         """The paths that the new images declare, by short names.  One node pulls each, if need be."""
@@ -219,8 +239,7 @@ class ProjectImages:
         """Yield (service, image) for each image to fetch before the deployment."""
         for name, image in self._images.items():
             labels, policy = self._specs[name]["Labels"], self._policies[name]
-            is_idle = self._specs[name]["Mode"].get("Replicated", {}).get("Replicas") == 0
-            if is_idle or shares_image(labels) or prune_threshold(labels):
+            if self._is_idle(name) or shares_image(labels) or prune_threshold(labels):
                 continue  # only the pre-pull copies an image, or records it for pruning
             is_changed = name in self.lookups or (
                 policy is PullPolicy.NEVER and self._has_new_image(name)

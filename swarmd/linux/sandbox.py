@@ -1,7 +1,7 @@
 """Locks this process into a root that has only the host's programs, and drops its privileges.
 
 The root is a tmpfs in a private mount namespace, so it vanishes with the process.  It has no
-/proc, and none of the host's settings, data or sockets.  The network stays the host's.
+/proc, and none of the host's data or sockets.  The network stays the host's.
 """
 
 import ctypes
@@ -9,9 +9,12 @@ import os
 import resource
 import signal
 import socket
+import stat
 import sys
 from collections.abc import Mapping
 from pathlib import Path
+
+from swarmd.errors import PreconditionError
 
 #: No distribution assigns it.  As `nobody`, the proxy could trace this process.
 _UID = 65521
@@ -19,6 +22,9 @@ _NAME = "swarmd"
 _ROOT_OPTIONS = f"size=512m,nr_inodes=200k,mode=700,uid={_UID},gid={_UID}"
 _MAX_DATA_BYTES = 1 << 30
 _PROGRAMS = ("bin", "lib", "lib64", "libexec", "share/zoneinfo")
+#: The system-wide policy for TLS on Red Hat's family.
+_TLS_POLICY = ("/etc/crypto-policies", "/usr/share/crypto-policies", "/etc/pki/tls/openssl.cnf")
+_PACKAGE = Path(__file__).parents[1]
 _DEVICES = ("/dev/null", "/dev/urandom")
 
 _CLONE_NEWNS, _CLONE_NEWUTS, _CLONE_NEWIPC = 0x20000, 0x4000000, 0x8000000
@@ -32,8 +38,9 @@ _libc = ctypes.CDLL(None, use_errno=True)
 def enter_sandbox(root: Path, sockets: Mapping[str, Path]) -> None:
     """Create the folder `root` and enter it.  `sockets` maps paths inside to the host's sockets.
 
-    The process then owns `/`, which is its home, `/etc` and `/tmp`.  Raises OSError.
+    The process then owns `/`, which is its home, `/etc` and `/tmp`.  Raises SwarmError or OSError.
     """
+    _check_readable()
     _check(_libc.unshare(_CLONE_NEWNS | _CLONE_NEWUTS | _CLONE_NEWIPC), "unshare")
     _mount("none", Path("/"), _MS_REC | _MS_SLAVE)
     socket.sethostname(_NAME)  # the files of mounted folders remember which host has sent them
@@ -54,10 +61,20 @@ def enter_sandbox(root: Path, sockets: Mapping[str, Path]) -> None:
     _drop_privileges()
 
 
+def _check_readable() -> None:
+    """Python imports modules after it has dropped its privileges."""
+    for folder in (_PACKAGE, Path(ctypes.__file__).parent):
+        if folder.exists() and not folder.stat().st_mode & stat.S_IROTH:
+            raise PreconditionError(
+                f"user {_UID} cannot read {folder}: make the whole installation readable for all "
+                "users, on each manager"
+            )
+
+
 def _list_program_paths() -> list[str]:
     """The host's programs and libraries, and what this Python may yet import; parents first."""
     system = (f"{prefix}/{name}" for prefix in ("", "/usr") for name in _PROGRAMS)
-    paths = {*system, *sys.path, f"{sys.base_prefix}/lib", str(Path(__file__).parents[1])}
+    paths = {*system, *_TLS_POLICY, *sys.path, f"{sys.base_prefix}/lib", str(_PACKAGE)}
     return sorted(path for path in paths - {"/"} if path.startswith("/") and Path(path).exists())
 
 

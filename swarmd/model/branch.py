@@ -5,6 +5,9 @@ from enum import StrEnum
 from swarmd.model.base import Record
 from swarmd.model.spec import SECOND
 
+#: A branch, tag or commit; neither an option nor a refspec.
+REF_PATTERN = r"\w[\w./+@-]*"
+
 
 class BranchSpec(Record, frozen=True, kw_only=True):
     """Where the project is, and how `swarmd up` deploys it."""
@@ -21,6 +24,8 @@ class BranchSpec(Record, frozen=True, kw_only=True):
     #: the names of the secrets with the repository's credentials, and with the project's variables
     git_secret: str = ""
     env_secret: str = ""
+    #: the administrator's name for this swarm, which a pinned commit must have in its pin
+    swarm: str = ""
 
 
 class CommitState(StrEnum):

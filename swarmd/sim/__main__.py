@@ -44,7 +44,7 @@ from swarmd.sim.world import World
     "--routes", is_flag=True, help="Give the usual services routes, and canaries verdicts"
 )
 @click.option("--tenant", is_flag=True, help="Ask for more than the quota of a stack")
-@click.option("--followers", is_flag=True, help="Push images to a tag that services follow")
+@click.option("--followers", is_flag=True, help="Push to a followed tag and a followed branch")
 @click.option("--previews", is_flag=True, help="Create, renew and keep stacks that expire")
 @click.option("--ledger", is_flag=True, help="Judge status and messages by what clients get")
 @click.option("--floating", is_flag=True, help="With --ledger: clients know only one address")

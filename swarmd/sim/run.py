@@ -228,6 +228,8 @@ class _Run:
             return problem
         if isinstance(self._workload, Previews) and (problem := self._workload.unsettled(view)):
             return problem
+        if isinstance(self._workload, Followers) and (lag := self._workload.branch.unsettled(view)):
+            return lag
         if self._mix.routes and (problem := uncertified(view, self._world)):
             return problem
         return unwell(view, self._wishes, self._world.machines)

@@ -17,6 +17,7 @@ from swarmd.manager.manager import Manager
 from swarmd.node.settings import NodeSettings
 from swarmd.ports import Container
 from swarmd.ports.bundle import Ports
+from swarmd.ports.follower import Follower
 from swarmd.raft.interface import RaftConfig
 from swarmd.sim.fakes.chance import SimClock, SimRandom
 from swarmd.sim.fakes.crypto import SimCrypto
@@ -98,6 +99,7 @@ class World:
         self.prometheus, self.notifier = SimPrometheus(), SimNotifier()
         self.fabric = Fabric(loop, Random(f"net {seed}"), self.trace)
         self.registry = Registry()
+        self.follower: Follower | None = None
         #: `--allow` of the daemons that start
         self.grants: tuple[str, ...] = ()
         self.storage = Storage()
@@ -167,6 +169,7 @@ class World:
             archive=SimArchive(machine.engine, lambda: process.is_alive, self.storage),
             signers=self.signers,
             registries=self.registry,
+            follower=self.follower,
             task_probes=SimTaskProbes(self.servers, machine.engine),
             prometheus=self.prometheus,
             notifier=self.notifier,

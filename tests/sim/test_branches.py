@@ -13,7 +13,6 @@ from swarmd.api.message import Request
 from swarmd.errors import ProgramError, SwarmError
 from swarmd.model.branch import describe_commit
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.ports.bundle import Ports
 from swarmd.ports.follower import FollowerResult
 from swarmd.stacks.branches import list_followed
 from swarmd.stacks.content import revisions
@@ -104,11 +103,11 @@ class Shop:
 
 
 @pytest.fixture
-def shop(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest):
+def shop(request: pytest.FixtureRequest):
     """A stack that runs its first commit.  With a seed, the swarm has three managers."""
     shop, seed = Shop(), getattr(request, "param", 0)
-    monkeypatch.setattr("swarmd.sim.world.Ports", partial(Ports, follower=shop))
     swarm = Swarm(seed)
+    swarm.world.follower = shop
     try:
         for step in (swarm.found, swarm.of_managers) if seed else (swarm.found,):
             swarm.loop.run_until_complete(step())
@@ -232,6 +231,8 @@ def test_bad_requests_change_nothing(shop: Shop) -> None:
         f"{FOLLOW} --git-secret shop_key": "belongs to a stack",
         f"{FOLLOW} -p bank": "the name of token git-bank",
         f"{FOLLOW} --dry-run": "URL#BRANCH",
+        f"{FOLLOW} -p blog": "with --grant managers",
+        f"{FOLLOW} --ttl 3d": "URL#BRANCH --ttl",
         f"{FOLLOW} web": "name no services",
         f"--env-file .env {FOLLOW}": "--env-secret",
         "up --follow-branch main": "give both",
@@ -240,3 +241,18 @@ def test_bad_requests_change_nothing(shop: Shop) -> None:
     }.items():
         assert message in shop.call(line, 1)
     assert shop.leader.daemon.view().cluster.tokens == before
+
+
+def test_only_the_same_repository_keeps_its_grants(shop: Shop) -> None:
+    assert "(grants: managers, port=81)" in shop.call(f"{FOLLOW} --grant port=81")
+    other = f"{FOLLOW} --git https://other.test/shop --grant managers"
+    assert "(grants: managers)" in shop.call(other)
+
+
+def test_a_stack_either_follows_or_expires(shop: Shop, tmp_path) -> None:
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: app}}")
+    preview = f"up -f {tmp_path}/compose.yaml --ttl 3d -p"
+    shop.call(f"{preview} pr-1")
+    assert "has a TTL" in shop.call(f"{FOLLOW} -p pr-1 --grant managers", 1)
+    shop.call("service rm shop_web")
+    assert "a stack that follows a branch" in shop.call(f"{preview} shop", 1)

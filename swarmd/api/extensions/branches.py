@@ -7,6 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.api import respond
+from swarmd.api.access.grants import MANAGERS
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.extensions.tokens import LONGEST_LIFE, MAX_TOKENS
 from swarmd.api.extensions.users import check_name, checked_rights
@@ -15,10 +16,11 @@ from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
 from swarmd.lib.api_tokens import SECRET_BYTES
-from swarmd.model.branch import BranchSpec, FollowedBranch
+from swarmd.model.branch import REF_PATTERN, BranchSpec, FollowedBranch
 from swarmd.model.cluster import HOUR
 from swarmd.model.features import BRANCHES_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.node import Role
 from swarmd.model.spec import SECOND
 from swarmd.model.user import Token, UserRole
 from swarmd.ports import Timestamp
@@ -39,13 +41,14 @@ class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=
 
 
 async def inspect(call: Call) -> Response:
-    """The branch, its newest commit, and the name of its token."""
+    """The branch, its newest commit, and its token's name and grants."""
     token, branch = _find(call.view, call.request.params["id"])
     commit = branch.commit
     return respond.json(
         {
             "Spec": branch.spec,
             "Token": token.name,
+            "Grants": _get_grants(token),
             "Commit": commit.id if commit else "",
             "State": commit.state if commit else "",
             "Failure": commit.failure if commit else "",
@@ -56,7 +59,7 @@ async def inspect(call: Call) -> Response:
 
 
 async def follow(call: Call) -> Response:
-    """Follow a branch from its newest commit on.  The token keeps the grants that it has."""
+    """Follow a branch from its newest commit on.  The same repository keeps its grants."""
     body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
     stack = call.request.params["id"]
     name = f"git-{stack}"
@@ -67,12 +70,20 @@ async def follow(call: Call) -> Response:
         check_level(view, BRANCHES_LEVEL, "following a branch")
         assert view.cluster is not None
         _check_secrets(view, body.spec)
+        if stack in view.expiries():
+            raise ConflictError(
+                f"stack {stack} has a TTL, which commits would not renew: choose another name, or "
+                "deploy each commit with `swarmd up --git URL#BRANCH --ttl DURATION`"
+            )
         old = next((token for token in view.cluster.tokens if token.name == name), None)
         if old is None:
             _check_room(view.cluster.tokens)
         elif old.follows is None:
             raise ConflictError(f"following needs the name of token {name}: replace that token")
-        grants = (*(old.rights.grants if old and old.rights else ()), *body.grants)
+        grants = body.grants
+        if old and old.follows and old.follows.spec.url == body.spec.url:
+            grants = (*_get_grants(old), *grants)
+        _check_placement(view, grants)
         token = Token(
             name=name,
             digest=_make_digest(call),
@@ -110,6 +121,10 @@ async def resume(call: Call) -> Response:
     return respond.empty()
 
 
+def _get_grants(token: Token) -> Sequence[str]:
+    return token.rights.grants if token.rights else ()
+
+
 def _make_digest(call: Call) -> str:
     """Nobody knows a secret for it.  It revokes the follower that has the former digest."""
     return call.cluster.token(SECRET_BYTES).hex()
@@ -136,7 +151,7 @@ def _check_spec(spec: BranchSpec) -> None:
             "write the repository as https://HOST/PATH or USER@HOST:PATH, without #REF, and give "
             "its credentials with --git-secret"
         )
-    if not re.fullmatch(r"\w[\w./+@-]*", spec.branch):
+    if not re.fullmatch(REF_PATTERN, spec.branch):
         raise BadRequestError(f"{spec.branch!r} is not the name of a branch")
     if not SECOND <= spec.interval <= 24 * HOUR:
         raise BadRequestError("choose an interval from 1s to 24h")
@@ -151,6 +166,14 @@ def _check_secrets(view: View, spec: BranchSpec) -> None:
                 f"secret {name} belongs to a stack, whose deployments can read and replace it: "
                 "make another with `swarmd secret create`"
             )
+
+
+def _check_placement(view: View, grants: Sequence[str]) -> None:
+    has_workers = any(node.spec.role is Role.WORKER for node in view.nodes().values())
+    if not has_workers and MANAGERS not in grants:
+        raise ConflictError(
+            "the swarm has no workers: add one, or let commits run on managers with --grant managers"
+        )
 
 
 def _check_room(tokens: Sequence[Token]) -> None:

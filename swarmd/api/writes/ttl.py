@@ -18,6 +18,7 @@ from swarmd.model.node import Node
 from swarmd.model.spec import SECOND
 from swarmd.model.stack import Expiry
 from swarmd.ports import Timestamp
+from swarmd.stacks.branches import list_followed
 from swarmd.stacks.content import everything
 from swarmd.stacks.expiring import (
     check_not_expired,
@@ -91,6 +92,8 @@ def _check_new(view: View, stack: str, inventory: Inventory) -> None:
 def _find_traces(view: View, stack: str, inventory: Inventory) -> Iterator[str]:
     """Yield what shows that the stack exists, or has left data."""
     yield from (" ".join(key) for key, member in everything(view) if member.stack == stack)
+    if any(branch.stack == stack for _, branch in list_followed(view.cluster)):
+        yield "a stack that follows a branch"
     for node in view.nodes().values():
         for volume in inventory.get(node.id, ()):
             if is_stack_volume(view, stack, volume):

@@ -118,6 +118,7 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
 
     Mounted files travel with it, and services stay with their data.
     With names, it deploys those services and their dependencies, and leaves the others as they are.
+    `x-swarmd-swarm: NAME` at the top of a file pins the project to that swarm.
     With --dry-run, the exit status is 0 if nothing would change, and 2 if something would.
     """
     request = _read_request(names, flags)
@@ -296,9 +297,7 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     try:
         loaded = project.load(["*"] * flags["volumes"])[0] if project.texts else None
     except InvalidArgumentError as error:
-        other = (
-            f"`{session.program} stack rm {project.name}` reads no files, and keeps all volumes."
-        )
+        other = f"`swarmd stack rm {project.name}` reads no files, and keeps all volumes."
         raise SeveralError([str(error), other]) from error
     external = external_objects(loaded)
     if not flags["volumes"]:

@@ -38,8 +38,7 @@ def status(
         click.echo(json_text(problems, indent=4))
     else:
         click.echo(_counts(client.list("/nodes"), client.list("/services", {"status": "true"})))
-        addressed = [_address_advice(problem, session.program) for problem in problems]
-        lines = problem_lines(addressed, utc_now(), is_whole=everything)
+        lines = problem_lines(problems, utc_now(), is_whole=everything)
         click.echo("\n".join(lines), color=sys.stdout.isatty() and not os.environ.get("NO_COLOR"))
         if hint := describe_missing_backups(client):
             click.echo(f"\n{hint}")
@@ -48,14 +47,6 @@ def status(
             click.echo(f"\nLast changes (more: swarmd history)\n{events_table(events)}")
     if any(one["Severity"] == "critical" for one in problems):
         raise click.exceptions.Exit(1)
-
-
-def _address_advice(problem: Json, program: str) -> Json:
-    """Make the problem's command name its swarm, unless it is to be run on a node."""
-    advice = problem["Command"]
-    if not advice.startswith("swarmd ") or "# on " in advice:
-        return problem
-    return problem | {"Command": program + advice.removeprefix("swarmd")}
 
 
 def describe_missing_backups(client: Client, stack: str = "") -> str:

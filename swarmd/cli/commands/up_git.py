@@ -11,16 +11,14 @@ import click
 import msgspec
 
 from swarmd.cli.command import Parsed, Session, given_names, repeated
-from swarmd.cli.commands.stack.follow import branch_path, wait_for_commit
-from swarmd.cli.commands.stack.messages import PRINTED
+from swarmd.cli.commands.stack.follow import branch_path, describe_branch, wait_for_commit
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.client.files import text
-from swarmd.client.http import ApiError, Client
+from swarmd.client.http import ApiError
 from swarmd.deploy import git
 from swarmd.deploy.checkout import name_project, open_checkout
 from swarmd.deploy.project import Asked
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.lib.printable import one_line
 from swarmd.model.branch import BranchSpec, describe_commit
 
 _OPTIONS = (
@@ -31,7 +29,7 @@ _OPTIONS = (
         type=Parsed("duration", positive_duration),
         help="The time between two checks of the branch (default 1m)",
     ),
-    click.option("--git-secret", help="The secret with the followed repository's credentials"),
+    click.option("--git-secret", help="The secret with USER:TOKEN, or an ssh key and known_hosts"),
     click.option("--env-secret", help="The secret with the followed project's untracked .env"),
     repeated("--grant", text='Allow followed commits this, as for a token ("port=8080")'),
 )
@@ -41,6 +39,7 @@ _PROJECT_FLAGS = {"git", "file", "project_name", "project_directory", "profile",
 _WAIT_FLAGS = {"timeout", "wait"}
 _ALTERNATIVES = {
     "env_file": "store the file with `swarmd secret create`, and name it with --env-secret",
+    "ttl": "deploy each commit of a preview with `swarmd up --git URL#BRANCH --ttl DURATION`",
     "dry_run": "preview the branch with `swarmd up --git URL#BRANCH --dry-run`",
 }
 _NOTICE = (
@@ -59,13 +58,14 @@ def git_flags(up: Callable[..., int]) -> Callable[..., int]:
             _refuse(given - _FOLLOW_FLAGS - _PROJECT_FLAGS - _WAIT_FLAGS, "with --follow-branch")
             if names:
                 raise InvalidArgumentError("a whole project follows a branch: name no services")
-            _follow(session.client, flags)
+            _follow(session, flags)
             return 0
         if given & _FOLLOW_FLAGS:
             raise InvalidArgumentError("to follow a branch, give both --git and --follow-branch")
         if flags["git"] is None:
             return up(session, names, **flags)
         _refuse(given & {"build", "take_over"}, "with --git")
+        session.keep_swarm()
         with tempfile.TemporaryDirectory(prefix="swarmd-up-") as folder:
             return up(session, names, **flags | _fetch(Path(folder, "repository"), flags))
 
@@ -91,13 +91,13 @@ def _fetch(folder: Path, flags: Mapping[str, Any]) -> dict[str, Any]:
     commit = describe_commit(git.fetch(url, ref or "HEAD", folder))
     click.echo(f"Fetched {commit} of {git.redact(url)}\n{_NOTICE.format(flag='--env-file')}")
     return {
-        "checkout": open_checkout(folder, asked, variables, lambda t: PRINTED.warn(one_line(t))),
+        "checkout": open_checkout(folder, asked, variables),
         "message": f"{commit}: {flags['message']}" if flags["message"] else commit,
     }
 
 
-def _follow(client: Client, flags: Mapping[str, Any]) -> None:
-    asked = Asked.from_flags(flags)
+def _follow(session: Session, flags: Mapping[str, Any]) -> None:
+    client, asked = session.client, Asked.from_flags(flags)
     stack = name_project(flags["git"], asked.name)
     spec = BranchSpec(
         url=flags["git"],
@@ -108,6 +108,7 @@ def _follow(client: Client, flags: Mapping[str, Any]) -> None:
         remove_orphans=flags["remove_orphans"],
         git_secret=flags["git_secret"] or "",
         env_secret=flags["env_secret"] or "",
+        swarm=session.swarm,
     )
     spec = msgspec.structs.replace(spec, interval=flags["follow_interval"] or spec.interval)
     click.echo(_NOTICE.format(flag="--env-secret"))
@@ -118,7 +119,6 @@ def _follow(client: Client, flags: Mapping[str, Any]) -> None:
         if not error.is_too_old:
             raise
         raise PreconditionError("following needs swarmd 0.4: upgrade all managers") from error
-    click.echo(
-        f"Stack {stack} now follows branch {spec.branch}, also after this command has ended."
-    )
+    click.echo(describe_branch(stack, client.get(branch_path(stack))))
+    click.echo("Following goes on after this command has ended.")
     wait_for_commit(client, stack, flags["timeout"] or 0)

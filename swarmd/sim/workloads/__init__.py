@@ -16,6 +16,7 @@ Modules:
     releases     deploys versions, some of them broken; steers canaries, and sends them requests
     bad_releases updates a routed service under load; invariants of the verdicts
     followers    pushes good and broken images to a tag that services follow; its invariants
+    repository   the git branch that a stack of that workload follows
     jobs         clients and invariants of jobs
     payloads     clients and invariants of secrets and configs
     wishes       records acknowledged requests

@@ -119,12 +119,7 @@ class Client:
         The request may be repeated afterwards.  Raises SwarmError if the first manager refused it,
         so that nothing changed; UnansweredError if the outcome is unknown.
         """
-        self._count += 1
-        given = "" if handler in NAMELESS else f"{self._count}"
-        request = _request(method, reference, body, query, given)
-        if deployment:
-            headers = {**request.headers, DEPLOYMENT_HEADER: deployment}
-            request = msgspec.structs.replace(request, headers=headers)
+        request = self._build_write(handler, method, reference, body, query, deployment=deployment)
         return await self._send(handler, request, first)
 
     async def write_as(
@@ -135,11 +130,12 @@ class Client:
         reference: str,
         body: bytes = b"",
         /,
+        *,
+        deployment: str = "",
         **query: str,
     ) -> Seconds:
         """Like `write`, with a token."""
-        self._count += 1
-        request = _request(method, reference, body, query, f"{self._count}")
+        request = self._build_write(handler, method, reference, body, query, deployment=deployment)
         return await self._send(handler, msgspec.structs.replace(request, caller=caller), None)
 
     async def ship(
@@ -162,6 +158,22 @@ class Client:
         upload = Upload(**msgspec.structs.asdict(request), chunks=chunks())
         await self._ask("stack_image", upload, manager)
         return name
+
+    def _build_write(
+        self,
+        handler: str,
+        method: str,
+        reference: str,
+        body: bytes,
+        query: dict[str, str],
+        *,
+        deployment: str,
+    ) -> Request:
+        self._count += 1
+        given = "" if handler in NAMELESS else f"{self._count}"
+        request = _request(method, reference, body, query, given)
+        terms = {DEPLOYMENT_HEADER: deployment} if deployment else {}
+        return msgspec.structs.replace(request, headers={**request.headers, **terms})
 
     async def _send(self, handler: str, request: Request, first: Machine | None) -> Seconds:
         answer = await self._insist(handler, request, first)

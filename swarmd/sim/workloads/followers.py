@@ -1,15 +1,18 @@
-"""Services that follow one tag, while good and broken images are pushed and users roll back."""
+"""Services that follow a tag or a branch, while good and broken releases are pushed."""
 
+import contextlib
 import json
 from random import Random
 
 from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
 from swarmd.model.service import Service
 from swarmd.model.settings import FOLLOW_IMAGE, FOLLOW_IMAGE_ACTION
+from swarmd.model.spec import SECOND
 from swarmd.ports.registries import RegistryError
 from swarmd.sim.checks.history import UnansweredError
 from swarmd.sim.fakes.engine_state import BROKEN_DIGEST
 from swarmd.sim.workloads.client import Client
+from swarmd.sim.workloads.repository import SERVICE, STACK, Repository
 from swarmd.sim.world import World
 from swarmd.store.view import View
 
@@ -17,6 +20,7 @@ from swarmd.store.view import View
 FOLLOWERS_S = 200.0
 _TAG = "app:1"
 _ACTIONS = {"web": "update", "worker": "update", "watcher": "notify"}
+_BRANCH = {"URL": "https://git.test/shop", "Branch": "main", "Interval": 3 * SECOND}
 
 
 class Followers:
@@ -26,9 +30,10 @@ class Followers:
         self._world, self._client = world, client
         self._chance = Random(f"followers {world.seed}")
         self._first_digest = world.registry.push(_TAG)
+        self.branch, self._is_followed = Repository(world, client), False
 
     async def once(self) -> None:
-        """Push an image, break or repair the registry, or send one request."""
+        """Push an image or a commit, break or repair the registry, or send one request."""
         registry, chance = self._world.registry, self._chance
         roll = chance.random()
         if roll < 0.015:
@@ -43,6 +48,22 @@ class Followers:
                 self._world.violate(f"a valid spec was refused: {error}")
             except (SwarmError, UnansweredError) as error:
                 self._world.trace("refused", type(error).__name__, str(error))
+        elif roll < 0.32:
+            self.branch.push(chance.choice(("app", "app", "broken")))
+        elif roll < (0.33 if self._is_followed else 0.5):
+            with contextlib.suppress(SwarmError, UnansweredError):
+                await self._steer_branch()
+
+    async def _steer_branch(self) -> None:
+        write = self._client.write
+        if self._is_followed:
+            self._is_followed = False
+            await write("branch_suspend", "POST", STACK)
+            await write("branch_resume", "POST", STACK)
+        else:
+            body = json.dumps({"Spec": _BRANCH, "Grants": ["managers"]}).encode()
+            await write("branch_follow", "POST", STACK, body)
+        self._is_followed = True
 
     async def _use(self, name: str) -> None:
         write, spec = self._client.write, self._build_spec(name)
@@ -84,6 +105,8 @@ class FollowerChecks:
             if before and before.stored_spec(stored.service_id, stored.version):
                 continue
             name, digest = stored.spec.name, stored.image_digest
+            if name == SERVICE:
+                continue
             if (name, digest) in self._deployed:
                 self._world.violate(f"{name} was updated to {digest} twice")
             if stored.version > 1 and _ACTIONS[name] == "notify":
@@ -92,7 +115,8 @@ class FollowerChecks:
 
     def unsettled(self, view: View) -> str:
         """Describe a service that has not caught up; empty if all have."""
-        problems = (self._describe_lag(view, service) for service in view.services().values())
+        services = (service for service in view.services().values() if service.name != SERVICE)
+        problems = (self._describe_lag(view, service) for service in services)
         return next(filter(None, problems), "")
 
     def _describe_lag(self, view: View, service: Service) -> str:

@@ -1,5 +1,6 @@
 """The package that `make package` built, on hosts with systemd: installed, upgraded, removed, refused."""
 
+import json
 import re
 import subprocess
 from collections.abc import Iterator
@@ -12,6 +13,7 @@ from tests.real.booted import ADDRESS, Booted, FailedError, booted
 from tests.real.packages import newest
 from tests.real.swarm import BRIEFLY, WEB
 from tests.real.versions import FIRST, SOURCE, unpacked
+from tests.repository import commit
 
 pytestmark = pytest.mark.real
 
@@ -459,7 +461,7 @@ def test_systemd_has_the_tasks_stopped_in_order_before_the_engine_and_before_the
     host.eventually("it is reported", lambda: vacated() == 2)
 
 
-def test_the_unit_can_confine_a_backup_and_a_restore(host: Booted) -> None:
+def test_the_unit_can_confine_a_backup_a_restore_and_a_follower(host: Booted) -> None:
     install(host)
     form_swarm(host)
     host.run("mkdir", "/var/store")
@@ -475,3 +477,19 @@ def test_the_unit_can_confine_a_backup_and_a_restore(host: Booted) -> None:
     host.run("swarmd", "volume", "restore", "db")
     assert host.run("cat", f"{path}/file") == "saved"
     assert path.removesuffix("/_data") not in host.run("cat", "/proc/1/mounts")
+    check_following(host)
+
+
+def check_following(host: Booted) -> None:
+    """The frozen program imports most of `up` only inside the follower's sandbox."""
+    web = {"image": SLEEP[0], "command": SLEEP[1:], "volumes": ["./page:/page:ro"]}
+    project = json.dumps({"services": {"web": web | {"pull_policy": "never"}}})
+    commit(host.given / "site", {"compose.yaml": project, "page": "text"})
+    serve = ("git", "daemon", "--listen=127.0.0.1", "--export-all", "--base-path=/given")
+    host.run("systemd-run", *serve)
+    url = "git://127.0.0.1/site"
+    host.eventually("git answers", lambda: host.tried("git", "ls-remote", url)[0] == 0)
+    host.run("swarmd", "up", f"--git={url}", "--follow-branch=main", "--grant=managers")
+    assert (
+        host.run("docker", "exec", running(host, "site_web").split()[0], "cat", "/page") == "text"
+    )

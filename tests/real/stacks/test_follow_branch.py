@@ -67,11 +67,14 @@ class Site:
     def containers(self) -> dict[str, str]:
         return self.swarm.containers("site_web", [self.node])
 
-    def publish_image(self, registry: str) -> None:
-        image, config = f"{registry}/site", str(self.folder / "config")
+    def publish_image(self, registry: str, tag: str = "latest") -> None:
+        image, config = f"{registry}/site:{tag}", str(self.folder / "config")
         login = f"login -u {USER} -p {PASSWORD} {registry}"
         for line in (login, f"tag busybox {image}", f"push -q {image}", f"rmi {image}"):
             self.swarm.engine_docker(self.leader, "--config", config, *line.split())
+
+    def name_image(self, registry: str) -> None:
+        image = f"{registry}/site"
         self.run(f"registry login -u {USER} --password-stdin {registry}", stdin=PASSWORD)
         self.run("secret create env -", stdin=f"IMAGE={image}\nNODE={self.swarm.host(self.node)}")
 
@@ -102,14 +105,17 @@ def test_a_stack_follows_its_branch(swarm: RealSwarm, tmp_path: Path) -> None:
     site.push({"compose.yaml": PROJECT, "start": START.format("one"), "pages/about": "text"})
     with outside_registry(swarm, tmp_path) as registry:
         site.publish_image(registry)
+        site.name_image(registry)
         site.run("secret create login -", stdin=repository.LOGIN)
         with site.serve_https() as url:
+            assert "Follow with --git-secret" in site.run(f"{follow} {url} --grant managers", 1)
             refusal = site.run(f"{follow} {url} --git-secret login --grant managers", 1)
             assert "--grant-add port=8475" in refusal
             for advice in ("token update --", "stack follow --resume"):
                 site.run(refusal[refusal.index(advice) :].splitlines()[0])
             site.expect("one")
             check_commits(site)
+            check_late_image(site, registry)
         before = site.containers()
         site.wait("the server is missed", lambda branch: branch["Error"])
         assert "site cannot follow branch main" in site.run("status", None)
@@ -122,7 +128,10 @@ def test_a_stack_follows_its_branch(swarm: RealSwarm, tmp_path: Path) -> None:
         with sshd(swarm, site.node, tmp_path, {"git": "0:0"}):
             key = (tmp_path / "user").read_text() + (tmp_path / "known").read_text()
             site.run("secret create key -", stdin=key)
-            site.run(f"{follow} git@{swarm.ip(site.node)}:{tmp_path}/site --git-secret key")
+            grants = " ".join(f"--grant {grant}" for grant in site.get("branch")["Grants"])
+            site.run(
+                f"{follow} git@{swarm.ip(site.node)}:{tmp_path}/site --git-secret key {grants}"
+            )
             site.expect("three")
             swarm.lab.poweroff(swarm.host(site.leader))
             site.push({"start": START.format("four")}, "deployed")
@@ -154,3 +163,12 @@ def check_commits(site: Site) -> None:
     revisions = [revision for revision in site.get("revisions") if revision["Action"] == "deploy"]
     assert [revision["Message"] for revision in revisions[1:]] == [good, bad]
     assert revisions[-1]["Principals"] == ["git-site(token)@unix"]
+
+
+def check_late_image(site: Site, registry: str) -> None:
+    late = PROJECT.replace("$IMAGE", "$IMAGE:late")
+    site.push({"compose.yaml": late, "start": START.format("late")})
+    site.wait("the image is missed", lambda branch: "web cannot get" in branch["Error"])
+    site.publish_image(registry, "late")
+    site.wait("it is deployed", lambda branch: branch["State"] == "deployed")
+    site.expect("late")

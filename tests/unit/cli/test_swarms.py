@@ -96,6 +96,7 @@ def test_a_flag_comes_before_a_variable_and_the_default(laptop, choice, swarm):
     ("line", "message"),
     [
         ("--swarm prdo secret ls", "no swarm named prdo, only prod, staging"),
+        ("up --swarm prod", "comes before the command"),
         ("--swarm= secret ls", "invalid swarm name"),
         ("--swarm ../swarm secret ls", "invalid swarm name"),
         ("--swarm prod -H {prod} secret ls", "exclude each other"),
@@ -182,6 +183,8 @@ def test_a_host_must_be_a_manager_of_the_pinned_swarm(laptop):
     [
         ("x-other: 1", ["prod"]),
         ("x-swarmd-swarm: ${STAGE:-staging}", ["staging"]),
+        ("x-swarmd-swarms: [staging]", []),
+        ("x-swarmd: {swarm: staging}", []),
         ("x-swarmd-swarm: !reset", ["default"]),
         ("x-swarmd-swarm: [staging, prod]", []),
         ("services: {web: {x-swarmd-swarm: staging}}", []),
@@ -192,6 +195,18 @@ def test_the_last_file_decides(laptop, override, swarms):
     Path("compose.override.yaml").write_text(override)
     laptop("down")
     assert laptop.contacted == swarms
+
+
+@pytest.mark.parametrize(("choice", "swarms"), [("", []), ("--swarm prod", ["prod"])])
+def test_a_commit_never_chooses_the_swarm(laptop, monkeypatch, choice, swarms):
+    def fetch(_url, _ref, folder):
+        folder.mkdir()
+        (folder / "compose.yaml").write_text(f"x-swarmd-swarm: prod\n{SERVICES}")
+        return "0" * 40
+
+    monkeypatch.setattr("swarmd.deploy.git.fetch", fetch)
+    result = laptop(f"{choice} up --git shop.git")
+    assert (laptop.contacted, "without --swarm" in result.err) == (swarms, not swarms)
 
 
 # ---- releases
@@ -206,7 +221,7 @@ def deployed(monkeypatch):
         *_, flags, session = arguments
         swarms.append(session.swarm)
         if session.swarm == flags["message"]:
-            raise PreconditionError("web exited with 3")
+            raise PreconditionError("see `swarmd logs`")
         return 2 if flags["dry_run"] and session.swarm == "staging" else 0
 
     monkeypatch.setattr(project, "_deploy", deploy)
@@ -230,7 +245,7 @@ def test_a_pin_gives_the_order(laptop, deployed, line, code, order):
 def test_a_release_stops_at_the_first_failure(laptop, deployed):
     result = laptop("--swarm default,staging,prod up -m staging")
     assert (result.code, deployed) == (1, ["default", "staging"])
-    assert result.err.startswith("web exited with 3\nStopped at staging")
+    assert result.err.startswith("see `swarmd --swarm staging logs`\nStopped at staging")
     assert result.err.endswith("Deployed: default.  Not touched: prod.\n")
 
 
@@ -292,3 +307,36 @@ def test_advice_names_its_swarm_unless_it_is_for_a_node(laptop):
     output = laptop("--swarm prod status").out
     assert "next: swarmd --swarm prod node ls" in output
     assert "next: swarmd doctor" in output
+
+
+@pytest.mark.parametrize(
+    ("line", "swarm"),
+    [
+        ("--swarm prod service ls", "prod"),
+        ("SWARMD_SWARM=prod service ls --format json", "prod"),
+        ("SWARMD_SWARM=prod --swarm default service ls", "default"),
+        ("ps", "staging"),
+    ],
+)
+def test_the_daemons_advice_names_the_swarm(laptop, line, swarm):
+    pin("staging")
+    advice = (
+        "run `{0} stack rm a && {0} -p a up`; swarmd is old: `swarmd version`, `sudo swarmd doctor`, "
+        "`swarmd swarm leave` on b, swarmd swarm join --token T"
+    )
+    refusal = Answer({"message": advice.format("swarmd")}, 409)
+    laptop.swarms[swarm].answers["GET /services"] = [refusal]
+    assert advice.format(f"swarmd --swarm {swarm}") in laptop(line).err
+    assert "--swarm" not in laptop(f"-H {{{swarm}}} service ls").err
+
+
+@pytest.mark.parametrize(
+    "line", ["status --json", "stack config -c compose.yaml", "config inspect a"]
+)
+def test_data_that_looks_like_advice_stays(laptop, line):
+    Path("compose.yaml").write_text("services: {web: {image: a, labels: {a: swarmd node ls}}}")
+    laptop.swarms["prod"].answers |= {
+        "GET /swarmd/problems": [Answer([problem("warning", "swarmd node ls")])],
+        "GET /configs/a": [Answer({"ID": "a", "Spec": {"Labels": {"a": "swarmd node ls"}}})],
+    }
+    assert "swarmd node ls" in laptop(f"--swarm prod {line}").out

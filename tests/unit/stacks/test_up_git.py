@@ -5,11 +5,13 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.deploy.pulls import MissingImageError
 from swarmd.stacks.content import revisions
 from tests.advice import terminal
 from tests.repository import commit
+from tests.unit.deploy.test_follower import deploy
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_bad_up import list_running
+from tests.unit.stacks.test_bad_up import list_running, set_registry
 
 pytestmark = pytest.mark.slow
 
@@ -85,3 +87,25 @@ def test_a_fresh_checkout_of_a_writable_folder_is_no_change(shop: Shop) -> None:
     with terminal(shop.swarm) as user:
         user.ok(shop.swarm.first, command := f"swarmd up --git {repository}")
         assert "Nothing had to change" in user.ok(shop.swarm.first, command)
+
+
+def test_a_followed_commit_waits_for_its_image(shop: Shop) -> None:
+    repository = shop.folder / "shop"
+    for image in ("app:1", "app:2"):  # the first deployment, and an update
+        commit(repository, project(image=image))
+        before = shop.state()
+        set_registry(shop, "refuses")
+        with pytest.raises(MissingImageError):
+            deploy(repository)
+        assert shop.state() == before
+        set_registry(shop, "answers")
+        assert deploy(repository) == ""
+        assert shop.specs()["shop_web"].image.startswith(image)
+
+
+def test_a_followed_commit_obeys_its_pin(shop: Shop) -> None:
+    commit(repository := shop.folder / "shop", project({"x-swarmd-swarm": "staging"}))
+    for swarm in ("prod", ""):
+        assert "pins the project to staging" in deploy(repository, swarm=swarm)
+    assert not shop.specs()
+    assert (deploy(repository, swarm="staging"), list(shop.specs())) == ("", ["shop_web"])

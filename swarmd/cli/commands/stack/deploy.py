@@ -119,7 +119,7 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
     found = client.save(stack, files, PRINTED.warn)
     status = show(found, is_json=flags["json"])
     if found.get("ID") and not flags["id_file"]:
-        command_line = f"{session.program} stack deploy --plan {found['ID']} {stack}"
+        command_line = f"swarmd stack deploy --plan {found['ID']} {stack}"
         click.echo(f"To apply this plan within an hour: {command_line}", err=flags["json"])
     if flags["id_file"]:
         _write_id(flags["id_file"], found.get("ID") or "")

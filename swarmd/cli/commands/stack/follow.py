@@ -8,7 +8,7 @@ from swarmd.cli.command import Session, command, switch
 from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.client.polling import poll
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.lib.printable import in_lines
+from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.branch import CommitState, describe_commit
 from swarmd.model.spec import SECOND
 
@@ -40,15 +40,22 @@ def follow(session: Session, args: list[str], *, suspend: bool, resume: bool, st
     elif resume:
         wait_for_commit(client, stack)
     else:
-        spec = branch["Spec"]
-        source = f"Stack {stack} follows branch {spec['Branch']} of {spec['URL']}"
-        lines = [f"{source}, as token {branch['Token']}.", _describe_state(branch)]
+        lines = [describe_branch(stack, branch), _describe_state(branch)]
         click.echo(in_lines("\n".join((*lines, *_list_problems(stack, branch)))))
 
 
 def branch_path(stack: str) -> str:
     """The API's path for a stack's branch."""
     return path("swarmd", "stacks", stack, "branch")
+
+
+def describe_branch(stack: str, branch: Json) -> str:
+    """Say what a stack follows, and with which rights."""
+    spec, grants = branch["Spec"], ", ".join(branch["Grants"]) or "none"
+    return one_line(
+        f"Stack {stack} follows branch {spec['Branch']} of {spec['URL']}, as token "
+        f"{branch['Token']} (grants: {grants})."
+    )
 
 
 def stop_following(client: Client, stack: str) -> None:

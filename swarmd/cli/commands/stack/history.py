@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from swarmd.cli.advice import restore_streams
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.stack.manage import valid_name
 from swarmd.cli.commands.stack.messages import PRINTED
@@ -74,6 +75,7 @@ def _print_files(stack: str, revision: Json) -> None:
         f"--- # {one_line(file['Name'])}\n" + file["Text"].removesuffix("\n") + "\n"
         for file in revision["Files"]
     )
+    restore_streams()  # the files are data, whatever commands they mention
     click.echo(in_lines(text) if sys.stdout.isatty() else text, nl=False)
 
 

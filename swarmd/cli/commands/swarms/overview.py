@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import click
 
+from swarmd.cli.advice import address_advice
 from swarmd.cli.command import UsageError, given_names
 from swarmd.cli.format.tables import json_text
 from swarmd.cli.swarm_choice import print_note
@@ -27,6 +28,7 @@ def show_all_swarms(*, is_whole: bool, is_json: bool) -> int:
         raise PreconditionError("this machine knows no swarm: see `swarmd remote add --help`")
     reports, width = [], max(map(len, names))
     for name in names:  # one at a time, since ssh may ask the user
+        address_advice(name)
         reports.append(report := _fetch_report(name))
         for number, line in enumerate(() if is_json else _describe(report, is_whole=is_whole)):
             click.echo(f"{'' if number else name:<{width}}  {one_line(line)}")
@@ -66,7 +68,6 @@ def _is_failing(report: Json) -> bool:
 
 
 def _describe(report: Json, *, is_whole: bool) -> Iterator[str]:
-    """The problems' own commands are left out, because they name no swarm."""
     if "Error" in report:
         yield from f"UNKNOWN   {report['Error']}".splitlines()
         return
@@ -75,4 +76,4 @@ def _describe(report: Json, *, is_whole: bool) -> Iterator[str]:
     yield from (f"{problem['Severity'].upper():<8}  {problem['Title']}" for problem in shown)
     if omitted := len(incidents) - len(shown):
         yield f"and {omitted} more"
-    yield f"next: swarmd --swarm {report['Swarm']} status" if incidents else "Nothing is wrong."
+    yield "next: swarmd status" if incidents else "Nothing is wrong."

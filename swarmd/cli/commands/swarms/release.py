@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from swarmd.cli.advice import address_advice
 from swarmd.cli.command import Session, SeveralError
 from swarmd.client.files import explained
 from swarmd.client.http import Client, path
@@ -24,6 +25,7 @@ def deploy_in_order(
     _check_flags(flags)
     names, status = [session.swarm for session in sessions], 0
     for index, session in enumerate(sessions):
+        address_advice(session.swarm)
         click.echo("\n" * bool(index) + f"Swarm {session.swarm} ({index + 1} of {len(names)})")
         stop = _describe_stop(names, index, is_dry_run=flags["dry_run"])
         try:
@@ -62,7 +64,7 @@ def _check_decided(client: Client, stack: str) -> None:
 
 
 def _describe_stop(names: Sequence[str], index: int, *, is_dry_run: bool) -> str:
-    sentences = [f"Stopped at {names[index]}; commands for it need --swarm {names[index]}."]
+    sentences = [f"Stopped at {names[index]}."]
     if index and not is_dry_run:
         sentences.append(f"Deployed: {', '.join(names[:index])}.")
     if rest := names[index + 1 :]:

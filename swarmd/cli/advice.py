@@ -1,0 +1,69 @@
+"""Adds `--swarm NAME` to the commands that messages suggest, so that they reach the same swarm.
+
+Much advice comes from the daemon, which does not know that name.  So it is added to the text on
+its way out.  Data stays as it is: all bytes, and the standard output of commands that print data.
+"""
+
+import re
+import sys
+from collections.abc import Collection
+from typing import Any, TextIO
+
+import click
+
+_DATA_COMMANDS = {"completion", "config", "diff", "import", "inspect", "logs", "reveal", "schema"}
+_DATA_FLAGS = ("format", "json")
+#: These reach no named swarm.
+_LOCAL_COMMANDS = {"completion", "context", "daemon", "front", "remote", "version"}
+_PROJECT_FLAGS = {"-f", "-p", "--env-file", "--file", "--project-directory", "--project-name"}
+_COMMAND = r"(?<![\w/.-])(?<!sudo )swarmd (?=([a-z-]+)(.*))"
+#: The rest of a command that is to be run on a node, where the name is unknown.
+_ON_NODE = r" join |.*# on |[^`]*` (on|there)\b"
+
+
+def address_advice(swarm: str) -> None:
+    """Let the running command's advice name this swarm, until `restore_streams`."""
+    ctx = click.get_current_context().find_root()
+    assert isinstance(ctx.command, click.Group)
+    words = {*ctx.command.list_commands(ctx), *_PROJECT_FLAGS} - _LOCAL_COMMANDS
+    restore_streams()
+    sys.stdout = _AdviceStream(sys.stdout, swarm, words, may_carry_data=True)
+    sys.stderr = _AdviceStream(sys.stderr, swarm, words, may_carry_data=False)
+
+
+def restore_streams() -> None:
+    """Undo `address_advice`, if it was called."""
+    if isinstance(sys.stdout, _AdviceStream):
+        sys.stdout = sys.stdout.original
+    if isinstance(sys.stderr, _AdviceStream):
+        sys.stderr = sys.stderr.original
+
+
+class _AdviceStream:
+    """A text stream that adds the flag between `swarmd` and any of `words`."""
+
+    def __init__(
+        self, original: TextIO, swarm: str, words: Collection[str], *, may_carry_data: bool
+    ) -> None:
+        self.original = original
+        self._swarm, self._words, self._may_carry_data = swarm, words, may_carry_data
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.original, name)
+
+    def write(self, text: str) -> int:
+        is_data = self._may_carry_data and _prints_data()
+        self.original.write(text if is_data else re.sub(_COMMAND, self._add_flag, text))
+        return len(text)
+
+    def _add_flag(self, command: re.Match[str]) -> str:
+        word, rest = command.groups()
+        if word not in self._words or re.match(_ON_NODE, rest):
+            return command[0]
+        return f"swarmd --swarm {self._swarm} "
+
+
+def _prints_data() -> bool:
+    if (ctx := click.get_current_context(silent=True)) is None:
+        return False
+    return ctx.command.name in _DATA_COMMANDS or any(map(ctx.params.get, _DATA_FLAGS))
