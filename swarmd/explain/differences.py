@@ -20,10 +20,10 @@ from swarmd.model.node import Node
 from swarmd.model.payload import Payload
 from swarmd.model.service import Service
 from swarmd.model.settings import is_sticky
+from swarmd.model.storage.homes import volumes_of
 from swarmd.model.task import Task, TaskState
 from swarmd.store.usage import reservations
 from swarmd.store.view import View
-from swarmd.volumes.lookups import volumes_of
 
 
 class FieldChange(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):

@@ -17,7 +17,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.coverage import describe_unsaved_mounts, list_data_mounts
-from swarmd.model.storage.homes import Lease
+from swarmd.model.storage.homes import Lease, volumes_of
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PutNode
@@ -30,7 +30,6 @@ from swarmd.store.losses import (
     list_stranded_slots,
 )
 from swarmd.store.view import View
-from swarmd.volumes.lookups import volumes_of
 
 
 class Outcome(StrEnum):

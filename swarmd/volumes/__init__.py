@@ -3,7 +3,7 @@
 Decide (no I/O):
 
     states      tells from the records who uses each volume, and which are left over
-    lookups     finds volumes, homes and nodes in the records
+    lookups     finds homes and nodes in the records
     slots       the volumes of a sticky slot, and the nodes that could take it
     requests    checks what a client asks for, and queues it
     archive_requests  finds the volume and the node of an import or export

@@ -13,6 +13,7 @@ from swarmd.model.ids import id_from
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label
+from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.operation import Action, Backup, Operation, Phase, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME, expand_slot
 from swarmd.ports import Timestamp
@@ -20,7 +21,7 @@ from swarmd.store.entry import Change, Delete, Kind, PutLoss, PutOperation
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import find_last_backup
 from swarmd.store.view import View
-from swarmd.volumes.lookups import sharers, volumes_of
+from swarmd.volumes.lookups import sharers
 
 #: Each former name adds one run of restic to a listing of backups.
 _MAX_FORMER_NAMES = 8

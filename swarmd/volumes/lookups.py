@@ -1,19 +1,11 @@
-"""Looks up volumes, homes and nodes in the records.  It needs none of the scheduler's code."""
-
-import msgspec
+"""Looks up homes and nodes in the records.  It needs none of the scheduler's code."""
 
 from swarmd.model.features import OPERATIONS_LEVEL
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label
-from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.volumes import SHARED_HOME, Volume, volumes
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.store.view import View
-
-
-def volumes_of(spec: ServiceSpec) -> list[Volume]:
-    """The volumes that a stored spec mounts."""
-    return list(volumes(msgspec.to_builtins(spec)))
 
 
 def name_of(node: Node) -> str:

@@ -20,6 +20,7 @@ from swarmd.model.settings import BACKUP_COMMAND, home_label, home_service, is_s
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.coverage import describe_unsaved_mounts, list_dumped_mounts
 from swarmd.model.storage.folders import is_folder_volume
+from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.operation import SlotVolume
 from swarmd.model.storage.volumes import (
     DUMP_COVERS,
@@ -33,7 +34,7 @@ from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.store.find import find_node
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
-from swarmd.volumes.lookups import absence, homes_of, sharers, volumes_of
+from swarmd.volumes.lookups import absence, homes_of, sharers
 from swarmd.wire.container import volume_name
 
 _SLOT = re.compile(r"(.+)\.([1-9][0-9]{0,8})")

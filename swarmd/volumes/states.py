@@ -12,13 +12,14 @@ from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
+from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.operation import KEPT_SUFFIX, Action, Mode, operation_id
 from swarmd.model.storage.volumes import home_slot, old_copy_label
 from swarmd.ports import Volume
 from swarmd.store.homes import claims
 from swarmd.store.view import View
 from swarmd.volumes.local import name_kept_copy
-from swarmd.volumes.lookups import sharers, volumes_of
+from swarmd.volumes.lookups import sharers
 from swarmd.volumes.repository import last_good
 from swarmd.volumes.slots import bound_slots, expanded, list_replicas
 from swarmd.wire.times import rfc3339

@@ -21,6 +21,7 @@ from swarmd.lib.golang import duration_text
 from swarmd.model.ids import NodeID, id_from
 from swarmd.model.node import Availability, Node, NodeState, NodeStatus
 from swarmd.model.settings import autoscaled_hint, home_label, home_service, is_autoscaled
+from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
@@ -28,7 +29,6 @@ from swarmd.store.find import find_node, find_service
 from swarmd.store.losses import Slot, list_stranded_slots
 from swarmd.store.view import View
 from swarmd.volumes import failover
-from swarmd.volumes.lookups import volumes_of
 from swarmd.volumes.slots import best_node
 
 #: The copy has a record for each task.

@@ -7,6 +7,8 @@ new record.  So each host remembers its own changes, and reports them.
 from collections.abc import Iterator, Mapping
 from typing import TypeAlias
 
+import msgspec
+
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import duration_text
 from swarmd.model.base import Record
@@ -25,7 +27,14 @@ from swarmd.model.settings import (
     updates_image,
 )
 from swarmd.model.spec import SECOND, ServiceSpec
-from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, REPLICA_SUFFIX, SHARED_HOME
+from swarmd.model.storage.volumes import (
+    FAILOVER_MAX_LOSS,
+    MIRROR,
+    REPLICA_SUFFIX,
+    SHARED_HOME,
+    Volume,
+    volumes,
+)
 from swarmd.ports import Timestamp
 
 #: So many changes of one node are kept.  With `MOST_LABEL_CHARS`, they fit into its description.
@@ -171,3 +180,8 @@ def describe_lost_protection(old: ServiceSpec, new: ServiceSpec) -> Iterator[str
         if old.labels.get(label) and not new.labels.get(label):
             note = ". Its last copy stays as an old copy" if label == MIRROR else ""
             yield f"{new.name} {effect}: it has lost the label {label}{note}"
+
+
+def volumes_of(spec: ServiceSpec) -> list[Volume]:
+    """The volumes that a stored spec mounts."""
+    return list(volumes(msgspec.to_builtins(spec)))

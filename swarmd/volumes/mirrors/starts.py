@@ -13,11 +13,11 @@ from swarmd.agent.local import Local
 from swarmd.errors import EngineError, SwarmError
 from swarmd.model.settings import mirror_interval
 from swarmd.model.storage.folders import STORE_SUFFIX, is_folder_volume
+from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Seconds, Volume
 from swarmd.ports.bundle import Ports
-from swarmd.volumes.lookups import volumes_of
 from swarmd.volumes.mirrors.keeper import MirrorKeeper
 from swarmd.volumes.mirrors.pool import LocalPool, describe_removed_volumes
 
