@@ -46,6 +46,10 @@ class LoginError(ProgramError):
         self.failure = failure
 
 
+class _OtherHashError(ProgramError):
+    """The repository names its objects by another hash function."""
+
+
 def redact(text: str) -> str:
     """Remove the credentials from each URL in a text."""
     return _PASSWORD.sub(r"\1@", _HTTP_USER.sub(r"\1", text))
@@ -93,9 +97,7 @@ def fetch(
 
     try:
         return check_out("sha256" if re.fullmatch("[0-9a-f]{64}", ref) else "sha1")
-    except ProgramError as error:
-        if "mismatched algorithms" not in str(error):
-            raise
+    except _OtherHashError:
         return check_out("sha256")
 
 
@@ -163,6 +165,8 @@ def _explain_failure(failure: str, errors: str) -> ProgramError:
     message = f"{failure}: {printable[:_MAX_ERROR_CHARS].rstrip('.')}"
     if _DENIED.search(cause):
         return LoginError(message)
+    if "mismatched algorithms" in cause:
+        return _OtherHashError(message)
     if _SHORT_COMMIT.search(cause):
         message += ". Give all digits of a commit, as `git rev-parse` prints them"
     return ProgramError(message)
