@@ -11,7 +11,17 @@ from typing import Any, TextIO
 
 import click
 
-_DATA_COMMANDS = {"completion", "config", "diff", "import", "inspect", "logs", "reveal", "schema"}
+_DATA_COMMANDS = {
+    "completion",
+    "config",
+    "diff",
+    "history",
+    "import",
+    "inspect",
+    "logs",
+    "reveal",
+    "schema",
+}
 _DATA_FLAGS = ("format", "json")
 #: These reach no named swarm.
 _LOCAL_COMMANDS = {"completion", "context", "daemon", "front", "remote", "version"}
