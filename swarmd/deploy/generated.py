@@ -8,6 +8,7 @@ from fnmatch import fnmatchcase
 from swarmd import compose
 from swarmd.client.http import Client, Json, filters, path
 from swarmd.client.payload_refs import named
+from swarmd.client.polling import retry
 from swarmd.compose.project.data import Swarm
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.remove import name_of
@@ -102,7 +103,7 @@ def may_leave_data(
     """Whether data of the project may outlast the volumes that `down --volumes` removes."""
     own = {volume["Name"] for volume in removed}
     gone = {name for name in own if not KEPT_SUFFIX.search(name)}
-    staying = {volume["Name"] for volume in swarm.volumes()["Volumes"]} - gone
+    staying = {volume["Name"] for volume in retry(swarm.volumes)["Volumes"]} - gone
     if any(name.startswith(f"{stack}_") or name in own for name in staying):
         return True
     if swarm.services:
@@ -135,9 +136,9 @@ def remove_generated(
     """Remove generated secrets after their volumes, unless something may still need them."""
     if has_data:
         reason = "data of the project may remain"
-    elif client.is_limited():
+    elif retry(client.is_limited):
         reason = "only an administrator sees all data that may need it"
-    elif client.get("/swarm")["Spec"].get("Labels", {}).get(BACKUP_TO):
+    elif retry(lambda: client.get("/swarm"))["Spec"].get("Labels", {}).get(BACKUP_TO):
         reason = "backups of the volumes may need it"
     else:
         reason = ""

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from swarmd.client.http import ApiError, Client, Json, filters, path
+from swarmd.client.polling import retry
 from swarmd.deploy.messages import Messages
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 
@@ -40,6 +41,6 @@ def remove_all(client: Client, kind: str, found: Sequence[Json], messages: Messa
 def remove_app_record(client: Client, stack: str, messages: Messages) -> None:
     """Remove the config with an app's parameters, after its volumes."""
     labels = [APP_RECORD_LABEL, f"{NAMESPACE_LABEL}={stack}"]
-    for config in client.list("/configs", filters({"label": labels})):
+    for config in retry(lambda: client.list("/configs", filters({"label": labels}))):
         messages.progress(f"Removing config {name_of(config)}")
         client.delete(path("configs", config["ID"]))

@@ -61,6 +61,7 @@ TABLES = {
         ("start", "/start", "1/1 running"),
         ("restart", "/restart", "1/1 running"),
         ("run -d --no-deps --pull never --name once db migrate", "/start", "blog_once"),
+        ("secret create --generate hex -l com.docker.stack.namespace=blog blog_key", "", ""),
         ("down --volumes", "/networks/", "Removing volume"),
     ],
     "pulls": [
