@@ -18,7 +18,10 @@ async def run_connected(
     run: Callable[[int], Awaitable[programs.Ended]],
     progress: Progress = lambda _: None,
 ) -> programs.Ended:
-    """Run a program on a socket that leads to the peer.  A lost connection is the end of its input."""
+    """Run a program on a socket that leads to the peer.
+
+    Its input ends when the connection is lost, or when `progress` raises ConnectionError.
+    """
     ours, theirs = socket.socketpair()
     with ours, theirs:
         ours.setblocking(False)

@@ -211,8 +211,8 @@ class BtrfsPool:
             nonlocal is_full
             progress(done_bytes)
             free = min(shutil.disk_usage(directory).free, budget - done_bytes)
-            if is_full := is_full or free < reserve_bytes:
-                connection.close()
+            if is_full := free < reserve_bytes:
+                raise ConnectionAbortedError  # a closed connection would still deliver its buffer
 
         argv = ("btrfs", "receive", "--chroot", "-e", "-m", directory, str(partial))
         try:

@@ -237,10 +237,18 @@ def test_a_pool_takes_only_an_empty_device(hosts: tuple[Host, Host], tmp_path: P
 async def test_the_reserve_holds_though_writes_are_not_counted_yet(
     hosts: tuple[Host, Host],
 ) -> None:
-    await fill(hosts[0])
-    reserve = shutil.disk_usage(hosts[1].pool).free - (16 << 20)
+    """The whole stream has arrived already, so closing the connection does not end it."""
+    (home, other), sender, receiver = hosts, End(), End()
+    sender.other, receiver.other = receiver, sender
+    await fill(home)
+    await POOL.take_snapshot(str(home.tree), home.locate("1"))
+    await POOL.send(home.locate("1"), "", sender)
+    reserve = shutil.disk_usage(other.pool).free - (16 << 20)
     with pytest.raises(ProgramError, match="are free in the pool"):
-        await transfer(hosts, "1", reserve=reserve)
+        await POOL.receive(
+            other.locate("1"), ["data"], receiver, lambda _: None, reserve_bytes=reserve
+        )
+    assert not other.list_snapshots()
 
 
 async def test_a_trimmed_file_is_reserved_again(hosts: tuple[Host, Host]) -> None:
