@@ -98,6 +98,11 @@ class Docker:
 
     def tag(self, image_id: str, name: str) -> None:
         """Give an image another name."""
+        if self.host.startswith("unix://"):
+            with contextlib.suppress(SwarmError, OSError):  # as in `_ask_socket`
+                engine = Client(self.host, _SOCKET_TIMEOUT_S)
+                engine.post(f"/images/{image_id}/tag", query={"repo": name})
+                return
         _output("tag", "--", image_id, name)
 
     def save(self, image_id: str, file: Path) -> None:
