@@ -37,7 +37,7 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True):
     #: timeout and interval of the engine's health checks
     health_s: float = 5.0
     #: minimum time from withdrawal to stop signal, for tasks in cluster networks, so that requests
-    #: in progress can finish
+    #: in progress can finish; a service's last task skips it if it has no clients
     signal_delay_s: float = 0.5
     #: longest wait for all live nodes to stop sending traffic to a task (Swarm always waits 2 s)
     drain_connections_s: float = 12.0

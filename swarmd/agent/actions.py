@@ -214,6 +214,9 @@ class HookSeen(_Tagged, frozen=True, kw_only=True):
 class Done(_Tagged, frozen=True, kw_only=True):
     """A `Start`, `Signal`, `Kill`, `Remove` or `DrainConnections` has completed."""
 
+    #: after a drain: `Rules.signal_delay` would help no client, and only prolong an outage
+    skips_signal_delay: bool = False
+
 
 class Refused(_Tagged, frozen=True, kw_only=True):
     """The engine returned an error, or the request could not be built (status 400)."""

@@ -83,6 +83,8 @@ class NodeNetworks(msgspec.Struct, frozen=True, kw_only=True):
     local: LocalNetworks
     #: after `drained`: returns when no proxy has an open request to the task
     requests_ended: Callable[[Task], Awaitable[None]] | None = None
+    #: after those: whether it has no clients, and no other task of its service serves
+    is_last_and_idle: Callable[[Task], Awaitable[bool]] | None = None
 
 
 class Executor:
@@ -264,7 +266,8 @@ class Executor:
         if action.request_limit and self._networks.requests_ended and deadline:
             deadline.reschedule(asyncio.get_running_loop().time() + action.request_limit / 1e9)
             await self._networks.requests_ended(action.task)
-        return Done()
+        check = self._networks.is_last_and_idle
+        return Done(skips_signal_delay=check is not None and await check(action.task))
 
     async def _advance_hook(self, action: PrepareHook | RunHook) -> Outcome:
         """Create, start or poll a hook's exec, whichever is next."""

@@ -61,7 +61,7 @@ _ABSENT = Sighting(container=None)
 def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rules: Rules) -> Local:
     """Return the task's state after `action` has ended with `outcome`."""
     if isinstance(action, DrainConnections):
-        return _finish_drain(local, now)
+        return _finish_drain(local, outcome, now)
     changes: dict[str, object]
     match outcome:
         case Refused() | Lost() | Blocked():
@@ -182,18 +182,16 @@ def is_in_vain(local: Local, action: Action) -> bool:
     return isinstance(action, DrainConnections) and (local.is_condemned or is_fenced)
 
 
-def _finish_drain(local: Local, now: Timestamp) -> Local:
+def _finish_drain(local: Local, outcome: Outcome, now: Timestamp) -> Local:
     """Mark the task as drained, whatever the outcome, so that its stop waits no longer."""
     stopping = local.memory.stopping
     if stopping is None or stopping.is_fenced:
         return local
-    # Time spent draining beyond the minimum delay does not shorten the grace period.
-    overrun = max(0, now - stopping.signal_at)
+    skips_delay = isinstance(outcome, Done) and outcome.skips_signal_delay
+    signal_at = now if skips_delay else max(now, stopping.signal_at)
+    grace = stopping.kill_at - stopping.signal_at
     stopping = msgspec.structs.replace(
-        stopping,
-        is_led_away=True,
-        signal_at=stopping.signal_at + overrun,
-        kill_at=stopping.kill_at + overrun,
+        stopping, is_led_away=True, signal_at=signal_at, kill_at=signal_at + grace
     )
     return msgspec.structs.replace(local, memory=_update_memory(local, stopping=stopping))
 

@@ -116,7 +116,9 @@ class DataPlanes:
         self._pids: frozenset[int] = frozenset()
         self._delivery = delivery
         self.open_requests = OpenRequests(self.proxy, self._backends, delivery)
-        self._withdrawals = Withdrawals(self.open_requests.tell)
+        #: the service of each local task
+        self._service_ids: dict[TaskID, ServiceID] = {}
+        self._withdrawals = Withdrawals(self.open_requests.tell, self._service_ids.get)
         #: set once a leader has told what is to be
         self._is_told = asyncio.Event()
         self._tasks: Sequence[LocalTask] = ()
@@ -277,21 +279,35 @@ class DataPlanes:
         self._tell()
         try:
             async with asyncio.timeout(TOLD_S):
-                await self._drain_connections(node_id, task_ids)
+                await self._drain_connections(node_id, task_ids, {*withdrawn.service_ids})
         except TimeoutError:
             raise UnavailableError("the tables are not written yet") from None
 
-    async def _drain_connections(self, node_id: NodeID, task_ids: Collection[TaskID]) -> None:
+    async def _drain_connections(
+        self, node_id: NodeID, task_ids: Collection[TaskID], service_ids: Set[ServiceID]
+    ) -> None:
         """Returns when nothing here leads to these tasks of a node, which serve no more."""
         await self._settled()
-        # Sockets that go on sending leave them by themselves meanwhile.
-        await asyncio.sleep(SILENT_S)
+        if not self._are_unserved(service_ids):
+            # Sockets that go on sending move to other tasks by themselves meanwhile.
+            await asyncio.sleep(SILENT_S)
         addresses: dict[str, NetworkID] = {}
         for task_id in task_ids:
             addresses |= self._backends.addresses(node_id, task_id)
         await self._mesh.move_idle_flows(ipv4(addresses))
         await self._vips.move_idle_flows(addresses, frozenset(addresses.values()))
         await self._mesh.forget_closed(addresses)
+
+    def _are_unserved(self, service_ids: Set[ServiceID]) -> bool:
+        """Whether this node knows that it has no task of these services to send clients to."""
+        plane = self._backends.plane()
+        return bool(service_ids and plane and not plane.has_backend(service_ids))
+
+    async def is_last_and_idle(self, task: Task) -> bool:
+        """Whether a drained task has no clients, and its service has no other task that serves."""
+        pid = next((local.pid for local in self._tasks if local.task_id == task.id), 0)
+        is_last = self._are_unserved({task.service_id})
+        return is_last and bool(pid) and await self._ports.task_probes.is_idle(pid)
 
     async def _settled(self) -> None:
         # A daemon that has just begun has yet to look at what the one before it left in the kernel.
@@ -386,6 +402,8 @@ class DataPlanes:
 
     def on_local(self, containers: tuple[LocalContainer, ...]) -> None:
         """Update the data plane from the full list of task containers on this node."""
+        self._service_ids.clear()
+        self._service_ids.update((c.task.id, c.task.service_id) for c in containers)
         ended = self._backends.serve([c.task.id for c in containers if c.is_serving])
         self._backends.suspend([c.task.id for c in containers if c.is_unready])
         if self._backends.told is not None:
@@ -455,7 +473,7 @@ class DataPlanes:
         assert self._backends.told is not None
         # The daemon may have been restarted since it began to tell the others.
         self._withdrawals.announce([task.id], self._backends.told)
-        await self._drain_connections(task.node_id, [task.id])
+        await self._drain_connections(task.node_id, [task.id], {task.service_id})
         await self._withdrawals.heard(task.id)
 
 

@@ -16,7 +16,7 @@ from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import expire
 from swarmd.model.base import Record
-from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.networking.dataplane import NO_TASK, DataPlane, PlaneNode
 from swarmd.ports import Seconds
 
@@ -39,13 +39,17 @@ class Withdrawn(Record, frozen=True, kw_only=True):
     """Tasks of the sending node that must get no new connections."""
 
     task_ids: tuple[TaskID, ...]
+    #: their services; empty if one is unknown, and from a node older than 0.4
+    service_ids: tuple[ServiceID, ...] = ()
 
 
 class Withdrawals:
     """Announces one node's withdrawn tasks to its peers."""
 
-    def __init__(self, tell: Tell) -> None:
-        self._tell = tell
+    def __init__(
+        self, tell: Tell, get_service: Callable[[TaskID], ServiceID | None] = lambda _: None
+    ) -> None:
+        self._tell, self._get_service = tell, get_service
         #: told in the next round, with the peers of each task
         self._gathered: dict[TaskID, tuple[PlaneNode, ...]] = {}
         #: tasks that are being told, until all peers have heard of them
@@ -98,10 +102,15 @@ class Withdrawals:
         try:
             async with asyncio.TaskGroup() as group:
                 for peer, task_ids in told.values():
-                    group.create_task(self._tell_one(peer, Withdrawn(task_ids=tuple(task_ids))))
+                    group.create_task(self._tell_one(peer, self._build_message(task_ids)))
         finally:
             for task_id in gathered:
                 self._pending.pop(task_id).set()
+
+    def _build_message(self, task_ids: Collection[TaskID]) -> Withdrawn:
+        services = dict.fromkeys(map(self._get_service, task_ids))
+        service_ids = () if None in services else tuple(filter(None, services))
+        return Withdrawn(task_ids=tuple(task_ids), service_ids=service_ids)
 
     async def _tell_one(self, peer: PlaneNode, withdrawn: Withdrawn) -> None:
         waits = self._waits.setdefault(peer.id, {})

@@ -31,6 +31,7 @@ Networking:
     conntrack     deletes the closed connections of removed backends
     patching      updates the copy of a large file in place
     port_users    the programs that listen at a port
+    socket_tables whether a container has clients
     ruleset       tables of nftables as values, and their differences (pure)
     table_writer  changes such tables without losing a packet
     nftables      runs transactions through libnftables

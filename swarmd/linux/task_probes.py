@@ -13,6 +13,7 @@ import ssl
 from collections.abc import Awaitable, Callable
 
 from swarmd.lib.sites import is_host
+from swarmd.linux import socket_tables
 from swarmd.linux.nft_sockets import inside
 from swarmd.ports.task_probes import ProbeRequest
 
@@ -44,6 +45,10 @@ class NamespaceProbes:
         if status := _status(bytes(answer)):
             return "" if status in _PASSING else f"status {status}"
         return failure
+
+    async def is_idle(self, pid: int) -> bool:
+        """See `TaskProbes.is_idle`."""
+        return await asyncio.to_thread(socket_tables.is_idle, pid)
 
 
 async def connect_inside(request: ProbeRequest) -> socket.socket:

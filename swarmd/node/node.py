@@ -156,6 +156,7 @@ class Node:
                     ready=self.planes.networks_ready,
                     drained=self.planes.drained,
                     requests_ended=self.planes.open_requests.wait,
+                    is_last_and_idle=self.planes.is_last_and_idle,
                     local=self.planes.local,
                 ),
                 fetch_image=self.images.fetch,

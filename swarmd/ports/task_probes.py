@@ -31,3 +31,6 @@ class TaskProbes(Protocol):
         Raises ProcessLookupError if the process is not the container's any more, and OSError if
         this host cannot make the probe.
         """
+
+    async def is_idle(self, pid: int) -> bool:
+        """Whether the process's container is known to have no clients."""

@@ -8,7 +8,7 @@ Addresses are text without prefix length, in tuples with at most one per family.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from operator import attrgetter
 from typing import Any, TypeVar
 
@@ -243,6 +243,12 @@ class DataPlane(Record, frozen=True, kw_only=True, weakref=True):
     def node(self, node_id: NodeID) -> PlaneNode | None:
         """A node, if its address is known."""
         return _find(self.nodes, attrgetter("id"), node_id)
+
+    def has_backend(self, service_ids: Container[ServiceID]) -> bool:
+        """Whether any of these services has a task that takes new connections."""
+        services = (service for service in self.services if service.id in service_ids)
+        parts = (part for service in services for part in service.networks)
+        return any(not backend.is_plain for part in parts for backend in part.backends)
 
     def own_addresses(self) -> list[str]:
         """This node's addresses in cluster networks, which only containers reach."""

@@ -76,3 +76,7 @@ class SimTaskProbes:
         if fate_of(container) in self._servers.deaf_images:
             return "connection refused"
         return self._servers.answer(request)
+
+    async def is_idle(self, pid: int) -> bool:
+        """Every other container has clients."""
+        return pid % 2 == 0

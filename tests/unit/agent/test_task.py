@@ -243,6 +243,14 @@ def test_connections_are_drained_before_the_signal() -> None:
     assert isinstance(life.at(T0 + RULES.signal_delay), Signal)
 
 
+def test_skipping_the_signal_delay_keeps_the_grace_period() -> None:
+    running = local(TaskState.RUNNING, container(), task=task(networks=1))
+    life = Life(msgspec.structs.replace(running, spec=spec(stop_grace_period=3 * SECOND)))
+    assert isinstance(life.is_asked_to(TaskState.SHUTDOWN), DrainConnections)
+    assert isinstance(life.meets(Done(skips_signal_delay=True)), Signal)
+    assert life.local.memory.stopping.kill_at == T0 + 3 * SECOND
+
+
 def test_draining_does_not_shorten_the_grace_period() -> None:
     """One of the other nodes took long, or never answered."""
     one = local(TaskState.RUNNING, container(), task=task(networks=1))

@@ -1,0 +1,54 @@
+"""Tells from the socket tables in /proc whether a network namespace has clients."""
+
+import ipaddress
+import struct
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+_TIME_WAIT, _LISTEN = "06", "0A"
+#: With more in one table, reading them takes longer than the wait that it could save.
+_MAX_SOCKETS = 5_000
+
+
+class _Socket(NamedTuple):
+    port: str
+    state: str
+
+
+def is_idle(pid: int) -> bool:
+    """Whether the process's namespace has a TCP server, no connection to one, and no UDP socket.
+
+    False in doubt.  UDP does not show its clients, and a runtime such as gVisor shows no server.
+    """
+    try:
+        if any(_read_sockets(pid, "udp")):
+            return False
+        sockets = set(_read_sockets(pid, "tcp"))
+    except OSError:
+        return False
+    listening = {port for port, state in sockets if state == _LISTEN}
+    connected = {port for port, state in sockets if state not in (_LISTEN, _TIME_WAIT)}
+    return bool(listening) and listening.isdisjoint(connected)
+
+
+def _read_sockets(pid: int, protocol: str) -> Iterator[_Socket]:
+    """Yield all but those on the loopback, such as the engine's resolver.  Raises OSError."""
+    for path in Path(f"/proc/{pid}/net/{protocol}"), Path(f"/proc/{pid}/net/{protocol}6"):
+        if not path.exists():  # a kernel without IPv6, or a process that has ended
+            continue
+        with path.open() as table:
+            table.readline()
+            for count, line in enumerate(table):
+                if count == _MAX_SOCKETS:
+                    raise OSError(f"{path} has too many sockets")
+                _, local, _, state, *_ = line.split()
+                address, _, port = local.partition(":")
+                if not _is_loopback(address):
+                    yield _Socket(port, state)
+
+
+def _is_loopback(address: str) -> bool:
+    """The kernel prints an address as 32-bit words in the host's byte order."""
+    words = struct.iter_unpack(">I", bytes.fromhex(address))
+    return ipaddress.ip_address(b"".join(struct.pack("=I", *word) for word in words)).is_loopback
