@@ -105,6 +105,14 @@ class Docker:
                 return
         _output("tag", "--", image_id, name)
 
+    def remove_tag(self, name: str) -> None:
+        """Remove a name of an image, if the engine has it and can be reached."""
+        if self.host.startswith("unix://"):
+            with contextlib.suppress(SwarmError, OSError):
+                Client(self.host, _SOCKET_TIMEOUT_S).delete(f"/images/{name}", {"noprune": "1"})
+        else:
+            _run("image", "rm", "--no-prune", "--", name)
+
     def save(self, image_id: str, file: Path) -> None:
         """Write the image's archive.  By a pipe: Ubuntu's snap of docker has a /tmp of its own."""
         argv, pipe = ["docker", "save", image_id], subprocess.PIPE

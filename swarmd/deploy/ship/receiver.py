@@ -44,6 +44,7 @@ class Receiver(socketserver.ThreadingTCPServer):
     """
 
     daemon_threads = True
+    allow_reuse_address = True  # or the port looks taken for a minute after a kill
     request_queue_size = 256  # the containerd store asks for all layers at once
 
     def __init__(self, layers: Sequence[str], known: int) -> None:

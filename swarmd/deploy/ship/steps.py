@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import secrets
 import tempfile
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
@@ -59,11 +60,14 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
         order = in_start_order(loaded.model["services"])
         wanted.sort(key=lambda recipe: order.index(recipe.service))
     built = {}
-    for recipe in wanted:
-        built[recipe.service] = shipper.build(recipe, is_quiet=is_quiet)
-        if loaded.is_compose and (local_name := _name_as_compose(loaded, stack, recipe.service)):
-            shipper.tag(built[recipe.service], local_name)
-    names = {service: shipper.ship(service, image, copies) for service, image in built.items()}
+    with shipper.cleanup:
+        for recipe in wanted:
+            built[recipe.service] = shipper.build(recipe, is_quiet=is_quiet)
+            if loaded.is_compose and (
+                local_name := _name_as_compose(loaded, stack, recipe.service)
+            ):
+                shipper.tag(built[recipe.service], local_name)
+        names = {service: shipper.ship(service, image, copies) for service, image in built.items()}
     if copies:
         copies.start()
     for service, name in names.items():
@@ -125,21 +129,26 @@ class _Shipper:
     def __init__(self, client: Client, stack: str, docker: Docker, say: tuple[Say, Say]) -> None:
         self._client, self._stack, self.docker = client, stack, docker
         self._progress, self._warn = say
+        #: removes the builds' temporary tags
+        self.cleanup = contextlib.ExitStack()
 
     def build(self, recipe: Recipe, *, is_quiet: bool) -> Json:
         """What `docker image inspect` says of the image."""
         architecture, own = architecture_of(recipe.platform), self.docker.architecture
         aside = f" for {recipe.platform}, on an engine for {own}" if architecture != own else ""
         self._progress(f"Building {recipe.service}{aside}")
-        # The tag keeps the last build, and with it the cache of the builder without buildx.
         repository = built_name(self._stack, recipe.service, "", "").partition(":")[0]
         tag = f"swarmd-build/{repository.removeprefix(BUILT)}"
-        image = self.docker.build(recipe, tag, is_quiet=is_quiet)
+        # Another command may build the same service on this engine meanwhile, and take that tag.
+        own_tag = f"{tag}:tmp-{secrets.token_hex(8)}"
+        self.cleanup.callback(self.docker.remove_tag, own_tag)
+        image = self.docker.build(recipe, own_tag, is_quiet=is_quiet)
         if image is None:
             advice = f". A build for {recipe.platform} may need buildx and QEMU" if aside else ""
             raise recipe.at.refusal(
                 f"it failed, so nothing was deployed: see the lines above{advice}"
             )
+        self.tag(image, tag)  # keeps the cache of the builder without buildx
         if (image["Os"], image["Architecture"]) != ("linux", architecture):
             raise recipe.at.refusal(
                 f"the image is for {image['Os']}/{image['Architecture']}, and the nodes need "
@@ -186,7 +195,7 @@ class _Shipper:
         """Return the missing layers; or say why the whole image must be saved, and return None."""
         if not layers[known:]:
             return []
-        reason = "the swarm has none of its layers"  # a push would only add a compression
+        reason = "this stack has shipped none of its layers"  # a push would only add a compression
         if known:
             from swarmd.deploy.ship.push import fetch_layers  # noqa: PLC0415 - slow to import
 

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -23,6 +24,11 @@ pytestmark = pytest.mark.real
 
 COMPOSE = "services: {web: {build: ., command: sleep 1000, stop_signal: SIGKILL}}"
 DOCKERFILE = "FROM busybox\nCOPY page /page\nCOPY page /again\n"
+#: After each build, another command's build takes the project's tag.
+RACING_DOCKER = """#!/bin/sh
+{docker} "$@" || exit
+case "$*" in *--tag=*) {docker} tag busybox swarmd-build/{project}/web;; esac
+"""
 
 
 @pytest.mark.parametrize("store", ["classic", "containerd"])
@@ -37,6 +43,10 @@ def test_only_the_changed_layers_leave_the_engine(
         "DOCKER_CONFIG": buildx_config,
         "DOCKER_HOST": f"unix://{swarm.lab.socket_path(swarm.host(3))}",
     }
+    docker = shutil.which("docker", path=variables["PATH"])
+    (tmp_path / "docker").write_text(RACING_DOCKER.format(docker=docker, project=store))
+    (tmp_path / "docker").chmod(0o700)
+    variables["PATH"] = f"{tmp_path}:{variables['PATH']}"
 
     def up(page: str, *, buildkit: str = "0", on: int = 3) -> str:
         (tmp_path / "page").write_text(page)
@@ -65,7 +75,7 @@ def test_only_the_changed_layers_leave_the_engine(
             swarm.engine_docker(1, "export", "-o", str(tmp_path / "root.tar"), root)
             swarm.engine_docker(1, "rm", root)
             swarm.engine_docker(3, "import", str(tmp_path / "root.tar"), "busybox")
-        assert "`docker save`: the swarm has none of its layers" in up("first")
+        assert "`docker save`: this stack has shipped none of its layers" in up("first")
         left_by_a_kill = f"127.0.0.1:1/{'0' * 32}:swarmd"
         swarm.engine_docker(3, "tag", "busybox", left_by_a_kill)
         for buildkit in "01":
@@ -83,4 +93,5 @@ def test_only_the_changed_layers_leave_the_engine(
                 arguments = (variables["DOCKER_HOST"], image["Id"], layers, known, stack)
                 assert set(laptop.submit(fetch_layers, *arguments).result()) == set(layers[known:])
         built = swarm.engine_docker(3, "image", "ls", "--digests")
-        assert not re.search(r"127\.0\.0\.1:\d+/\w{32}", built)
+        assert not re.search(r"127\.0\.0\.1:\d+/\w{32}|tmp-", built)
+        assert f"swarmd-build/{store}/web" in built
