@@ -72,7 +72,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     slot: str = ""
     #: of a working service: all its tasks run at their first try, and are only being watched
     has_started: bool = False
-    #: of a service that is done: what may be wrong all the same
+    #: of a service that has not failed: what may be wrong all the same
     warning: str = ""
     #: slots of a server that have stopped, and that its restart policy leaves so
     stopped_slots: int = 0
@@ -168,11 +168,14 @@ class _Release:
             return self._after_failure(status.failure or Failure(cause=status.message))
         if done := self._done():
             arrived = self.told(State.DONE, self._with_trial(done))
-            return msgspec.structs.replace(arrived, warning=self._describe_closed_port())
+            warning = self._describe_closed_port() or self._describe_crash()
+            return msgspec.structs.replace(arrived, warning=warning)
         if failure := self._failure():
             return self.told(State.FAILED, self._running(), failure)
         working = self.told(State.WORKING, self._activity())
-        return msgspec.structs.replace(working, has_started=self._has_started())
+        return msgspec.structs.replace(
+            working, has_started=self._has_started(), warning=self._describe_crash()
+        )
 
     # ---- success
 
@@ -216,6 +219,19 @@ class _Release:
                     f'0.0.0.0. The label {PORT_WAIT} sets another time, or none with ""'
                 )
         return ""
+
+    def _describe_crash(self) -> str:
+        """A server that runs now may be between two crashes.  A start after retries is none."""
+        failed = (task for task in self._tasks if task.has_failed and task.running_at)
+        last = max(failed, key=lambda task: task.observed_at, default=None)
+        if not last or self._spec.runs_to_completion:
+            return ""
+        successors = (task for task in self._wanted if key_of(task) == key_of(last))
+        if last.ended_within(UPDATE_MONITOR) and all(map(self._has_lasted, successors)):
+            return ""
+        age = max(SECOND, self._judge.now - last.observed_at)
+        text = f"{age // SECOND} s ago its task {ending(last)}. See `swarmd service ps {self._service.name}`"
+        return text if age <= PATIENCE else ""
 
     # ---- failure
 
@@ -263,10 +279,12 @@ class _Release:
 
     def _is_looping(self, task: Task) -> bool:
         """A server's series of attempts ends with the first that lasts, as it does for restarts."""
-        has_lasted = task.is_running and task.running_at + UPDATE_MONITOR <= self._judge.now
-        if not task.tried_since or (has_lasted and not self._spec.runs_to_completion):
+        if not task.tried_since or (self._has_lasted(task) and not self._spec.runs_to_completion):
             return False
         return task.created_at - max(task.tried_since, self._deployed_at) >= self._patience
+
+    def _has_lasted(self, task: Task) -> bool:
+        return task.is_running and task.running_at + UPDATE_MONITOR <= self._judge.now
 
     def _last_end(self, task: Task) -> Task | None:
         ended = (t for t in self._tasks if key_of(t) == key_of(task) and _has_ended_by_itself(t))

@@ -67,6 +67,20 @@ def test_the_leader_rolls_back_a_detached_deployment(shop: Shop) -> None:
     assert list_tags(shop) == ["app:1"]
 
 
+@pytest.mark.parametrize("crashes", [1, 2])
+def test_an_unchanged_up_names_a_recent_crash(shop: Shop, crashes: int) -> None:
+    deploy(shop, web={"restart": "always"})
+    for _ in range(crashes):
+        [task] = map(shop.view.task, list_running(shop))
+        [host] = (host for host in shop.swarm.world.machines if host.node_id == task.node_id)
+        host.engine.missed_events = 0
+        host.engine.exited(task.status.container.container_id, 3)
+        shop.wait(1)
+        assert "s ago its task exited with 3" in deploy(shop).err
+    shop.wait(60)
+    assert "exited" not in deploy(shop).err
+
+
 def test_the_files_own_failure_action_and_canary_are_left_alone(shop: Shop) -> None:
     deploy(shop, web={})
     canary = {"image": "app:2", "deploy": {"labels": {"swarmd.canary": "50%"}}}

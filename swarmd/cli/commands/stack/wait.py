@@ -129,7 +129,7 @@ class _Wait:
         elif self._atomic_state() == "kept":
             self._follow_partial_rollback()
         elif self._atomic_state() == "superseded":
-            self._fail(f"{self._title()} was superseded by a later deployment.")
+            self._fail(f"{self._title()} was superseded by a later deployment or removal.")
         elif self._superseded:
             names = ", ".join(self._superseded)
             self._fail(f"{self._title()} was superseded by a later change of {names}.")
