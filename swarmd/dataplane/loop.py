@@ -299,12 +299,12 @@ class DataPlanes:
         await self._mesh.forget_closed(addresses)
 
     def _are_unserved(self, service_ids: Set[ServiceID]) -> bool:
-        """Whether this node knows that it has no task of these services to send clients to."""
+        """Whether this node knows that it refuses the clients of all these services."""
         plane = self._backends.plane()
-        return bool(service_ids and plane and not plane.has_backend(service_ids))
+        return bool(service_ids and plane and not plane.takes_clients(service_ids))
 
     async def is_last_and_idle(self, task: Task) -> bool:
-        """Whether a drained task has no clients, and its service has no other task that serves."""
+        """Whether a drained task has no clients, and its service refuses new ones."""
         pid = next((local.pid for local in self._tasks if local.task_id == task.id), 0)
         is_last = self._are_unserved({task.service_id})
         return is_last and bool(pid) and await self._ports.task_probes.is_idle(pid)

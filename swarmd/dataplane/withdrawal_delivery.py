@@ -125,7 +125,8 @@ class Delivery(msgspec.Struct, frozen=True, kw_only=True):
         if self.is_behind_nat(node):
             # The leader may be down or older, and the router may forward the port.
             with contextlib.suppress(SwarmError, ConnectionError):
-                notice = Notice(node_id=node.id, withdrawn=withdrawn)
+                # A node confirms by returning the notice, and an older one drops other fields.
+                notice = Notice(node_id=node.id, withdrawn=Withdrawn(task_ids=withdrawn.task_ids))
                 await self._call_leader(methods.POST_MAILBOX, pack(notice), POST_S)
                 return b""
             if (await self.peers.to(address)).peer.node_id != node.id:

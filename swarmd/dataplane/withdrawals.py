@@ -39,7 +39,7 @@ class Withdrawn(Record, frozen=True, kw_only=True):
     """Tasks of the sending node that must get no new connections."""
 
     task_ids: tuple[TaskID, ...]
-    #: their services; empty if one is unknown, and from a node older than 0.4
+    #: their services; empty if one is unknown, in a mailbox, and from a node older than 0.4
     service_ids: tuple[ServiceID, ...] = ()
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 _TIME_WAIT, _LISTEN = "06", "0A"
+_IPV4_MAPPED = bytes(10) + b"\xff\xff"
 #: With more in one table, reading them takes longer than the wait that it could save.
 _MAX_SOCKETS = 5_000
 
@@ -19,10 +20,10 @@ class _Socket(NamedTuple):
 def is_idle(pid: int) -> bool:
     """Whether the process's namespace has a TCP server, no connection to one, and no UDP socket.
 
-    False in doubt.  UDP does not show its clients, and a runtime such as gVisor shows no server.
+    UDP does not show its clients, and a runtime such as gVisor shows no server.  SCTP counts like UDP.
     """
     try:
-        if any(_read_sockets(pid, "udp")):
+        if any(_read_sockets(pid, "udp")) or _has_sctp(pid):
             return False
         sockets = set(_read_sockets(pid, "tcp"))
     except OSError:
@@ -30,6 +31,14 @@ def is_idle(pid: int) -> bool:
     listening = {port for port, state in sockets if state == _LISTEN}
     connected = {port for port, state in sockets if state not in (_LISTEN, _TIME_WAIT)}
     return bool(listening) and listening.isdisjoint(connected)
+
+
+def _has_sctp(pid: int) -> bool:
+    try:
+        with Path(f"/proc/{pid}/net/sctp/eps").open() as table:
+            return bool(table.readline() and table.readline())
+    except FileNotFoundError:  # the module is not loaded
+        return False
 
 
 def _read_sockets(pid: int, protocol: str) -> Iterator[_Socket]:
@@ -51,4 +60,5 @@ def _read_sockets(pid: int, protocol: str) -> Iterator[_Socket]:
 def _is_loopback(address: str) -> bool:
     """The kernel prints an address as 32-bit words in the host's byte order."""
     words = struct.iter_unpack(">I", bytes.fromhex(address))
-    return ipaddress.ip_address(b"".join(struct.pack("=I", *word) for word in words)).is_loopback
+    packed = b"".join(struct.pack("=I", *word) for word in words)
+    return ipaddress.ip_address(packed.removeprefix(_IPV4_MAPPED)).is_loopback

@@ -110,8 +110,8 @@ class Docker:
         if self.host.startswith("unix://"):
             with contextlib.suppress(SwarmError, OSError):
                 Client(self.host, _SOCKET_TIMEOUT_S).delete(f"/images/{name}", {"noprune": "1"})
-        else:
-            _run("image", "rm", "--no-prune", "--", name)
+                return
+        _run("image", "rm", "--no-prune", "--", name)
 
     def save(self, image_id: str, file: Path) -> None:
         """Write the image's archive.  By a pipe: Ubuntu's snap of docker has a /tmp of its own."""

@@ -244,11 +244,12 @@ class DataPlane(Record, frozen=True, kw_only=True, weakref=True):
         """A node, if its address is known."""
         return _find(self.nodes, attrgetter("id"), node_id)
 
-    def has_backend(self, service_ids: Container[ServiceID]) -> bool:
-        """Whether any of these services has a task that takes new connections."""
-        services = (service for service in self.services if service.id in service_ids)
-        parts = (part for service in services for part in service.networks)
-        return any(not backend.is_plain for part in parts for backend in part.backends)
+    def takes_clients(self, service_ids: Container[ServiceID]) -> bool:
+        """Whether any of these services has a task that serves, or is started by its clients."""
+        services = [service for service in self.services if service.id in service_ids]
+        parts = [part for service in services for part in service.networks]
+        wakes = any(service.wakes for service in services) or any(part.wakes for part in parts)
+        return wakes or any(not backend.is_plain for part in parts for backend in part.backends)
 
     def own_addresses(self) -> list[str]:
         """This node's addresses in cluster networks, which only containers reach."""

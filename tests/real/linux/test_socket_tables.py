@@ -25,7 +25,7 @@ CASES = {
     "a server": (SERVER, True),
     "a dual-stack server": (DUAL_SERVER, True),
     "a closed connection": (SERVER + CLIENT + "server.accept()[0].close(); client.close()", True),
-    "a health check": (SERVER + "check = create_connection(('127.0.0.1', 80))", True),
+    "a health check": (DUAL_SERVER + "check = create_connection(('127.0.0.1', 80))", True),
     "a server and the resolver": (SERVER + UDP + "udp.bind(('127.0.0.11', 53))", True),
     "the resolver alone": ("resolver = create_server(('127.0.0.11', 53))", False),
     "a client that is not accepted yet": (SERVER + CLIENT, False),

@@ -94,4 +94,4 @@ def test_only_the_changed_layers_leave_the_engine(
                 assert set(laptop.submit(fetch_layers, *arguments).result()) == set(layers[known:])
         built = swarm.engine_docker(3, "image", "ls", "--digests")
         assert not re.search(r"127\.0\.0\.1:\d+/\w{32}|tmp-", built)
-        assert f"swarmd-build/{store}/web" in built
+        assert f"swarmd-build/{store}/web:latest" in image["RepoTags"]

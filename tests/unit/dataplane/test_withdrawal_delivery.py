@@ -159,3 +159,12 @@ async def test_a_node_is_told_although_gossip_has_a_malformed_address_for_it() -
     member = GossipMember(node_id=TWO, address=Address("nonsense"), incarnation=1)
     await replace(sender.delivery, member=lambda _: member).tell(HIDDEN, STOPS)
     assert sender.calls[-1] == methods.WITHDRAWN
+
+
+@in_virtual_time
+async def test_a_notice_has_only_the_fields_that_an_older_node_returns() -> None:
+    sender, receiver = pair()
+    async with beside(receiver.delivery.poll(receiver.apply)):
+        await asyncio.sleep(1)
+        await sender.delivery.tell(HIDDEN, replace(STOPS, service_ids=("web",)))
+    assert receiver.applied == [(ONE, STOPS)]
