@@ -7,6 +7,7 @@ import pytest
 from swarmd.config import AgentConfig
 from swarmd.dataplane.loop import SILENT_S
 from swarmd.dataplane.withdrawals import Withdrawals
+from swarmd.model.settings import AUTOSCALE, MAX, MIN
 from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.fakes.task_probes import SimTaskProbes
 from tests.unit.stacks.test_bad_up import deploy
@@ -20,6 +21,7 @@ pytestmark = pytest.mark.slow
         ({}, True, False),
         ({}, False, True),
         ({"replicas": 2}, True, True),
+        ({"labels": {AUTOSCALE: "connections=10", MIN: "0", MAX: "1"}}, True, True),
         ({"update_config": {"order": "start-first"}}, True, True),
     ],
 )
