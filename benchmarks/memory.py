@@ -6,9 +6,14 @@ One manager and one worker.  Idle is ten seconds after the worker has joined.  T
 updates of one service's labels, services created and removed, and containers started and ended on
 both nodes: an hour of a busy cluster in a minute or two.  `peak` is the largest it ever was.  The
 engine in swarm mode is idle only: its figure includes the engine, which swarmd has beside it.
+
+`anonymous` leaves out the mapped files, which processes share and the kernel can drop.  The last row
+is a Python that has only loaded the libraries of a worker and signed one certificate.
 """
 
 import re
+import subprocess
+import sys
 import time
 from functools import partial
 from pathlib import Path
@@ -29,14 +34,29 @@ from benchmarks.peers import (
 IDLE_S = 10.0
 #: Tasks of a service that comes and goes.
 TASKS = 20
+_ONLY_LIBRARIES = """
+from swarmd.daemon import footprint
+footprint.import_lean_aiohttp()
+import aiohttp.web, click, ctypes, msgspec, uvloop
+from swarmd.ca.crypto import X509Crypto
+ctypes.CDLL("libnftables.so.1")
+X509Crypto().new_root("swarm", 10**18)
+print(open("/proc/self/status").read())
+"""
+#: The fields of a process's status that a row shows.
+_COLUMNS = ("VmRSS", "VmHWM", "RssAnon")
 
 
 def mebibytes(member: Member) -> tuple[float, float]:
     """Resident now, and at most."""
+    status = _read_status(member)
+    return _field(status, "VmRSS"), _field(status, "VmHWM")
+
+
+def _read_status(member: Member) -> str:
     pid = member.process.pid()
     assert pid is not None, "it has died"
-    status = Path(f"/proc/{pid}/status").read_text()
-    return _field(status, "VmRSS"), _field(status, "VmHWM")
+    return Path(f"/proc/{pid}/status").read_text()
 
 
 def _field(status: str, name: str) -> float:
@@ -70,14 +90,19 @@ def _runs(api: Api, service: str, replicas: int) -> bool:
 
 
 def row(what: str, members: list[Member]) -> None:
-    figures = [figure for member in members for figure in mebibytes(member)]
-    print(f"{what:56}" + "".join(f"{figure:9.1f}" for figure in figures), flush=True)
+    _print_row(what, *map(_read_status, members))
+
+
+def _print_row(what: str, *statuses: str) -> None:
+    figures = [_field(status, name) for status in statuses for name in _COLUMNS]
+    print(f"{what:56}" + "".join(f"{figure:10.1f}" for figure in figures), flush=True)
 
 
 def main() -> None:
     """Run and print."""
     options = arguments(__doc__, updates=3_000, services=300, tasks=60, idle=IDLE_S)
-    print(f"{'MiB':56}{'manager':>9}{'peak':>9}{'worker':>9}{'peak':>9}")
+    titles = ("manager", "peak", "anonymous", "worker", "peak", "anonymous")
+    print(f"{'MiB':56}" + "".join(f"{title:>10}" for title in titles))
     with hosts(2) as lab:
         members = [swarmd_on(lab, number) for number in (1, 2)]
         form(members, managers=1)
@@ -98,6 +123,8 @@ def main() -> None:
         form(members, managers=1)
         time.sleep(options.idle)
         row("the engine in swarm mode, idle (the engine included)", members)
+    status = subprocess.check_output([sys.executable, "-c", _ONLY_LIBRARIES], text=True)
+    _print_row("only the libraries", status)
 
 
 if __name__ == "__main__":
