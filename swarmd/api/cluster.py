@@ -12,11 +12,8 @@ from urllib.parse import unquote
 
 import msgspec
 
-from swarmd.api.access.writes import check_changes
 from swarmd.api.message import Request, Response
-from swarmd.api.writes.backups import add_inherited_backups
 from swarmd.api.writes.levels import check_level
-from swarmd.api.writes.quota import check_quotas
 from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
 from swarmd.errors import BadRequestError
 from swarmd.kept_logs.gather import Gathering
@@ -33,9 +30,7 @@ from swarmd.ports import CertificateFacts, Timestamp
 from swarmd.ports.dns_zones import DnsZones
 from swarmd.ports.notifier import Notifier
 from swarmd.ports.registries import Registries
-from swarmd.stacks.branches import add_suspensions
-from swarmd.stacks.expiring import track_expiries
-from swarmd.stacks.recording import Author, recorded
+from swarmd.stacks.recording import Author
 from swarmd.store.entry import Change
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
@@ -193,10 +188,14 @@ class Call:
 
     def permitted(self, view: View, changes: Sequence[Change], now: Timestamp) -> Sequence[Change]:
         """The changes, if the caller may make them.  Raises NotPermittedError."""
+        from swarmd.api.access.writes import check_changes  # noqa: PLC0415 - manager code
+
         return check_changes(view, changes, now, self.request.caller)
 
     async def write(self, decide: Decide) -> None:
         """Commit the changes from `decide`.  Only once per call: the request id identifies them."""
+        from swarmd.api.writes.policies import apply_policies  # noqa: PLC0415 - manager code
+
         assert not self.index, "a request is one write"
 
         def with_revisions(view: View, now: Timestamp) -> Sequence[Change]:
@@ -205,10 +204,7 @@ class Call:
             if self.author.is_guarded:
                 check_level(view, ROLLOUT_LEVEL, "guarded deployments")
             changes = self.permitted(view, decide(view, now), now)
-            check_quotas(view, changes, now)
-            changes = add_suspensions(view, changes, self.author, self.request.caller)
-            changes = track_expiries(view, changes, self.author)
-            return recorded(view, add_inherited_backups(view, changes, now), now, self.author)
+            return apply_policies(view, changes, now, self.author, self.request.caller)
 
         write = Write(
             request_id=self.request_id, principal=self.author.principal, decide=with_revisions

@@ -5,7 +5,6 @@ send to an empty store.
 """
 
 import functools
-import tarfile
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 
@@ -13,6 +12,7 @@ import msgspec
 
 from swarmd.agent.folders.local import find_paths
 from swarmd.agent.folders.store import add_to_store, load_version
+from swarmd.engine.archive import TAR_BLOCK_BYTES, make_tar_header
 from swarmd.errors import PreconditionError
 from swarmd.model.storage.folders import STORE_SUFFIX
 from swarmd.model.storage.merge import VERSION_PREFIX
@@ -47,7 +47,7 @@ class _Packer:
         self._end = memoryview(
             _make_header(VERSION_PREFIX + version_id, len(data))
             + data
-            + bytes(-len(data) % tarfile.BLOCKSIZE + 2 * tarfile.BLOCKSIZE)
+            + bytes(-len(data) % TAR_BLOCK_BYTES + 2 * TAR_BLOCK_BYTES)
         )
         #: of the first pending file: the bytes that are packed, and whether the store has it
         self._offset, self._is_stored = 0, True
@@ -75,7 +75,7 @@ class _Packer:
         yield piece
         self._offset += size
         if self._offset == entry.size:
-            yield bytes(-entry.size % tarfile.BLOCKSIZE)
+            yield bytes(-entry.size % TAR_BLOCK_BYTES)
             self._pending.popleft()
             self._offset = 0
 
@@ -89,9 +89,7 @@ def _has_content(found: Entry | None, wanted: Entry) -> bool:
 
 
 def _make_header(name: str, size: int) -> bytes:
-    header = tarfile.TarInfo(name)
-    header.size, header.mode = size, 0o600
-    return header.tobuf(tarfile.GNU_FORMAT)
+    return make_tar_header(name, size, mode=0o600)
 
 
 def _add_version(version_id: str, volume: Tree, store: Tree, incoming: Tree) -> None:

@@ -1,6 +1,7 @@
 """Loads code when it is first needed, and stands in for it until then."""
 
 import asyncio
+import linecache
 from collections.abc import Callable, Mapping
 from functools import partial
 
@@ -22,6 +23,8 @@ async def load_manager_code() -> None:
 
     def load() -> None:
         import swarmd.daemon.manager_code  # noqa: F401, PLC0415
+
+        linecache.clearcache()  # the source that `raft/pinned.py` has checked
 
     await run_in_new_thread("imports", load)
 

@@ -6,6 +6,7 @@ import ctypes
 import gc
 import importlib
 import linecache
+import mimetypes
 import os
 import time
 from types import FunctionType, ModuleType
@@ -69,6 +70,7 @@ def compact_loaded_code() -> None:
 
 def import_lean_aiohttp() -> None:
     """Import aiohttp without what the daemon does not use.  The environment is restored."""
+    mimetypes.knownfiles.clear()  # the host's table of media types: the daemon serves no files
     before = {name: os.environ[name] for name in _AIOHTTP_ENVIRONMENT if name in os.environ}
     os.environ.update(_AIOHTTP_ENVIRONMENT)
     try:

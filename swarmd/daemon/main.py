@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import gc
+import importlib
 import logging
 import os
 import platform
@@ -16,7 +17,6 @@ import msgspec
 import uvloop
 
 import swarmd
-import swarmd.raft.syncobj  # refuses a wrong pysyncobj at the start, not at a promotion
 from swarmd.agent.description import NodeFacts
 from swarmd.api.access.containers import CallerContainers
 from swarmd.api.access.gate import Gate
@@ -78,6 +78,7 @@ from swarmd.net.streams import TLSNetwork
 from swarmd.node.settings import NodeSettings
 from swarmd.peers.api_tunnel import ApiTunnels
 from swarmd.ports.bundle import Ports
+from swarmd.raft import pinned
 from swarmd.routes.acme import AcmeClient
 from swarmd.routes.haproxy.process import HAProxy
 from swarmd.volumes.restic import Restic
@@ -167,6 +168,9 @@ async def run(
     It serves the inherited sockets in `held` as well.
     """
     check_aiohttp()
+    if not pinned.has_known_files():
+        # Refuses a wrong pysyncobj at the start, not at a promotion.
+        importlib.import_module("swarmd.raft.syncobj")
     stop, loop = _Stop(), asyncio.get_running_loop()
     if guard is not None:
         guard.on_refusal = lambda error: (

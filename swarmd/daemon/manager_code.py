@@ -5,6 +5,7 @@ inside a function costs nothing.
 """
 
 from swarmd.api.extensions import doctor
+from swarmd.api.writes import network, policies
 from swarmd.daemon import manager_api
 from swarmd.daemon.lifecycle import init, recover, restore
 from swarmd.manager import autolock, manager
@@ -16,6 +17,8 @@ __all__ = [
     "init",
     "manager",
     "manager_api",
+    "network",
+    "policies",
     "recover",
     "recovery",
     "restore",

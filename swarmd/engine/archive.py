@@ -7,7 +7,6 @@ names only content that the digest leads to: index → manifest → config → l
 
 import hashlib
 import re
-import tarfile
 from collections.abc import Callable, Container, Iterable, Iterator
 
 import msgspec
@@ -20,7 +19,7 @@ DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 DOCUMENT_BYTES = 4 << 20
 _ALL_DOCUMENTS_BYTES = 32 << 20
 _MOST_FILES = 4096
-_BLOCK = tarfile.BLOCKSIZE
+TAR_BLOCK_BYTES = 512
 _PAX_SIZE = re.compile(rb"^\d+ size=(\d{1,18})$", re.MULTILINE)
 #: The kernel's name of an architecture → the platforms of images that run on it, the best first.
 _PLATFORMS = {
@@ -117,9 +116,12 @@ def _platform(config: _Document, listed: _Platform | None) -> str:
     return f"{config.os}/{_SYNONYMS.get(name, name)}"
 
 
-def _header(name: str, size: int) -> bytes:
+def make_tar_header(name: str, size: int, mode: int = 0o644) -> bytes:
+    """The block that begins a file in a tar archive."""
+    import tarfile  # noqa: PLC0415 - an idle daemon does not need it
+
     info = tarfile.TarInfo(name)
-    info.size = size
+    info.size, info.mode = size, mode
     return info.tobuf(tarfile.GNU_FORMAT)
 
 
@@ -162,8 +164,10 @@ class Rewriter:
         while not self._has_ended:
             if self._file is not None and self._buffer:
                 parts.append(self._content(self._file))
-            elif len(self._buffer) >= self._padding + _BLOCK:
-                parts.append(self._begin(self._take(self._padding + _BLOCK)[-_BLOCK:]))
+            elif len(self._buffer) >= self._padding + TAR_BLOCK_BYTES:
+                parts.append(
+                    self._begin(self._take(self._padding + TAR_BLOCK_BYTES)[-TAR_BLOCK_BYTES:])
+                )
             else:
                 return b"".join(parts)
         self._buffer.clear()
@@ -175,9 +179,10 @@ class Rewriter:
             raise WireError("the archive is truncated")
         files = self._last_files().items()
         parts = (
-            _header(name, len(data)) + data + bytes(-len(data) % _BLOCK) for name, data in files
+            make_tar_header(name, len(data)) + data + bytes(-len(data) % TAR_BLOCK_BYTES)
+            for name, data in files
         )
-        return b"".join(parts) + bytes(2 * _BLOCK)
+        return b"".join(parts) + bytes(2 * TAR_BLOCK_BYTES)
 
     def _last_files(self) -> dict[str, bytes]:
         """What makes the archive loadable, by name."""
@@ -189,6 +194,8 @@ class Rewriter:
         return data
 
     def _begin(self, block: bytes) -> bytes:
+        import tarfile  # noqa: PLC0415 - an idle daemon does not need it
+
         if not any(block):
             self._has_ended = True
             return b""
@@ -200,13 +207,13 @@ class Rewriter:
         if self._count > _MOST_FILES:
             raise WireError(f"the archive has more than {_MOST_FILES} files")
         size, self._next_size = self._next_size or max(info.size, 0), 0
-        self._padding = -size % _BLOCK
+        self._padding = -size % TAR_BLOCK_BYTES
         if not size:
             return b""
         is_skipped = info.name.rpartition("/")[2] in self._skipped
         name = "" if is_skipped else f"{self._prefix}{self._count}"
         self._file = _File(name, size, is_pax=info.type == tarfile.XHDTYPE)
-        return _header(name, size) if name else b""
+        return make_tar_header(name, size) if name else b""
 
     def _content(self, file: _File) -> bytes:
         data = self._take(file.left)

@@ -5,7 +5,6 @@ Docker's API does not return them, and the classic image store leaves them out o
 
 import asyncio
 import contextlib
-import tomllib
 from pathlib import Path
 
 from swarmd.engine.archive import DIGEST, DOCUMENT_BYTES, manifests_under
@@ -17,6 +16,8 @@ _DEFAULT_DIR = "/var/lib/containerd"
 
 async def containerd_dir() -> str:
     """The data directory of the host's containerd.  The engine's `data-root` does not move it."""
+    import tomllib  # noqa: PLC0415 - seldom used
+
     try:
         config = tomllib.loads(await asyncio.to_thread(_CONFIG.read_text))
     except (OSError, ValueError):  # containerd needs no file, and does not start with a bad one

@@ -10,7 +10,7 @@
     secret_keys   destroys the keys of removed secrets
     timekeeper    compares the managers' clocks, so that one cannot move cluster time
     export        its state for a backup, also without a leader
-    recovery      the effect of a recovery or restore on records and nodes
+    recovery      the effect of a recovery or restore on nodes
 
 Only on the leader:
 
@@ -18,6 +18,7 @@ Only on the leader:
     raft_membership     keeps Raft's members in sync with the node records
     root_rotation       completes a rotation of the root certificate
     gossip_keys         rotates the gossip key twice a day, and all keys after a removal
+    recovered_records   the first changes after a recovery or restore
     announce_leader     sends the leader's address to the nodes after a recovery
     lazy_loops          imports the loops of features that most swarms do not use
     following/          updates services whose tag has a new image

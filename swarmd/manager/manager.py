@@ -21,7 +21,7 @@ from swarmd.manager.hooks import ManagerHooks
 from swarmd.manager.leader_loops import LeaderLoops
 from swarmd.manager.raft_join import EnlistCall, demand_level, enlisted_member
 from swarmd.manager.raft_membership import remembering
-from swarmd.manager.recovery import first_changes
+from swarmd.manager.recovered_records import first_changes
 from swarmd.manager.secret_keys import SecretKeys
 from swarmd.manager.signer import Signer
 from swarmd.manager.timekeeper import Timekeeper

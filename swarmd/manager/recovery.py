@@ -1,27 +1,20 @@
-"""The effect of a recovery or restore ("beginning anew") on records and nodes.
+"""The effect of a recovery or restore ("beginning anew") on nodes.
 
 The records stay: services, networks, secrets, nodes, the root of trust.  The other managers become
 workers.  No node trusts them as managers any more, and they discard their Raft state when they
 learn of the recovery.  `Cluster.begun_at` identifies each epoch of a swarm, and the later epoch wins.
 """
 
-from collections.abc import Sequence
-
 import msgspec
 
-from swarmd.ca.former import with_demoted
-from swarmd.ca.issue import BACK_DATE, facts_of_node
-from swarmd.dispatcher.control.homes import placed_again
+from swarmd.ca.issue import BACK_DATE
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.base import Record
 from swarmd.model.cluster import Lock
-from swarmd.model.node import Member, Node, NodeSpec, NodeStatus, Role
+from swarmd.model.node import Role
 from swarmd.model.spec import SECOND
 from swarmd.peers.identity import Identity
 from swarmd.ports import CertificateFacts, Timestamp
-from swarmd.stacks.branches import suspend_all
-from swarmd.store.entry import FEATURE_LEVEL, Change, PutCluster, PutNode
-from swarmd.store.view import View
 
 _replace = msgspec.structs.replace
 
@@ -103,58 +96,4 @@ def following(identity: Identity, announcement: LeaderAnnouncement, key: bytes) 
         raft_id="",
         raft_key=key,
         former_raft_key=b"",
-    )
-
-
-def first_changes(view: View, identity: Identity, now: Timestamp) -> Sequence[Change]:
-    """The changes that record a recovery or restore; empty if it is recorded already."""
-    cluster = view.cluster
-    if cluster is None or cluster.begun_at >= identity.begun_at:
-        return ()
-    # There is no other manager that would have to understand it.
-    cluster = _replace(cluster, begun_at=identity.begun_at, feature_level=FEATURE_LEVEL)
-    # The records may lack a rollback or a failed commit, and volumes may not be back yet.
-    cluster = suspend_all(cluster, "the swarm was restored or recovered")
-    ends = facts_of_node(identity.node_id, Role.MANAGER, cluster, now).not_after
-    own = view.node(identity.node_id) or _new(identity, now)
-    changes: list[Change] = [PutNode(record=_as_manager(own, identity, ends))]
-    for node in view.nodes().values():
-        if node.id != own.id and (
-            Role.MANAGER in (node.role, node.spec.role) or node.member is not None
-        ):
-            former = _as_worker(node, ends)
-            cluster = with_demoted(cluster, former, now)
-            changes.append(PutNode(record=former))
-    return (*changes, *placed_again(view, now), PutCluster(record=cluster))
-
-
-def _new(identity: Identity, now: Timestamp) -> Node:
-    """On a host that never was a node of the swarm."""
-    return Node(
-        id=identity.node_id,
-        spec=NodeSpec(labels={}, role=Role.MANAGER, availability=identity.availability),
-        status=NodeStatus(addr=identity.host, since=now),
-    )
-
-
-def _as_manager(node: Node, identity: Identity, certificate_ends: Timestamp) -> Node:
-    member = Member(
-        raft_id=identity.raft_id,
-        address=identity.advertise_address,
-        feature_level=FEATURE_LEVEL,
-    )
-    spec = _replace(node.spec, role=Role.MANAGER)
-    ends = max(node.certificate_expires_at, certificate_ends)
-    return _replace(node, spec=spec, role=Role.MANAGER, member=member, certificate_expires_at=ends)
-
-
-def _as_worker(node: Node, certificates_end: Timestamp) -> Node:
-    """What is known of its certificates may be old: it was given others since."""
-    return _replace(
-        node,
-        spec=_replace(node.spec, role=Role.WORKER),
-        role=Role.WORKER,
-        member=None,
-        certificate_serial="",
-        certificate_expires_at=max(node.certificate_expires_at, certificates_end),
     )

@@ -2,12 +2,14 @@
 
 `syncobj.py`, the only importer of pysyncobj, calls `check` when it is imported; a test does so too.
 To upgrade: read the difference between the two versions, method by method, take the digest that
-the error names, and run everything under `tests/sim/raft` for a night.
+the error names and that of `_FILES`, and run everything under `tests/sim/raft` for a night.
 """
 
 import hashlib
+import importlib.util
 import inspect
 import sys
+from pathlib import Path
 from types import ModuleType
 
 from swarmd.errors import StateError
@@ -64,6 +66,21 @@ ATTRIBUTES = (
     "_SyncObj__needLoadDumpFile",
 )
 SHA256 = "cceba90ba2022d23a143f649f25d9964e4ca08a2c029552c0378d97f97b7739a"
+_FILES = ("version.py", "config.py", "syncobj.py")
+#: Of those files whole, one after the other.
+_FILES_SHA256 = "c3eb32134b9274eefc102a34639c2bb30c44686556183bd8418076809e76587c"
+
+
+def has_known_files() -> bool:
+    """Whether `check` is sure to pass.  This does not import pysyncobj, which a worker never runs."""
+    spec = importlib.util.find_spec("pysyncobj")
+    if spec is None or spec.origin is None:
+        return False
+    try:
+        source = b"".join(Path(spec.origin).with_name(name).read_bytes() for name in _FILES)
+    except OSError:
+        return False
+    return hashlib.sha256(source).hexdigest() == _FILES_SHA256
 
 
 def digest(core: type, config: ModuleType) -> str:

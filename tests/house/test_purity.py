@@ -100,7 +100,7 @@ IO = {
     ),
     "peers": "api_tunnel dispatcher_client fan_out listener pool",
     "ports": "bundle",
-    "raft": "links member snapshotter waiting",
+    "raft": "links member pinned snapshotter waiting",
     "routes": "feed loop meter monitor ordering shared_reading acme acme_calls dns_provider dns_zones",
     "routes.haproxy": "watchdog process rates",
     "sim": "faults host loop many run world",

@@ -4,6 +4,7 @@ gate credentials   who makes a request
 listener_settings  where the remote API listens
 roles              which routes a role may use
 ownership          which stacks' objects a caller sees
+slots              the same for a reference to a slot or volume
 redaction          the fields that the roles `discover` and `read` see
 writes             checks the changes of a write
 admission          what a spec needs beyond its own stack

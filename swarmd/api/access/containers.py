@@ -15,7 +15,6 @@ from swarmd.api.access.gate import Records
 from swarmd.api.access.images import usable_login
 from swarmd.api.access.ownership import sees_task
 from swarmd.api.access.roles import shown
-from swarmd.api.access.writes import check_exec
 from swarmd.api.audit import Trace
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.message import Request, Response
@@ -129,7 +128,7 @@ class CallerContainers:
         if not (task and task.node_id and sees_task(view, request.rights, task)):
             raise NotFoundError("task", task_id)
         if request.caller and not request.rights.is_root:
-            check_exec(view, task, request.caller)
+            self._check_exec(task, request.caller)
         name = quote(task_name(task, view.spec_of(task).name), safe="")
         if route != "task_resize":
             await self._trace.reached(replace(request, target=f"/containers/{name}/exec"), task.id)
@@ -192,6 +191,11 @@ class CallerContainers:
         task = find_container(self._records.view(), reference)
         return task is None
 
+    def _check_exec(self, task: Task, caller: Caller) -> None:
+        from swarmd.api.access.writes import check_exec  # noqa: PLC0415 - manager code
+
+        check_exec(self._records.view(), task, caller)
+
     async def _create(self, request: Request, caller: Caller, there: Destination) -> Response:
         assert there.task is not None
         asked = read_json(request, msgspec.json.Decoder(_Exec).decode, _Exec())
@@ -199,7 +203,7 @@ class CallerContainers:
             raise NotPermittedError(
                 f"{caller.name} lacks rights for this command: Privileged needs the grant privileged"
             )
-        check_exec(self._records.view(), there.task, caller)
+        self._check_exec(there.task, caller)
         await self._trace.reached(request, there.task.id)
         body = msgspec.json.encode(asked)
         answer = await there.upstream.ask("POST", there.path, headers=[_JSON], body=body)

@@ -5,7 +5,6 @@ name, which belongs to the stack `S` if it begins with `S_`.  An object that a c
 does not exist for it.
 """
 
-import contextlib
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -13,7 +12,7 @@ from msgspec.structs import replace
 from swarmd.api.access.grants import covers
 from swarmd.api.message import Request
 from swarmd.api.routes import BY_NAME, Scope
-from swarmd.errors import AmbiguousError, NotFoundError, SwarmError
+from swarmd.errors import AmbiguousError, NotFoundError
 from swarmd.model.history import Event
 from swarmd.model.names import NAMESPACE_LABEL, match_stack
 from swarmd.model.network import NetworkSpec
@@ -21,14 +20,13 @@ from swarmd.model.node import Node
 from swarmd.model.payload import PayloadSpec
 from swarmd.model.settings import home_service
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.volumes import OLD_COPY, home_slot
+from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.model.task import Task
 from swarmd.model.user import Rights
 from swarmd.stacks.content import KINDS, live
 from swarmd.store.entry import Kind
 from swarmd.store.find import find_named_task, find_payload, find_service
 from swarmd.store.view import View
-from swarmd.volumes.slots import find_slot, split_slot
 
 Spec = ServiceSpec | NetworkSpec | PayloadSpec
 
@@ -111,24 +109,6 @@ def seen_node(view: View, rights: Rights, node: Node) -> Node:
         if not label.startswith(OLD_COPY) or sees_volume(view, rights, label.removeprefix(OLD_COPY))
     }
     return replace(node, spec=replace(node.spec, labels=labels))
-
-
-def check_slot(view: View, rights: Rights, reference: str) -> None:
-    """Raises NotFoundError if the slot, service or volume is one that the caller does not see."""
-    if not rights.stacks:
-        return
-    names = [split_slot(reference)[0]]
-    if service := view.service_named(names[0]):
-        names.append(home_slot(view.spec(service).labels, service.name, 1)[0])
-    else:
-        with contextlib.suppress(SwarmError):
-            names.append(find_slot(view, reference)[0].name)
-    if not all(sees_named(view, rights, Kind.SERVICE, name) for name in names):
-        raise NotFoundError(
-            "slot",
-            reference or "of the swarm's state",
-            hint=f"you are limited to {', '.join(rights.stacks)}",
-        )
 
 
 def scoped(view: View, route: str, request: Request) -> Request:

@@ -14,7 +14,6 @@ from swarmd.api.listing import encoded_list
 from swarmd.api.message import Request, Response
 from swarmd.api.proxy.network_views import LISTED_NETWORKS
 from swarmd.api.read import read_json
-from swarmd.api.writes import network as decide_network
 from swarmd.defaults import DEPLOYMENT_HEADER
 from swarmd.errors import NotManagerError
 from swarmd.model.network import ENCRYPTED, IPAMConfig, Network, NetworkSpec
@@ -55,6 +54,8 @@ def _members(call: Call, network: Network) -> Mapping[str, Any]:
 
 async def create(call: Call) -> Response:
     """Create a network, and respond 201 with its id, which derives from the request id."""
+    from swarmd.api.writes import network as decide_network  # noqa: PLC0415 - manager code
+
     version = call.request.version
     spec = read_json(
         call.request, lambda body: decode_create(body, version), NetworkSpec(name="", labels={})
@@ -68,6 +69,8 @@ async def create(call: Call) -> Response:
 
 async def remove(call: Call) -> Response:
     """Remove a network (204), unless it is in use."""
+    from swarmd.api.writes import network as decide_network  # noqa: PLC0415 - manager code
+
     await call.write(decide_network.remove(call.request.params["id"]))
     return respond.empty(204)
 

@@ -9,8 +9,9 @@ import msgspec
 
 from swarmd.api import respond
 from swarmd.api.access.grants import MANAGERS, covers
-from swarmd.api.access.ownership import check_slot, sees_named, stack_of
+from swarmd.api.access.ownership import sees_named, stack_of
 from swarmd.api.access.placement import ON_WORKERS
+from swarmd.api.access.slots import check_slot
 from swarmd.api.access.writes import check_constraints
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response

@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 import msgspec
 
 from swarmd.api import respond
-from swarmd.api.access.ownership import check_slot, sees_named, sees_task, sees_volume, stack_of
+from swarmd.api.access.ownership import sees_named, sees_task, sees_volume, stack_of
+from swarmd.api.access.slots import check_slot
 from swarmd.api.access.writes import check_changes, check_exec, check_volume
 from swarmd.api.message import Handler, Request, Response, Upload
 from swarmd.api.read import read_json

@@ -14,13 +14,16 @@ from tools.lab.shell import LabError
 pytestmark = pytest.mark.real
 
 #: It leaves room for a few new ones.  A module takes 25 KiB on average.
-MAX_OWN_MODULES = 690
+MAX_OWN_MODULES = 656
 #: What only managers, other processes or optional features need.
 UNWANTED = (
     "swarmd.api.handlers",
+    "swarmd.api.access.writes",
+    "swarmd.api.writes.policies",
     "swarmd.api.writes.service",
     "swarmd.compose",
     "swarmd.dispatcher.control.passes",
+    "swarmd.dispatcher.scheduler.filters",
     "swarmd.dispatcher.server",
     "swarmd.explain",
     "swarmd.health.find",
@@ -29,6 +32,7 @@ UNWANTED = (
     "swarmd.routes.table",
     "swarmd.volumes.phases",
     *("acme", "apprise", "dns", "docker", "lexicon", "prometheus_client", "requests", "yaml"),
+    *("pysyncobj", "tarfile"),
 )
 #: A manager loads these only when a stack follows a branch.
 BRANCH_MODULES = {

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from swarmd.api.access.ownership import check_slot
+from swarmd.api.access.slots import check_slot
 from swarmd.errors import NotFoundError
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.operation import Action

@@ -7,6 +7,7 @@ visible: a defect that an upgrade repairs makes its test fail, and then its rule
 import collections
 import inspect
 import pickle
+import shutil
 import types
 from pathlib import Path
 
@@ -29,6 +30,17 @@ from tests.sim.raft.runs import run
 def test_the_installed_source_matches_the_pinned_digest() -> None:
     pinned.check(SyncObj, pysyncobj.config, pinned.VERSION)
     assert pinned.digest(SyncObj, pysyncobj.config) == pinned.SHA256
+
+
+@pytest.mark.parametrize("name", ["version.py", "config.py", "syncobj.py"])
+def test_only_the_pinned_files_spare_a_worker_the_import(name, tmp_path, monkeypatch):
+    folder = shutil.copytree(pysyncobj.__path__[0], tmp_path / "pysyncobj")
+    monkeypatch.setattr(pysyncobj.__spec__, "origin", str(folder / "__init__.py"))
+    assert pinned.has_known_files()
+    (folder / name).write_text("changed")
+    assert not pinned.has_known_files()
+    (folder / name).unlink()
+    assert not pinned.has_known_files()
 
 
 def test_another_version_is_refused_with_an_explanation() -> None:

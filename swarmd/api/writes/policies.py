@@ -1,0 +1,23 @@
+"""What every write of a client passes before it is committed, whatever it changes."""
+
+from collections.abc import Sequence
+
+from swarmd.api.writes.backups import add_inherited_backups
+from swarmd.api.writes.quota import check_quotas
+from swarmd.model.user import Caller
+from swarmd.ports import Timestamp
+from swarmd.stacks.branches import add_suspensions
+from swarmd.stacks.expiring import track_expiries
+from swarmd.stacks.recording import Author, recorded
+from swarmd.store.entry import Change
+from swarmd.store.view import View
+
+
+def apply_policies(
+    view: View, changes: Sequence[Change], now: Timestamp, author: Author, caller: Caller | None
+) -> Sequence[Change]:
+    """The changes with their effects on stacks and backups.  Raises SwarmError over a quota."""
+    check_quotas(view, changes, now)
+    changes = add_suspensions(view, changes, author, caller)
+    changes = track_expiries(view, changes, author)
+    return recorded(view, add_inherited_backups(view, changes, now), now, author)
