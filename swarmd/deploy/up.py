@@ -22,6 +22,7 @@ from swarmd.compose.project.mounts import Carried, LocalFile, carried, find_cove
 from swarmd.compose.relations import awaited, name_in
 from swarmd.compose.selection import only
 from swarmd.deploy.project import Project, confine, local_files
+from swarmd.deploy.revision import fetch_progress
 from swarmd.deploy.ship.docker import check_sources
 from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import recipes
@@ -31,7 +32,7 @@ from swarmd.model.features import FOLDERS_LEVEL
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name, match_stack
 from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
-from swarmd.model.settings import home_label, home_service, is_one_off
+from swarmd.model.settings import home_label, home_service, is_autoscaled, is_one_off
 
 
 def stack_services(client: Client, stack: str) -> list[Json]:
@@ -298,10 +299,10 @@ def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
 
 
 def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
-    """Each route and published port of the stack, with its service."""
+    """Each route and published port of the stack that can answer, with its service."""
     find_hosts = functools.cache(lambda: _find_node_addresses(client))
     for service in sorted(
-        stack_services(client, stack), key=lambda service: service["Spec"]["Name"]
+        _list_serving(client, stack), key=lambda service: service["Spec"]["Name"]
     ):
         name, labels = service["Spec"]["Name"].removeprefix(f"{stack}_"), service["Spec"]["Labels"]
         for route in option(labels, ROUTE) or ():
@@ -319,6 +320,22 @@ def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
             formatted = (_format_address(port, number, host) for host in find_hosts())
             for address in dict.fromkeys(formatted):
                 yield name, address
+
+
+def _list_serving(client: Client, stack: str) -> Iterator[Json]:
+    """The services that run a task, or that a connection wakes."""
+
+    @functools.cache
+    def list_stopped() -> set[str]:
+        verdicts = (fetch_progress(client, stack) or {}).get("Services", ())
+        return {verdict["ID"] for verdict in verdicts if verdict.get("IsStopped")}
+
+    query = {"status": "true", **filters({"label": [f"{NAMESPACE_LABEL}={stack}"]})}
+    for service in client.list("/services", query):
+        if service["ServiceStatus"]["RunningTasks"] or (
+            is_autoscaled(service["Spec"]["Labels"]) and service["ID"] not in list_stopped()
+        ):
+            yield service
 
 
 def _find_node_addresses(client: Client) -> list[str]:

@@ -3,14 +3,12 @@
 Tasks that are merely starting are no problem, until that has taken very long or none is left to serve.
 """
 
-import itertools
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
 from swarmd.dispatcher.control.restart import given_up_task
-from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
+from swarmd.dispatcher.control.slots import key_of
 from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.scheduler.readiness import waits
@@ -41,11 +39,10 @@ from swarmd.model.service import Service
 from swarmd.model.settings import ONE_SHOT
 from swarmd.model.spec import SECOND, RestartCondition, ServiceSpec
 from swarmd.model.task import NOT_HEALTHY, UNPLACED_STATES, Task, TaskState, ending
+from swarmd.stacks.crashes import find_crashes, group_by_slot, has_ended_by_itself, is_pause
 from swarmd.stacks.progress import Judge, State
 from swarmd.stacks.stopped import find_stopped_servers, is_declared_server
 
-#: So many tasks of a slot in a row that each ended within `SLOW` are a crash loop.
-_LOOP = 3
 #: Each diagnosis of waiting tasks examines every node, so one list has only this many.
 _DIAGNOSES = 5
 #: A service that has served may be without any ready task for this long.  Its clients fail meanwhile.
@@ -66,10 +63,8 @@ class Examiner:
 
     def server(self, service: Service) -> Iterator[Finding]:
         """What is wrong with a service whose tasks should keep running."""
-        view, slots = self._view, defaultdict[SlotKey, list[Task]](list)
-        tasks = view.tasks_of(service.id).values()
-        for task in sorted(tasks, key=lambda one: one.created_at, reverse=True):
-            slots[key_of(task)].append(task)
+        view, tasks = self._view, self._view.tasks_of(service.id).values()
+        slots = group_by_slot(tasks)
         ready = {key_of(task) for task in tasks if task.is_wanted and task.is_ready}
         lacking = [one for key, one in slots.items() if key not in ready and one[0].is_wanted]
         wanted = view.scaled_spec(service).slots
@@ -123,23 +118,12 @@ class Examiner:
 
     def _loop(self, service: Service, base: Problem, slot: Sequence[Task]) -> Finding | None:
         """`slot` has the newest task first."""
-        task, view = slot[0], self._view
-        is_resumed = len(slot) > 1 and _was_cut_short(slot[1])
-        if not (task.is_wanted and (task.restarts or is_resumed)) or _is_pause(task, slot):
+        crashes = find_crashes(self._view, service, slot)
+        if not (crashes and crashes.may_recur(self._now)):
             return None
-        clean = Cleanliness(view, service)
-        like = (one for one in slot[1:] if clean.is_clean(one) is clean.is_clean(task))
-        ended = list(itertools.takewhile(_is_crash, itertools.filterfalse(_was_cut_short, like)))
-        # With a short history of tasks, only the task itself knows of its predecessors.
-        is_long = task.tried_since and task.created_at - task.tried_since >= BRIEF
-        longest = max(
-            (one.observed_at - one.running_at for one in ended if one.running_at), default=0
-        )
-        has_recovered = task.is_running and self._now - task.running_at >= max(MINUTE, 2 * longest)
-        if has_recovered or not (len(ended) >= _LOOP or is_long):
-            return None
-        if is_resumed:
+        if not crashes.is_loop(self._now):
             return Undecided(base.key)
+        view, task, ended = self._view, crashes.task, crashes.series
         has_started = not ended or ended[0].state is not TaskState.REJECTED
         return replace(
             base,
@@ -233,7 +217,7 @@ class Examiner:
                 grace = _MAX_OUTAGE if is_outage else MINUTE
                 return replace(base, cause=cause, grace=grace, task_id=task.id)
             last = task if task.is_terminal else next(iter(before), None)
-            if last and _has_ended_by_itself(last) and not _is_pause(task, (task, *before)):
+            if last and has_ended_by_itself(last) and not is_pause(task, (task, *before)):
                 cause = f"{called(view, last)} {ending(last)}"
                 since, grace = last.observed_at, _MAX_OUTAGE if is_outage else 2 * MINUTE
                 return replace(base, cause=cause, since=since, grace=grace, task_id=last.id)
@@ -256,22 +240,3 @@ def _may_be_server(spec: ServiceSpec) -> bool:
 def _has_failed_check(task: Task) -> bool:
     """Whether the engine calls it unhealthy, and only its start deadline keeps it."""
     return task.state is TaskState.STARTING and task.status.err.startswith(NOT_HEALTHY)
-
-
-def _has_ended_by_itself(task: Task) -> bool:
-    return task.has_failed or task.state is TaskState.COMPLETE
-
-
-def _is_crash(task: Task) -> bool:
-    return _has_ended_by_itself(task) and task.ended_within(SLOW)
-
-
-def _was_cut_short(task: Task) -> bool:
-    """Its host or engine stopped before it could show whether it works."""
-    return task.status.is_interrupted and task.ended_within(SLOW)
-
-
-def _is_pause(task: Task, slot: Sequence[Task]) -> bool:
-    """A long restart delay after a success is how people run periodic work without a schedule."""
-    is_long = task.not_before - task.created_at >= MINUTE
-    return is_long and len(slot) > 1 and slot[1].state is TaskState.COMPLETE

@@ -4,6 +4,7 @@ content    what a stack consists of, now and at a revision
 recording  adds revisions to the writes that change a stack
 expiring   what those writes mean for stacks that expire
 progress   how far each service of a deployment is
+crashes    when a slot is in a crash loop, for deployments and for the list of problems
 convergence  when a command on a single service stops waiting
 stopped    tells a server that has stopped from a one-shot
 outcome    what came of a revision

@@ -3,7 +3,8 @@
 Some failures are certain: a paused or rolled back update, a slot that its restart policy has given
 up.  Others could be retried for ever, such as a crash loop or a task without a node.  They count as
 failures after `PATIENCE`, or after the service's progress deadline.  That time starts anew with each
-deployment, which may have corrected the cause in another service.
+deployment, which may have corrected the cause in another service.  A service is not done while
+it is in a crash loop (`crashes`), even if all its tasks run.
 """
 
 from collections.abc import Sequence
@@ -20,8 +21,8 @@ from swarmd.dispatcher.control.monitor import (
     find_pending_check,
     is_exit_success,
 )
-from swarmd.dispatcher.control.restart import given_up_task, may_run
-from swarmd.dispatcher.control.slots import current_tasks, key_of
+from swarmd.dispatcher.control.restart import given_up_task, is_given_up, may_run
+from swarmd.dispatcher.control.slots import current_tasks, key_of, roster
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.model.base import docker_name
 from swarmd.model.dependencies import awaited_names
@@ -36,6 +37,7 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.writers import WAITING_FOR_WRITER
 from swarmd.model.task import UNPLACED_STATES, PortState, Task, TaskState, ending
 from swarmd.ports import Timestamp
+from swarmd.stacks.crashes import Crashes, find_crashes, group_by_slot, has_ended_by_itself
 from swarmd.stacks.health_wait import find_unhealthy_update
 from swarmd.stacks.stopped import find_stopped_servers
 from swarmd.store.view import View
@@ -43,6 +45,8 @@ from swarmd.store.view import View
 PATIENCE = 60 * SECOND
 #: Kinds of running images that one line names.
 _IMAGES = 2
+#: True after each write until the leader reacts, so it is only told once it has lasted.
+_NO_TASK = "a slot has no task of this version"
 
 
 class State(StrEnum):
@@ -80,6 +84,8 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     is_stopped: bool = False
     #: of a failure: its tasks ran, but failed their requests
     has_bad_answers: bool = False
+    #: of a working service: how the task `task_id` has ended, and for how long others are tried
+    retry: str = ""
 
     @property
     def has_failed(self) -> bool:
@@ -127,6 +133,17 @@ class _Release:
             newest = {key_of(task): task for task in by_age}
             exited = [task for task in exited if newest[key_of(task)] is task]
         self._completed = exited if exited and self._may_exit() else []
+        self._crashes = self._find_crashes()
+        self._loops = {slot.task.id: slot for slot in self._crashes if slot.is_loop(judge.now)}
+
+    def _find_crashes(self) -> list[Crashes]:
+        suspects = {key_of(t) for t in self._tasks if t.tried_since or has_ended_by_itself(t)}
+        if not suspects or self._spec.runs_to_completion:
+            return []
+        slots = group_by_slot(task for task in self._all if key_of(task) in suspects)
+        found = (find_crashes(self._view, self._service, slot) for slot in slots.values())
+        wanted = {task.id for task in self._wanted}
+        return [crashes for crashes in found if crashes and crashes.task.id in wanted]
 
     def _may_exit(self) -> bool:
         return not self._spec.restarts_after_success and is_exit_success(self._view, self._service)
@@ -172,9 +189,13 @@ class _Release:
             return msgspec.structs.replace(arrived, warning=warning)
         if failure := self._failure():
             return self.told(State.FAILED, self._running(), failure)
-        working = self.told(State.WORKING, self._activity())
+        retry = self._find_retry()
         return msgspec.structs.replace(
-            working, has_started=self._has_started(), warning=self._describe_crash()
+            self.told(State.WORKING, self._activity(), retry),
+            cause="",
+            retry=retry.cause if retry else "",
+            has_started=self._has_started(),
+            warning=self._describe_crash(),
         )
 
     # ---- success
@@ -193,7 +214,7 @@ class _Release:
 
     def _has_started(self) -> bool:
         is_retried = any(task.tried_since for task in self._wanted)
-        return self._ready() >= self._slots() and not (is_retried or self._check)
+        return self._ready() >= self._slots() and not (is_retried or self._loops or self._check)
 
     def _done(self) -> str:
         """What to say of a service that has arrived; empty if it has not."""
@@ -209,7 +230,7 @@ class _Release:
             )
             took_s = (max(task.observed_at for task in self._completed) - began) / SECOND
             return f"completed in {max(1, round(took_s))} s"
-        return "" if is_untried else self._running()
+        return "" if is_untried or self._loops else self._running()
 
     def _describe_closed_port(self) -> str:
         for task in self._wanted:
@@ -221,17 +242,11 @@ class _Release:
         return ""
 
     def _describe_crash(self) -> str:
-        """A server that runs now may be between two crashes.  A start after retries is none."""
-        failed = (task for task in self._tasks if task.has_failed and task.running_at)
-        last = max(failed, key=lambda task: task.observed_at, default=None)
-        if not last or self._spec.runs_to_completion:
+        recent = filter(None, (slot.find_recent(self._judge.now) for slot in self._crashes))
+        if not (last := max(recent, key=lambda task: task.observed_at, default=None)):
             return ""
-        successors = (task for task in self._wanted if key_of(task) == key_of(last))
-        if last.ended_within(UPDATE_MONITOR) and all(map(self._has_lasted, successors)):
-            return ""
-        age = max(SECOND, self._judge.now - last.observed_at)
-        text = f"{age // SECOND} s ago its task {ending(last)}. See `swarmd service ps {self._service.name}`"
-        return text if age <= PATIENCE else ""
+        age_s, name = max(1, (self._judge.now - last.observed_at) // SECOND), self._service.name
+        return f"{age_s} s ago its task {ending(last)}. See `swarmd service ps {name}`"
 
     # ---- failure
 
@@ -263,11 +278,22 @@ class _Release:
         for task in self._wanted:
             if task.status.has_lost_port:
                 return Failure(cause=f"its task {ending(task)}", task_id=task.id)
-            if self._is_looping(task) and (last := self._last_end(task)):
-                return Failure(cause=f"its task {ending(last)}, again and again", task_id=last.id)
+            if self._is_out_of_time(task):
+                last = self._last_end(task)
+                cause = f"its task {ending(last) if last else 'ended'}, again and again"
+                return Failure(cause=cause, task_id=(last or task).id)
             if task.tried_since and not task.is_running and (last := self._find_late_start(task)):
                 return Failure(cause=f"its task {ending(last)}", task_id=last.id)
         return find_unhealthy_update(self._view, self._service, self._judge.now) or self._blocked()
+
+    def _find_retry(self) -> Failure | None:
+        """What will be the failure unless it stops in time.  A rejected task has no log to show."""
+        task = next(filter(self._is_retrying, self._wanted), None)
+        last = self._last_end(task) if task else None
+        if last is None or last.state is TaskState.REJECTED:
+            return None
+        plan = f"Retrying for up to {self._patience // SECOND} s, in case it needs another service"
+        return Failure(cause=f"its task {ending(last)}. {plan}", task_id=last.id)
 
     def _find_late_start(self, task: Task) -> Task | None:
         """The slot's previous task, if that has used up its start deadline."""
@@ -277,17 +303,23 @@ class _Release:
             return None
         return last if last.status.err == UNHEALTHY and not last.running_at else None
 
-    def _is_looping(self, task: Task) -> bool:
-        """A server's series of attempts ends with the first that lasts, as it does for restarts."""
-        if not task.tried_since or (self._has_lasted(task) and not self._spec.runs_to_completion):
+    def _is_retrying(self, task: Task) -> bool:
+        """Short of a loop, a server's series of attempts ends with the first that lasts."""
+        is_over = self._has_lasted(task) and not self._spec.runs_to_completion
+        return task.id in self._loops or bool(task.tried_since and not is_over)
+
+    def _is_out_of_time(self, task: Task) -> bool:
+        if not self._is_retrying(task):
             return False
-        return task.created_at - max(task.tried_since, self._deployed_at) >= self._patience
+        # Tasks that crash late do not record their first attempt, but that has proven the version.
+        began = task.tried_since or self._view.current(self._service).proven_at or 0
+        return task.created_at - max(began, self._deployed_at) >= self._patience
 
     def _has_lasted(self, task: Task) -> bool:
         return task.is_running and task.running_at + UPDATE_MONITOR <= self._judge.now
 
     def _last_end(self, task: Task) -> Task | None:
-        ended = (t for t in self._tasks if key_of(t) == key_of(task) and _has_ended_by_itself(t))
+        ended = (t for t in self._tasks if key_of(t) == key_of(task) and has_ended_by_itself(t))
         return max(ended, key=lambda one: one.created_at, default=None)
 
     def _blocked(self) -> Failure | None:
@@ -328,7 +360,17 @@ class _Release:
             )
         filled = {key_of(task) for task in (*self._wanted, *self._completed)}
         is_left = len(filled) < self._slots() and not (status and status.state.is_under_way)
-        return "its restart policy replaces no task" if is_left and not self._service.job else ""
+        if not is_left or self._service.job:
+            return ""
+        return "its restart policy replaces no task" if self._has_given_up_slot() else _NO_TASK
+
+    def _has_given_up_slot(self) -> bool:
+        unfinished = {task.id for task in self._tasks} - {task.id for task in self._completed}
+        return any(
+            is_given_up(self._view, self._service, slot, self._judge.now)
+            for slot in roster(self._view, self._service).slots.values()
+            if slot.newest.id in unfinished
+        )
 
     # ---- words
 
@@ -342,7 +384,7 @@ class _Release:
             return f"{self._describe_fetch()} {short_image(self._spec.image)}"
         is_moving = any(_is_in_transit(self._view, t) for t in self._all if not t.is_wanted)
         # A task that is stopping may free what is in the way, such as a port of its host.
-        if not is_moving and (obstacle := self._obstacle()):
+        if not is_moving and (obstacle := self._obstacle()) not in ("", _NO_TASK):
             return obstacle if not ready else f"{ready}/{slots} running; {obstacle}"
         if self._spec.runs_to_completion:
             text = f"running, {ready}/{slots} completed" if slots > 1 else "running"
@@ -358,6 +400,9 @@ class _Release:
         starting = (task for task in self._wanted if task.state is TaskState.STARTING)
         if slow := next((task for task in starting if START_DEADLINE in task.status.err), None):
             return f"{text}; a task is {slow.status.err}"
+        if loop := max(self._loops.values(), key=lambda slot: slot.recovery_time, default=None):
+            end, seconds = ending(loop.last) if loop.last else "ended", loop.recovery_time // SECOND
+            return f"{text}; a task {end}, and the next must run for {seconds} s"
         return f"{text}; a task {ending(retried)}" if retried else text
 
     def _describe_fetch(self) -> str:
@@ -381,13 +426,9 @@ def _joined(*parts: str) -> str:
     return ", ".join(filter(None, parts))
 
 
-def _has_ended_by_itself(task: Task) -> bool:
-    return task.has_failed or task.state is TaskState.COMPLETE
-
-
 def _is_moot(task: Task) -> bool:
     """Whether the swarm stopped a task before it had a result, as on a node that was drained."""
-    return not (task.is_wanted or task.is_overdue or _has_ended_by_itself(task))
+    return not (task.is_wanted or task.is_overdue or has_ended_by_itself(task))
 
 
 def _is_in_transit(view: View, task: Task) -> bool:

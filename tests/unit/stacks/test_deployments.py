@@ -92,6 +92,8 @@ def test_a_failed_migration_ends_the_deployment_when_it_has_given_up(running: Sh
     assert (ran.code, ran.err.splitlines()) == (
         1,
         [
+            "shop_migrate: its task exited with 1. Retrying for up to 60 s, in case it needs another service",
+            "    migrate.0 | it is broken",
             "shop_migrate  failed: its task exited with 1, 2 times",
             "    migrate.0 | it is broken",
             "shop_web      failed: shop_migrate failed; rolled back to busybox:1, 3/3 running",

@@ -162,3 +162,11 @@ def test_a_service_that_lost_a_task_and_never_restarts_it_has_failed() -> None:
     scene.down("n1")
     scene.pass_time(61)
     assert progress(scene).cause == "its restart policy replaces no task"
+
+
+@pytest.mark.parametrize("wanted", [release("v2"), release("v1", 5), release("v1", name="new")])
+def test_the_restart_policy_is_not_blamed_before_the_leader_has_reacted(wanted, monkeypatch):
+    scene = Scene(release("v1"))
+    monkeypatch.setattr(scene, "think", lambda: None)
+    scene.ship(wanted)
+    assert progress(scene, wanted.name).text.startswith("starting, ")

@@ -45,3 +45,20 @@ def test_up_is_superseded_by_an_update_of_its_service(shop: Shop):
     ran = run(shop, web={"image": "app:2"})
     assert (ran.code, SUPERSEDED in ran.err) == (1, True), ran
     assert "superseded" in shop.history("Outcome")
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_an_overtaken_up_does_not_report_the_other_as_its_own(shop: Shop, is_first: bool):
+    def overtake() -> None:
+        shop.meanwhile = lambda: None
+        assert run(shop, web={"image": "broken:3", "restart": "no"}).code == 1
+
+    for machine in shop.swarm.world.machines:
+        machine.engine.missed_events = 0
+    assert is_first or run(shop, web={}).code == 0
+    shop.meanwhile = overtake
+    ran = run(shop, web={"image": "app:2"})
+    assert (ran.code, "was superseded" in ran.err) == (1, True), ran
+    assert not any(
+        word in ran.out + ran.err for word in ("failed:", "running app:", "restart policy")
+    ), ran

@@ -3,8 +3,9 @@
 import pytest
 
 from swarmd.client.http import ApiError, Client
+from swarmd.model.settings import AUTOSCALE, MAX, MIN
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_bad_up import PORT, deploy, run
+from tests.unit.stacks.test_bad_up import PORT, deploy, list_running, run
 
 pytestmark = pytest.mark.slow
 
@@ -23,6 +24,23 @@ def test_no_address_is_printed_for_tasks_that_do_not_start(shop: Shop) -> None:
     nowhere = {"placement": {"constraints": ["node.labels.absent==yes"]}}
     ran = run(shop, "up --timeout 2s", web={**PORT, "deploy": nowhere})
     assert (ran.code, ADDRESS in ran.out) == (1, False), ran
+
+
+def test_no_address_is_printed_for_a_service_without_tasks(shop: Shop) -> None:
+    assert ADDRESS not in deploy(shop, "up --scale web=0", web=PORT, other={}).out
+    assert ADDRESS in deploy(shop, "up --scale web=1").out
+    assert ADDRESS not in deploy(shop, "up --scale web=0").out
+    assert ADDRESS in deploy(shop, "up --scale web=1").out
+    shop.ok("-p shop stop web")
+    assert ADDRESS not in deploy(shop, "up other").out
+
+
+def test_a_sleeping_service_keeps_its_address_unless_it_is_stopped(shop: Shop) -> None:
+    asleep = {"replicas": 0, "labels": {AUTOSCALE: "connections=10", MIN: "0", MAX: "2"}}
+    assert ADDRESS in deploy(shop, web={**PORT, "deploy": asleep}, other={}).out
+    assert len(list_running(shop)) == 1
+    shop.ok("-p shop stop web")
+    assert ADDRESS not in deploy(shop, "up other").out
 
 
 def test_the_leader_holds_its_answer_until_something_changes(shop: Shop) -> None:

@@ -2,7 +2,7 @@
 
 The leader judges each service (`stacks.progress`).  On a terminal the lines are redrawn
 in place; elsewhere a line is printed when it changes.  A failure goes to standard error, with the
-failed task's last log lines and the next command.
+failed task's last log lines and the next command.  So does the log of a service's first crash.
 """
 
 import math
@@ -120,6 +120,8 @@ class _Wait:
         self._superseded: list[str] = []
         #: of the last answer; the leader holds the next one back until its state is newer
         self._index = ""
+        #: ids of the services whose first crash is still to be shown
+        self._unexplained = set(() if is_quiet else sent.service_ids)
         self._board = Board(is_quiet=is_quiet)
 
     def run(self, on_started: Callable[[], None] | None) -> None:
@@ -170,7 +172,16 @@ class _Wait:
                 on_started()
                 on_started = None
                 click.echo("The new tasks run.  Watching them for their monitor period.")
+            self._explain_retries()
             self._board.show(self._lines())
+
+    def _explain_retries(self) -> None:
+        for service in self._services:
+            if service.get("Retry") and service["ID"] in self._unexplained:
+                self._unexplained.remove(service["ID"])
+                log = self._label_log(service, _log_end(self._client, service["TaskID"]))
+                self._board.make_room()
+                _echo_error([f"{service['Name']}: {service['Retry']}", *log])
 
     def _is_only_watching(self) -> bool:
         unfinished = [service for service in self._services if service["State"] != "done"]
@@ -198,11 +209,16 @@ class _Wait:
         is_frozen = self._atomic_state() in ("undone", "stuck") or self._list_undone()
         for one in self._services:
             known = self._failures.get(one["ID"])
-            if one["State"] in _FAILED and not is_frozen:
+            if one["State"] in _FAILED and not (is_frozen or self._is_overtaken(one)):
                 lines = known[1] if known else _log_end(self._client, one["TaskID"])
                 self._failures[one["ID"]] = (one, lines)
             elif self._atomic_state() in ("watched", "succeeded"):
                 self._failures.pop(one["ID"], None)
+
+    def _is_overtaken(self, service: Json) -> bool:
+        """Whether its state is that of another client's release, and no longer decides this one."""
+        has_ended = self._atomic_state() in ("", "succeeded", "superseded")
+        return has_ended and service["Name"] in self._superseded
 
     def _atomic_state(self) -> str:
         return str(((self._revision or {}).get("Atomic") or {}).get("State", ""))
@@ -292,7 +308,7 @@ class _Wait:
         lines = {
             one["ID"]: self._line(one)
             for one in self._services
-            if one["ID"] in self._shown and one not in reported
+            if one["ID"] in self._shown and one not in reported and not self._is_overtaken(one)
         }
         if self._stopping:
             lines[""] = one_line(f"Waiting for tasks of {', '.join(self._stopping)} to stop")
@@ -301,9 +317,12 @@ class _Wait:
     def _failure_lines(self) -> list[str]:
         lines = []
         for one, log in self._failures.values():
-            name = one["Name"].removeprefix(f"{self._sent.stack}_")
-            lines += [self._line(one), *(f"    {name}.{one['Slot']} | {line}" for line in log)]
+            lines += [self._line(one), *self._label_log(one, log)]
         return [one_line(line) for line in lines]
+
+    def _label_log(self, service: Json, log: Sequence[str]) -> list[str]:
+        name = service["Name"].removeprefix(f"{self._sent.stack}_")
+        return [f"    {name}.{service['Slot']} | {line}" for line in log]
 
     def _title(self) -> str:
         return f"Revision {self._revision['Number']}" if self._revision else "The deployment"

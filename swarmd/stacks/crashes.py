@@ -1,0 +1,113 @@
+"""The one rule for crash loops, so that a deployment and the list of problems agree."""
+
+import itertools
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+
+import msgspec
+
+from swarmd.defaults import UPDATE_MONITOR
+from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
+from swarmd.model.service import Service
+from swarmd.model.spec import SECOND
+from swarmd.model.task import Task, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+
+_MINUTE = 60 * SECOND
+#: So many tasks of a slot in a row that each ended within that time are a crash loop.
+_LOOP, _MAX_LIFETIME = 3, 10 * _MINUTE
+#: So are attempts for this long.  With a short history of tasks, nothing else tells of them.
+_MAX_RETRY_TIME = 30 * SECOND
+
+
+class Crashes(msgspec.Struct, frozen=True, kw_only=True):
+    """What came before a server's restarted task."""
+
+    task: Task
+    #: its predecessor, however long that ran; None if the history lacks it
+    last: Task | None
+    #: the predecessors in a row that ended early, the newest first
+    series: Sequence[Task]
+    #: a host or engine has interrupted the series, which may have removed the cause
+    is_resumed: bool
+
+    @property
+    def recovery_time(self) -> int:
+        """How long the task must run to end a loop.  The first to crash may have served well."""
+        return max(UPDATE_MONITOR, 2 * _longest_lifetime(self.series[:-1]))
+
+    def is_loop(self, now: Timestamp) -> bool:
+        """Whether the slot is in a crash loop, also if its task runs at the moment."""
+        return self._are_many() and not (self.is_resumed or self._has_run(self.recovery_time, now))
+
+    def may_recur(self, now: Timestamp) -> bool:
+        """Whether there was a loop, and it is too early for an all-clear."""
+        quiet_time = max(_MINUTE, 2 * _longest_lifetime(self.series))
+        return self._are_many() and not self._has_run(quiet_time, now)
+
+    def find_recent(self, now: Timestamp) -> Task | None:
+        """A crash of the last minute, which may begin a loop.  A start after retries is none."""
+        last = self.last
+        if not (last and last.has_failed and last.running_at) or now - last.observed_at > _MINUTE:
+            return None
+        has_started = last.ended_within(UPDATE_MONITOR) and self._has_run(UPDATE_MONITOR, now)
+        return None if has_started else last
+
+    def _are_many(self) -> bool:
+        since = self.task.tried_since or self.task.created_at
+        return len(self.series) >= _LOOP or self.task.created_at - since >= _MAX_RETRY_TIME
+
+    def _has_run(self, nanoseconds: int, now: Timestamp) -> bool:
+        return self.task.is_running and now - self.task.running_at >= nanoseconds
+
+
+def group_by_slot(tasks: Iterable[Task]) -> dict[SlotKey, list[Task]]:
+    """The tasks of each slot, the newest first."""
+    slots = defaultdict[SlotKey, list[Task]](list)
+    for task in sorted(tasks, key=lambda task: task.created_at, reverse=True):
+        slots[key_of(task)].append(task)
+    return slots
+
+
+def find_crashes(view: View, service: Service, slot: Sequence[Task]) -> Crashes | None:
+    """The crashes in a slot of `group_by_slot`; None unless its newest task is a restart."""
+    task, *before = slot
+    if not (task.is_wanted and (before or task.restarts)) or is_pause(task, slot):
+        return None
+    clean = Cleanliness(view, service)
+    alike = [old for old in before if clean.is_clean(old) is clean.is_clean(task)]
+    is_resumed = bool(before) and _was_cut_short(before[0])
+    # Each write of the spec resets `restarts`, even one that changes nothing.
+    follows_end = alike and alike[0] is before[0] and has_ended_by_itself(alike[0])
+    if not (task.restarts or is_resumed or follows_end):
+        return None
+    ended = list(itertools.filterfalse(_was_cut_short, alike))
+    series = list(itertools.takewhile(_is_crash, ended))
+    return Crashes(task=task, last=next(iter(ended), None), series=series, is_resumed=is_resumed)
+
+
+def has_ended_by_itself(task: Task) -> bool:
+    """Whether it has failed or exited, and neither the swarm nor its host has stopped it."""
+    return task.has_failed or task.state is TaskState.COMPLETE
+
+
+def is_pause(task: Task, slot: Sequence[Task]) -> bool:
+    """A long restart delay after a success is how people run periodic work without a schedule."""
+    is_long = task.not_before - task.created_at >= _MINUTE
+    return is_long and len(slot) > 1 and slot[1].state is TaskState.COMPLETE
+
+
+def _is_crash(task: Task) -> bool:
+    """Queue workers often exit with 0 every few minutes, in order to be restarted."""
+    limit = _MAX_LIFETIME if task.has_failed else _MINUTE
+    return has_ended_by_itself(task) and task.ended_within(limit)
+
+
+def _was_cut_short(task: Task) -> bool:
+    """Its host or engine stopped before it could show whether it works."""
+    return task.status.is_interrupted and task.ended_within(_MAX_LIFETIME)
+
+
+def _longest_lifetime(tasks: Iterable[Task]) -> int:
+    return max((task.observed_at - task.running_at for task in tasks if task.running_at), default=0)
