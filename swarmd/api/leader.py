@@ -13,6 +13,7 @@ only as a delay.
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from functools import partial
 from typing import Protocol
 
 import msgspec
@@ -35,6 +36,7 @@ from swarmd.errors import (
     UnavailableError,
     WireError,
 )
+from swarmd.lib.timeouts import Timeouts
 from swarmd.model.features import RIGHTS_LEVEL, ROUTES_LEVEL
 from swarmd.model.ids import RequestID, Version, id_from, id_of
 from swarmd.model.labels import TRAFFIC_LABELS
@@ -182,16 +184,11 @@ class Forwarder:
         #: by name
         self._parts = parts
         self._credentials = Credentials()
+        self._timeouts = Timeouts(REQUEST_S)
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by name, each wrapped so that it runs on the leader."""
-        return {name: self._handler(name) for name in self._parts}
-
-    def _handler(self, name: str) -> Handler:
-        async def handler(request: Request) -> Response:
-            return await self.run(name, request)
-
-        return handler
+        return {name: partial(self.run, name) for name in self._parts}
 
     async def run(self, name: str, request: Request) -> Response:
         """Run the handler called `name` on the leader, and return its response.
@@ -211,7 +208,7 @@ class Forwarder:
         is_write = _is_write(name, request)
         request_id = self._request_id(name, request) if is_write else RequestID("")
         try:
-            async with asyncio.timeout(REQUEST_S):
+            with self._timeouts.start():
                 answered = await self._until_answered(
                     lambda: self._ask(name, request, request_id), is_write=is_write
                 )

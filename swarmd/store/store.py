@@ -21,6 +21,7 @@ from swarmd.errors import (
     WireError,
 )
 from swarmd.lib.bell import Bell
+from swarmd.lib.timeouts import Timeouts
 from swarmd.model.ids import Version
 from swarmd.ports import Clock, Seconds, Timestamp
 from swarmd.store.apply import Touched, apply, restore, snapshot
@@ -121,6 +122,7 @@ class Store:
             QUEUE_WRITES
         )
         self._batching, self._batch_due = Batching(BATCH_WRITES), Bell()
+        self._timeouts = Timeouts(WRITE_TIMEOUT_S)
         #: clients and nodes that wait for a write; the control loop is not counted
         self._writers = 0
         #: the term in which a barrier has passed since the last unknown outcome
@@ -262,7 +264,7 @@ class Store:
         if not self._batch_delay_s():
             self._batch_due.ring()
         try:
-            async with asyncio.timeout(WRITE_TIMEOUT_S):
+            with self._timeouts.start():
                 return await future
         except TimeoutError:
             raise OutcomeUnknownError("the write was not confirmed in time") from None
