@@ -5,7 +5,7 @@ The path of a request.  From `dispatch` on, no code deals with HTTP or sockets.
     listen socket_activation  bind the sockets, or take them from systemd
     remote                    the TLS listener of managers
     connections               who is at the other end
-    server                    speaks HTTP
+    server send               speak HTTP
     routes versions           find the route and negotiate the API version
     audit                     names the clients of requests that can reveal secrets
     dispatch                  passes a `message.Request` to its handler

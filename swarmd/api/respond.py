@@ -10,7 +10,7 @@ from swarmd.defaults import ERROR_CODE_HEADER, MISSING_GRANTS_HEADER
 from swarmd.errors import ErrorCode, NotPermittedError, SwarmError
 from swarmd.wire.errors import message_of, status_of
 
-_JSON = {"Content-Type": "application/json"}
+JSON_HEADERS = {"Content-Type": "application/json"}
 #: Clients and proxies refuse a response with long headers.
 _MAX_GRANTS_CHARS = 2000
 _CODES = {
@@ -23,12 +23,12 @@ _CODES = {
 
 def json(value: object, *, status: int = 200) -> Response:
     """A JSON response with `value`.  Use `msgspec.Raw` for parts that are already encoded."""
-    return Response(status=status, headers=_JSON, body=msgspec.json.encode(value) + b"\n")
+    return Response(status=status, headers=JSON_HEADERS, body=msgspec.json.encode(value) + b"\n")
 
 
 def encoded(body: bytes, *, status: int = 200) -> Response:
     """A response with JSON that is already encoded."""
-    return Response(status=status, headers=_JSON, body=body.rstrip(b"\n") + b"\n")
+    return Response(status=status, headers=JSON_HEADERS, body=body.rstrip(b"\n") + b"\n")
 
 
 def empty(status: int = 200) -> Response:

@@ -7,6 +7,7 @@ the engine, and need the role administer.
 
 import enum
 from collections.abc import Mapping, Sequence
+from functools import cache
 from urllib.parse import unquote
 
 import msgspec
@@ -321,12 +322,15 @@ def find(method: str, path: str) -> Match:
     if route is None:
         is_own = bool(segments) and segments[0] in _OWN_NOUNS
         return Match(Kind.UNKNOWN if is_own else Kind.PASSED)
-    params = {
-        part.strip("{}"): segment
-        for part, segment in zip(route.pattern.split("/")[1:], segments, strict=True)
-        if part.startswith("{")
-    }
+    params = {name: segments[at] for name, at in _locate_params(route.pattern)}
     return Match(route.kind, route.name, params)
+
+
+@cache
+def _locate_params(pattern: str) -> tuple[tuple[str, int], ...]:
+    """The name of each variable, and the index of its segment."""
+    parts = enumerate(pattern.split("/")[1:])
+    return tuple((part.strip("{}"), at) for at, part in parts if part.startswith("{"))
 
 
 def names(kind: Kind) -> frozenset[str]:

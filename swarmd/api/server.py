@@ -10,7 +10,7 @@ import contextlib
 import logging
 import socket
 import sys
-from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Mapping, Sequence
 from http import HTTPStatus
 from typing import Any, NamedTuple, Self
 
@@ -31,6 +31,7 @@ from swarmd.api.proxy.passthrough import relay
 from swarmd.api.proxy.remote_containers import RemoteContainers, Target
 from swarmd.api.proxy.secret_guard import SecretGuard
 from swarmd.api.proxy.upstream import Upstream, end_to_end
+from swarmd.api.send import send_response
 from swarmd.api.socket_activation import Inherited
 from swarmd.api.versions import agreed, for_handler, split_version
 from swarmd.defaults import AS_HEADER
@@ -229,7 +230,7 @@ class Server:
             await self._guards.trace.refused(call, respond.refusal(error))
             raise
         if upstream is None:
-            with _counted(self._long):
+            with _Counted(self._long):
                 return await forward_port(request, self._upstream, target)
         headers = {"Host": "swarmd", "Upgrade": "tcp"} if match.kind is routes.Kind.HIJACKED else {}
         return await self._pass(request.clone(headers=headers), match.kind, target, upstream)
@@ -250,7 +251,7 @@ class Server:
             return await self._pass(
                 request.clone(headers=kept), match.kind, there.path, there.upstream
             )
-        with _counted(self._short):
+        with _Counted(self._short):
             call = replace(call, body=await _whole_body(request, MAX_BODY_BYTES))
             try:
                 response = await containers.answer(match.name, call)
@@ -286,7 +287,7 @@ class Server:
         self, request: web.BaseRequest, route: str, call: Request
     ) -> web.StreamResponse:
         """A request that a handler of ours answers."""
-        with _counted(self._short):
+        with _Counted(self._short):
             if route in UPLOADS:
                 call = Upload(**asdict(call), chunks=_chunks(request))
             elif request.body_exists:
@@ -299,7 +300,7 @@ class Server:
                 await self._guards.trace.refused(call, planned_refusal(route, response) or response)
             if isinstance(response.body, bytes):
                 return await self._send(request, response)
-        with _counted(self._long):
+        with _Counted(self._long):
             return await self._send_stream(request, response, response.body)
 
     async def _ask_there(
@@ -316,7 +317,7 @@ class Server:
         path = f"/v{upstream.facts.nearest(version)}{there.path}{query}"
         if there.command_at is None:
             return await self._pass(request, kind, path, upstream)
-        with _counted(self._short):
+        with _Counted(self._short):
             body = await _whole_body(request, MAX_BODY_BYTES)
             answer = await upstream.ask(
                 request.method, path, headers=end_to_end(request.headers), body=body
@@ -328,7 +329,7 @@ class Server:
         self, request: web.BaseRequest, kind: routes.Kind, path: str, upstream: Upstream
     ) -> web.StreamResponse:
         """A request that the engine answers, or another node."""
-        with _counted(self._long):
+        with _Counted(self._long):
             if kind is routes.Kind.HIJACKED or "Upgrade" in request.headers:
                 body = await _whole_body(request, MAX_BODY_BYTES)
                 return await splice(request, body, upstream.socket_path, path)
@@ -337,17 +338,10 @@ class Server:
                 request, upstream, path, {"Api-Version": str(self._upstream.facts.offered)}
             )
 
-    async def _send(
+    def _send(
         self, request: web.BaseRequest, response: Response, *, is_last: bool = False
-    ) -> web.StreamResponse:
-        """Write an answer of ours that is whole."""
-        headers = {**self._upstream.facts.headers, **response.headers}
-        whole = web.Response(status=response.status, headers=headers, body=response.body)
-        if is_last:
-            whole.force_close()
-        await whole.prepare(request)
-        await whole.write_eof()
-        return whole
+    ) -> Awaitable[web.StreamResponse]:
+        return send_response(request, response, self._upstream.facts, is_last=is_last)
 
     async def _send_stream(
         self, request: web.BaseRequest, response: Response, body: AsyncGenerator[bytes, None]
@@ -378,16 +372,19 @@ async def _served(bound: socket.socket, protocols: web.Server) -> asyncio.Server
     return await loop.create_server(protocols, sock=bound, backlog=listen.BACKLOG)
 
 
-@contextlib.contextmanager
-def _counted(tasks: set[asyncio.Task[object]]) -> Iterator[None]:
-    """Keep the running task in `tasks` meanwhile."""
-    task = asyncio.current_task()
-    assert task is not None
-    tasks.add(task)
-    try:
-        yield
-    finally:
-        tasks.discard(task)
+class _Counted:
+    """Keeps the running task in `tasks` meanwhile."""
+
+    def __init__(self, tasks: set[asyncio.Task[object]]) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        self._tasks, self._task = tasks, task
+
+    def __enter__(self) -> None:
+        self._tasks.add(self._task)
+
+    def __exit__(self, *_: object) -> None:
+        self._tasks.discard(self._task)
 
 
 def _request(
@@ -404,7 +401,7 @@ def _request(
         target=target,
         params=params,
         version=version,
-        query={key: request.query[key] for key in request.query},
+        query=dict(request.query) if "?" in target else {},
         headers=_headers(request, caller),
         principal=_principal(client, caller),
         origin=client.origin,
@@ -447,6 +444,8 @@ def _headers(request: web.BaseRequest, caller: Caller | None) -> dict[str, str]:
 
 async def _whole_body(request: web.BaseRequest, most: int) -> bytes:
     """The body of a request that is answered as a whole."""
+    if request.content.is_eof() and request.content.total_bytes <= most:  # it came with the head
+        return request.content.read_nowait()
     body = bytearray()
     async for chunk in _chunks(request):
         body += chunk

@@ -1,0 +1,32 @@
+"""A response with a cached head is the one that aiohttp would write."""
+
+import aiohttp
+
+from swarmd.api import respond
+from tests.unit.api.parts import Swarm, serving
+
+
+async def test_the_cached_head_equals_the_built_one_and_keeps_the_connection(tmp_path):
+    async def inspect(request):
+        return respond.json(dict(request.query))
+
+    connections = []
+
+    async def note_connection(*_):
+        connections.append(1)
+
+    trace = aiohttp.TraceConfig()
+    trace.on_connection_create_end.append(note_connection)
+    connector, heads = aiohttp.UnixConnector(f"{tmp_path}/a"), []
+    async with (
+        serving("/none", [f"unix://{tmp_path}/a"], Swarm(), {"service_inspect": inspect}),
+        aiohttp.ClientSession("http://d", connector=connector, trace_configs=[trace]) as http,
+    ):
+        for wish in ("keep-alive", "keep-alive", "close"):
+            async with http.get("/services/web?a=1&a=2", headers={"Connection": wish}) as answer:
+                assert await answer.read() == b'{"a":"1"}\n'
+                heads.append(dict(answer.headers))
+                assert heads[-1].pop("Date").endswith(" GMT")
+    assert heads[2].pop("Connection") == "close"
+    assert heads[0] == heads[1] == heads[2]
+    assert len(connections) == 1
