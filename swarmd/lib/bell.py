@@ -38,3 +38,24 @@ class Broadcast:
     async def wait(self) -> None:
         """Wait for the next notification."""
         await self._event.wait()
+
+
+class TimedEvent(asyncio.Event):
+    """An event that a timer can set."""
+
+    _timer: asyncio.TimerHandle | None = None
+
+    def start_timer(self, delay_s: float) -> None:
+        """Set the event after the delay.  If a timer is running, that one is kept instead."""
+        if self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(delay_s, self._expire)
+
+    def cancel_timer(self) -> None:
+        """Stop the timer, if one is running."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _expire(self) -> None:
+        self._timer = None
+        self.set()

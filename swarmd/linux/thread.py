@@ -12,6 +12,8 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 T = TypeVar("T")
+#: Named, because the annotations of an inner function are evaluated at each call of the outer.
+_Settle = Callable[[Any], object]
 
 
 class CallThread:
@@ -48,7 +50,7 @@ class CallThread:
 
 
 def _call(call: Callable[[], T], future: asyncio.Future[T]) -> None:
-    def answer(settle: Callable[[Any], object], outcome: object) -> None:
+    def answer(settle: _Settle, outcome: object) -> None:
         with contextlib.suppress(RuntimeError):  # the loop is closed: nobody waits
             future.get_loop().call_soon_threadsafe(lambda: future.done() or settle(outcome))
 

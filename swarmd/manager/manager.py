@@ -118,6 +118,8 @@ class Manager:
         self._changed = asyncio.Event()
         #: who led when that was last heard
         self._known_leader: RaftID | None = None
+        #: the term in which this manager led then, if it did
+        self._known_term: int | None = None
         #: no former manager may speak for a member before the records say that it is one no more
         self._is_closed = identity.is_beginning_anew
         #: the calls that only managers answer
@@ -204,7 +206,10 @@ class Manager:
 
     def _on_raft(self) -> None:
         """Calls at a deposed leader are given up for the new one: its host may have no power."""
-        self._changed.set()
+        term = self.raft.leading_term()
+        if term is None or term != self._known_term:  # not for each commit of a leader
+            self._known_term = term
+            self._changed.set()
         leader = self.raft.leader
         if leader is not None and leader != self._known_leader:
             old = self._place_of(self._known_leader) if self._known_leader else None

@@ -85,6 +85,8 @@ class Timekeeper:
 
     def read_reference(self) -> Timestamp:
         """As `TimeSource.read_reference`."""
+        if self._raft.has_one_voter:
+            return self._clock.wall()
         return self._store.now() + find_median_offset(self._list_offsets(), self._count_voters())
 
     async def measure_offset(self) -> int:

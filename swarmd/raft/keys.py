@@ -124,6 +124,8 @@ class KeyFile:
 
     def keep(self, keys: Keys) -> None:
         """Store keys durably.  Raises OSError, after which it may be tried again."""
+        if not keys:
+            return
         new = {n: key for n, key in keys.items() if key != NO_KEY and self._keys.get(n) != key}
         self._write_shards({**self._keys, **new}, new)
 

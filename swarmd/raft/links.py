@@ -120,8 +120,15 @@ class RaftLinks:
             and self._handle_read(link.peer, message)
         )
 
+    @property
+    def has_peers(self) -> bool:
+        """Whether any other member is connected."""
+        return bool(self._current)
+
     def deliver(self, core: Core, now: Seconds) -> None:
         """Report closed and new connections to the core, then deliver the queued messages."""
+        if not (self._current or self._known_to_core or self._inbox):
+            return
         self._close_unauthorized()
         for peer, link in list(self._known_to_core.items()):
             if self._current.get(peer) is not link:

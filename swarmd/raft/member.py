@@ -27,6 +27,8 @@ from typing import cast
 import msgspec
 
 from swarmd.errors import NoQuorumError, OutcomeUnknownError, SwarmError, UnavailableError
+from swarmd.lib.bell import TimedEvent
+from swarmd.lib.timeouts import Timeouts
 from swarmd.ports import Clock, Connection, Disk, Random, Seconds
 from swarmd.raft import messages as m
 from swarmd.raft.core import Core, CoreHooks
@@ -85,10 +87,11 @@ class RaftDriver:
         self, me: RaftID, ports: RaftPorts, machine: StateMachine, config: RaftConfig
     ) -> None:
         self._me, self._ports, self._machine, self._config = me, ports, machine, config
-        self._wakeup = asyncio.Event()
+        self._wakeup = TimedEvent()
         self._links = RaftLinks(config, self._wakeup.set, ports.believes, self._handle_read)
         self._storage = Storage(ports.disk, ports.sealer, ports.random, config)
         self._proposals, self._barriers = Proposals(config), Barriers()
+        self._proposal_timeouts = Timeouts(config.proposal_s)
         #: None until `run` has read the disk, and again when it has ended
         self._core: Core | None = None
         self._snapshotter: Snapshotter | None = None
@@ -174,10 +177,11 @@ class RaftDriver:
                 await asyncio.sleep(_REPLAY_PAUSE_S)
             elif not self._wakeup.is_set():
                 # Heartbeats and elections need a turn even if nothing arrives.
-                pause_s = self._config.commit_s if core.syncobj.owes_commit else self._config.turn_s
-                timer = asyncio.get_running_loop().call_later(pause_s, self._wakeup.set)
+                config, owes_commit = self._config, core.syncobj.owes_commit
+                self._wakeup.start_timer(config.commit_s if owes_commit else config.turn_s)
                 await self._wakeup.wait()
-                timer.cancel()
+                if self._links.has_peers:  # alone, a spare turn costs less than a timer per write
+                    self._wakeup.cancel_timer()
             self._wakeup.clear()
 
     @staticmethod
@@ -250,7 +254,7 @@ class RaftDriver:
         if core.log.is_dirty or image is not None or is_due:
             await self._write_with_retry(core.log.take(), image)
             self._written_at = now
-            if core.syncobj.leads and len(core.configuration.voters) == 1:
+            if core.syncobj.leads and self.has_one_voter:
                 self._wakeup.set()  # no acknowledgement will start the turn that commits
         core.transfers.saved()
         if journal.is_short and now - self._disk_checked_at >= _DISK_INTERVAL_S:
@@ -335,7 +339,7 @@ class RaftDriver:
         future = self._proposals.add(command)
         self._wakeup.set()
         try:
-            async with asyncio.timeout(self._config.proposal_s):
+            with self._proposal_timeouts.start():
                 return await future
         except TimeoutError as error:
             self._proposals.forget(future)
@@ -445,6 +449,11 @@ class RaftDriver:
             return False
         silence = self._ports.clock.monotonic() - core.guard.leader_heard_at
         return core.syncobj.leads or silence < self._config.election_max_s
+
+    @property
+    def has_one_voter(self) -> bool:
+        """Whether the leader is a majority by itself; cheaper than `status`."""
+        return self._core is not None and len(self._core.configuration.voters) == 1
 
     @property
     def has_room(self) -> bool:

@@ -64,7 +64,7 @@ class Storage:
         Raises JournalError; NoSpaceError if all of it may be tried again.
         """
         salt = self._new_salt() if self.journal.wants_segment(batch) else None
-        image_salt = self._new_salt()
+        image_salt = b"" if image is None else self._new_salt()
         await self._disk.run(partial(self._save, batch, salt, image, image_salt))
 
     def _save(

@@ -87,6 +87,13 @@ upstream.createJournal = lambda journal: (
 )
 
 
+class _NoPoller:
+    """Spares each tick a system call: pysyncobj has no sockets here."""
+
+    def poll(self, _timeout_s: Seconds) -> None:
+        pass
+
+
 class Peer(Node):  # type: ignore[misc]  # pysyncobj has no types
     """A node whose hash is the same in every process."""
 
@@ -141,6 +148,9 @@ class SnapshotPort(Protocol):
 class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
     """pysyncobj's state machine of Raft: elections, the log, commits.  Unsafe without its guard."""
 
+    _SyncObj__raftCommitIndex: int
+    _SyncObj__raftLastApplied: int
+
     def __init__(
         self,
         me: RaftID,
@@ -178,6 +188,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
             nodeClass=Peer,
             transport=translator,
         )
+        self._poller = _NoPoller()
         self._SyncObj__serializer = snapshots
         self._SyncObj__needLoadDumpFile = False
 
@@ -202,12 +213,12 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
     @property
     def commit(self) -> int:
         """The highest index known to be committed."""
-        return int(self.raftCommitIndex)
+        return self._SyncObj__raftCommitIndex
 
     @property
     def applied(self) -> int:
         """The highest index applied on this member."""
-        return int(self.raftLastApplied)
+        return self._SyncObj__raftLastApplied
 
     @property
     def is_behind(self) -> bool:
@@ -349,6 +360,8 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
     def _SyncObj__applyLogEntries(self) -> bool:
         """Apply a bounded number of committed entries; pysyncobj would apply all at once."""
         commit = self.commit
+        if commit <= self.applied:
+            return False
         self._SyncObj__raftCommitIndex = self._apply_limit()
         try:
             return bool(super()._SyncObj__applyLogEntries())

@@ -48,6 +48,8 @@ class Proposals:
 
     def hand_over(self, core: Core) -> None:
         """Pass all queued commands to the core, which appends them as one batch in its next tick."""
+        if not self._queue:
+            return
         queue, self._queue, self._queued_bytes = self._queue, deque(), 0
         for command, future in queue:
             if future.done():
@@ -122,6 +124,8 @@ class Barriers:
 
     def turn(self, core: Core) -> None:
         """Resolve the confirmed reads, and request confirmation for new ones."""
+        if self._read_id is None and not self._queued:
+            return
         self._answer(core)
         if self._read_id is None and self._queued:
             self._start_read(core)
