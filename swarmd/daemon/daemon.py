@@ -225,7 +225,8 @@ class Daemon:
         self._manager()
 
     def _manager(self) -> Manager:
-        if self.node is not None and (error := explain_refusal(self.node)):
+        node = self._runner.node
+        if node is not None and (error := explain_refusal(node)):
             raise NotManagerError(error)
         return self._local_manager()
 
@@ -233,12 +234,12 @@ class Daemon:
         """The manager, for reading its own copy of the state.  That needs no valid certificate."""
         if self._runner.locked is not None:
             raise LockedError(IS_LOCKED)
-        if self.node is None:
+        if (node := self._runner.node) is None:
             raise NotManagerError(NOT_IN_SWARM)
-        if self.node.manager is None:
-            is_worker = self.node.identity.role is Role.WORKER
+        if node.manager is None:
+            is_worker = node.identity.role is Role.WORKER
             raise NotManagerError(IS_WORKER if is_worker else IS_STARTING)
-        return self.node.manager
+        return node.manager
 
     def _managing(self) -> Node:
         self.require_manager()

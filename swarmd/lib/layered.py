@@ -27,10 +27,10 @@ _ABSENT = object()
 
 def fork(table: MutableMapping[K, V]) -> MutableMapping[K, V]:
     """A writable copy of a table that nobody writes to any more.  It keeps a dict's order."""
-    if isinstance(table, Layered):
-        return table.copy()
-    assert isinstance(table, dict)
-    return table.copy() if len(table) <= PLAIN_SIZE else Layered(table)
+    if isinstance(table, dict):
+        return table.copy() if len(table) <= PLAIN_SIZE else Layered(table)
+    assert isinstance(table, Layered)
+    return table.copy()
 
 
 def edited(table: Mapping[K, V], gone: Iterable[K], come: Mapping[K, V]) -> Mapping[K, V]:

@@ -372,8 +372,11 @@ def decode_slice(data: bytes) -> tuple[Put, ...]:
 
 def keys_of(changes: Iterable[Change]) -> Keys:
     """The keys of sealed records, which raft keeps apart to destroy them later (`raft.keys`)."""
-    records = (change.record for change in changes if isinstance(change, _SEALED))
-    return {record.id: record.key for record in records if record.key}
+    return {
+        change.record.id: change.record.key
+        for change in changes
+        if isinstance(change, _SEALED) and change.record.key
+    }
 
 
 def _replace_keys(changes: tuple[C, ...], keys: Keys) -> tuple[C, ...]:

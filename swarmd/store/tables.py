@@ -44,7 +44,6 @@ K = TypeVar("K")
 V = TypeVar("V")
 B = TypeVar("B")
 _Key = TypeVar("_Key", bound=str | PortKey)
-_V = TypeVar("_V", bound=View)
 
 #: How many answered requests are kept: a retry within this many writes gets the first answer.
 RESULTS_KEPT = 10_000
@@ -63,33 +62,30 @@ class Tables(View):
 
     def __init__(self, *, is_fork: bool = False) -> None:
         super().__init__()
-        #: attributes shared with another view; such a table is copied before it is changed
-        self._shared = set(vars(self)) if is_fork else set[str]()
+        #: attributes that no other view has; any other table is copied before it is changed
+        self._unshared = set[str]() if is_fork else set(vars(self))
         #: inner mappings that were copied since the last sharing, and may be changed in place
         self._own: set[tuple[int, object]] = set()
 
     @classmethod
     def of(cls, view: View) -> "Tables":
         """A writable fork of `view`."""
-        return view.shown_to(cls(is_fork=True))
+        return view.shown_to(cls.__new__(cls))
 
     def view(self) -> View:
         """An immutable view of the current content; later writes do not show in it."""
-        return self.shown_to(View())
+        return self.shown_to(View.__new__(View))
 
-    def shown_to(self, other: _V) -> _V:
-        """Share all tables with `other`, copy-on-write."""
-        self._own.clear()
-        self._shared.update(vars(self))
-        return super().shown_to(other)
+    def _mark_shared(self) -> None:
+        self._unshared, self._own = set(), set()
 
     def _unshare(self, *names: str) -> None:
         """Copy those of the named tables that are shared, so that they can be changed."""
         for name in names:
-            if name in self._shared:
+            if name not in self._unshared:
                 table = getattr(self, name)
                 setattr(self, name, table.copy() if name in _COPIED_WHOLE else fork(table))
-                self._shared.discard(name)
+                self._unshared.add(name)
 
     def _own_inner(self, table: MutableMapping[K, dict[B, V]], key: K) -> dict[B, V]:
         """Return the inner mapping of `key`, copying it first if it may be shared."""

@@ -401,8 +401,10 @@ class View:
 
     def shown_to(self, other: _V) -> _V:
         """Share all tables with `other`, without copying, and return it."""
-        tables = vars(self).copy()
-        for unshared in ("_own", "_shared", "_derived"):
-            tables.pop(unshared, None)
-        vars(other).update(tables)
+        other.__dict__ = vars(self) | {"_derived": {}}
+        self._mark_shared()
+        other._mark_shared()  # noqa: SLF001 - a view, too
         return other
+
+    def _mark_shared(self) -> None:
+        """Note that another view has the same tables.  Only a writer cares."""
