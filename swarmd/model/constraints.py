@@ -178,6 +178,8 @@ def parse_preferences(labels: Mapping[str, str]) -> list[tuple[int, str]]:
 
 def check_placement(spec: ServiceSpec) -> None:
     """Raise for an invalid constraint; bad syntax is UnknownCodeError, as in Docker."""
+    if not spec.constraints:
+        return
     try:
         terms = topology_terms(spec)
     except InvalidArgumentError as error:

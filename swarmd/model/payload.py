@@ -90,6 +90,12 @@ def payload_references(container: ContainerSpec | None) -> Iterator[PayloadRefer
         yield PayloadReference("config", config.config_id, config.config_name, config.file)
 
 
+def has_payloads(spec: ServiceSpec) -> bool:
+    """Whether a service names any secret or config."""
+    container = spec.task_template.container_spec
+    return container is not None and bool(container.secrets or container.configs)
+
+
 def payload_ids(spec: ServiceSpec) -> tuple[str, ...]:
     """Ids of the secrets and configs that a service's tasks get, in the order of the spec."""
     container = spec.task_template.container_spec

@@ -406,10 +406,11 @@ def has_traefik_routers(spec: "ServiceSpec") -> bool:
 
 def with_traefik(spec: "ServiceSpec", cluster: "Cluster | None") -> "ServiceSpec":
     """The spec as this swarm stores it; the same object if it is so already."""
+    if spec.reads_traefik == (wanted := reads_traefik(cluster) and has_traefik_routers(spec)):
+        return spec
     from msgspec.structs import replace  # noqa: PLC0415 - clients load this module, and start fast
 
-    wanted = reads_traefik(cluster) and has_traefik_routers(spec)
-    return spec if spec.reads_traefik == wanted else replace(spec, reads_traefik=wanted)
+    return replace(spec, reads_traefik=wanted)
 
 
 def claimed_routes(spec: "ServiceSpec") -> tuple[Route, ...]:
@@ -431,9 +432,8 @@ def routes_of(spec: "ServiceSpec") -> tuple[Route, ...]:
         own: tuple[Route, ...] = option(spec.labels, ROUTE) or ()
     except InvalidArgumentError:
         return ()
-    if not own:
-        return ()
-    return own + _preview_routes(own, preview_of(spec.labels)) + _redirects(own, spec.labels)
+    previews = own and _preview_routes(own, preview_of(spec.labels))
+    return own and own + previews + _redirects(own, spec.labels)
 
 
 def _redirects(own: tuple[Route, ...], labels: Mapping[str, str]) -> tuple[Route, ...]:

@@ -8,6 +8,7 @@ from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import log_bug
 from swarmd.model.ids import NodeID, RequestID
+from swarmd.model.service import Service
 from swarmd.model.settings import failover_max_loss, home_service, mirror_interval
 from swarmd.model.spec import SECOND
 from swarmd.ports import Crypto, Peer, Seconds, Timestamp
@@ -139,8 +140,11 @@ def _concerns_copies(view: View, change: Touched) -> bool:
     if view.failovers() or view.mirrors():
         return change.kind in (Kind.NODE, Kind.SERVICE, Kind.LOSS)
     if change.kind is Kind.NODE and (node := view.node(NodeID(change.id))):
-        services = [view.service_named(home_service(label)) for label in node.spec.labels]
-    else:
-        services = [view.service(change.id) if change.kind is Kind.SERVICE else None]
-    all_labels = (view.spec(service).labels for service in services if service)
-    return any(failover_max_loss(labels) or mirror_interval(labels) for labels in all_labels)
+        names = map(home_service, node.spec.labels)
+        return any(_wants_copies(view, view.service_named(name)) for name in names)
+    return change.kind is Kind.SERVICE and _wants_copies(view, view.service(change.id))
+
+
+def _wants_copies(view: View, service: Service | None) -> bool:
+    labels = view.spec(service).labels if service else {}
+    return bool(failover_max_loss(labels) or mirror_interval(labels))

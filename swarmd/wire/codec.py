@@ -68,6 +68,8 @@ _OURS: Mapping[type[msgspec.Struct], frozenset[str]] = {
     NetworkAttachmentConfig: frozenset({"node_local", "is_encrypted"}),
     ServiceSpec: frozenset({"reads_traefik"}),
 }
+#: Types that `to_docker` leaves as they are.
+_PLAIN = frozenset({str, int, bool, dict})
 #: int64 and uint64
 _NUMBERS = (-(2**63), 2**64 - 1)
 #: Fields that are written as null although they have no value.
@@ -151,7 +153,7 @@ def to_docker(value: Any) -> Any:
     if isinstance(value, msgspec.Struct):
         fields = zip(msgspec.structs.astuple(value), _written(type(value)), strict=True)
         return {
-            name: to_docker(part)
+            name: part if type(part) in _PLAIN else to_docker(part)
             for part, (name, omitted) in fields
             if name and part not in omitted
         }

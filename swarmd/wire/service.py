@@ -54,6 +54,7 @@ _UNKNOWN = (
     (_CONTAINER + "Mounts[].ImageOptions.Subpath", "a subpath of an image mount"),
     (_CONTAINER + "Mounts[].ClusterOptions", "a cluster volume"),
 )
+_OTHER_RUNTIMES = ("PluginSpec", "NetworkAttachmentSpec")
 #: Docker's since API 1.52.  Their zero is a value.
 _SWAP = {
     "SwapBytes": (
@@ -77,7 +78,8 @@ def decode_spec(body: bytes, version: tuple[int, int]) -> ServiceSpec:
     Raises msgspec.DecodeError, BadRequestError, UnsupportedError.
     """
     value = parse(body)
-    _refuse_unknown(value)
+    if _may_have_unknown(value):
+        _refuse_unknown(value)
     for since, path in _SINCE:
         if version < since:
             for holder, key in at_path(value, path):
@@ -85,8 +87,19 @@ def decode_spec(body: bytes, version: tuple[int, int]) -> ServiceSpec:
     return convert(value, ServiceSpec)
 
 
+def _may_have_unknown(value: Any) -> bool:
+    """Whether the spec has any of the parts that `_refuse_unknown` looks into."""
+    template = value.get("TaskTemplate") if isinstance(value, dict) else None
+    if not isinstance(template, dict):
+        return False
+    has_other_runtime = not template.keys().isdisjoint(_OTHER_RUNTIMES)
+    return bool(
+        has_other_runtime or template.get("Resources") or at_path(template, "ContainerSpec.Mounts")
+    )
+
+
 def _refuse_unknown(value: Any) -> None:
-    for other in ("PluginSpec", "NetworkAttachmentSpec"):
+    for other in _OTHER_RUNTIMES:
         if at_path(value, f"TaskTemplate.{other}"):
             if at_path(value, "TaskTemplate.ContainerSpec"):
                 raise BadRequestError("mismatched Runtime and *Spec fields")
@@ -220,6 +233,8 @@ def encode(
 def _endpoint(
     service: Service, spec: ServiceSpec, networks: Mapping[NetworkID, Network]
 ) -> _Endpoint:
+    if not (service.ports or service.virtual_ips or spec.task_template.networks):
+        return _UNUSED
     ips = tuple(
         _VirtualIP(network_id=vip.network_id, addr=prefixed(address, networks[vip.network_id]))
         for vip in service.virtual_ips

@@ -20,7 +20,7 @@ _FIELD = "TaskTemplate.Placement.Constraints"
 
 def is_confined(spec: ServiceSpec) -> bool:
     """Whether no task of the spec can run on a manager."""
-    return not _terms(spec).isdisjoint(
+    return bool(spec.constraints) and not _terms(spec).isdisjoint(
         {("node.role", "!=", "manager"), ("node.role", "==", "worker")}
     )
 

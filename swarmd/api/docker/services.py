@@ -108,6 +108,8 @@ def _as_written(call: Call, spec: ServiceSpec) -> ServiceSpec:
 
 def _sockets(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
     """Warnings about new mounts of a whole API.  `swarmd stack deploy` has its own, with lines."""
+    if not (new.task_template.container_spec and new.task_template.container_spec.mounts):
+        return []
 
     def warnings(spec: ServiceSpec | None) -> set[str]:
         container = spec.task_template.container_spec if spec else None
@@ -272,13 +274,17 @@ async def update(call: Call) -> Response:
         new = before.spec if before else with_traefik(spec, view.cluster)
         if request.flag("keepGuards"):
             check_guards_are_kept(view, stored, new)
-        warnings += describe_openings(stored, new)
+        has_settings = stored.has_settings or new.has_settings
+        if has_settings or stored.reads_traefik:
+            warnings += describe_openings(stored, new)
         warnings += describe_retry(service, new)
-        warnings += _describe_copies(view, stored, new)
+        if has_settings:
+            warnings += _describe_copies(view, stored, new)
         warnings += lock_out_warnings(view, stored, new)
         warnings += _sockets(call, stored, new)
-        warnings += _describe_forward_auth(call, new)
-        warnings += _list_limitations(view, stored, new)
+        if has_settings:
+            warnings += _describe_forward_auth(call, new)
+            warnings += _list_limitations(view, stored, new)
     reference = request.params["id"]
     decide = (
         decide_service.roll_back(reference, version)

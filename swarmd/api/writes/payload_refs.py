@@ -7,7 +7,7 @@ daemon/cluster/convert/container.go.
 from collections.abc import Iterator
 
 from swarmd.errors import BadRequestError, InvalidArgumentError, UnsupportedError
-from swarmd.model.payload import PayloadReference, payload_references
+from swarmd.model.payload import PayloadReference, has_payloads, payload_references
 from swarmd.model.spec import ContainerSpec, ServiceSpec
 from swarmd.store.entry import Kind
 from swarmd.store.rows import ROW_OF
@@ -61,6 +61,8 @@ def _check_targets(kind: Kind, references: Iterator[PayloadReference]) -> None:
 
 def check_there(view: View, spec: ServiceSpec) -> None:
     """Raise unless each referenced secret and config exists with the given id and name."""
+    if not has_payloads(spec):
+        return
     for kind in _KINDS:
         missing = []
         for one in _references(spec, kind):

@@ -39,7 +39,7 @@ from swarmd.errors import (
 )
 from swarmd.model.autoscale import policy_of, read_policy
 from swarmd.model.constraints import parse
-from swarmd.model.container_options import NO_OPTIONS, options_of
+from swarmd.model.container_options import NO_OPTIONS, ContainerOptions, options_of
 from swarmd.model.features import (
     CANARY_LEVEL,
     CONTAINER_OPTIONS_LEVEL,
@@ -310,9 +310,11 @@ def _free_name(view: View, request_id: RequestID) -> str:
 
 def _check_mounts(view: View, spec: ServiceSpec) -> None:
     """Refuse the volumes that open operations fill, or are about to."""
-    suffixes = tuple(operation.incoming("") for operation in view.open_operations().values())
     container = spec.task_template.container_spec
-    for mount in container.mounts if container else ():
+    if not (container and container.mounts):
+        return
+    suffixes = tuple(operation.incoming("") for operation in view.open_operations().values())
+    for mount in container.mounts:
         if mount.type == "volume" and mount.source.endswith(suffixes):
             raise InvalidArgumentError(describe_incoming_mount(mount.source))
         if mount.source.endswith(REPLICA_SUFFIX) and spec.labels.get(SHARED_HOME):
@@ -328,6 +330,8 @@ def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
         check_level(view, NAMED_UNITS_LEVEL, "reservations of a named resource")
     _check_relations(view, spec)
     _check_mounts(view, spec)
+    if not (template.networks or is_in_mesh(spec)):
+        return spec
     networks = tuple(_network(view, config) for config in template.networks)
     _check_encryption(view, networks)
     if any(config.target == "none" for config in networks):
@@ -359,10 +363,8 @@ def _check_placement_level(view: View, spec: ServiceSpec) -> None:
             check_level(view, PLACEMENT_LEVEL, f"the constraint '{expression}'")
 
 
-def _check_relations(view: View, spec: ServiceSpec) -> None:
-    options = options_of(spec)
-    if options != NO_OPTIONS:
-        check_level(view, CONTAINER_OPTIONS_LEVEL, "swarmd.* container labels")
+def _check_option_levels(view: View, options: ContainerOptions) -> None:
+    check_level(view, CONTAINER_OPTIONS_LEVEL, "swarmd.* container labels")
     if options.changes_isolation:
         check_level(view, ISOLATION_LEVEL, "pid, ipc and runtime")
     if options.hooks:
@@ -373,6 +375,11 @@ def _check_relations(view: View, spec: ServiceSpec) -> None:
         check_level(view, PROBES_LEVEL, "probes")
     if options.command_secrets:
         check_level(view, GENERATED_SECRETS_LEVEL, "secrets in commands")
+
+
+def _check_relations(view: View, spec: ServiceSpec) -> None:
+    if (options := options_of(spec)) != NO_OPTIONS:
+        _check_option_levels(view, options)
     if has_secret_variables(spec):
         check_level(view, SECRET_VARIABLES_LEVEL, "secrets in variables")
     if problem := cycle_problem(view, spec):

@@ -24,6 +24,8 @@ def taken_port(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
 
     A port of another service is taken on every node, or on a node that this one may use.
     """
+    if not spec.ports:
+        return ""
     wanted = {(p.protocol, p.published_port): p for p in spec.ports if p.published_port}
     for other, port in _iter_published_ports(view, wanted, identity):
         requested = wanted.get((port.protocol, port.published_port))

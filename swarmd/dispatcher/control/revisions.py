@@ -21,7 +21,7 @@ from swarmd.dispatcher.control.reasons import because
 from swarmd.dispatcher.control.step import Step
 from swarmd.dispatcher.control.versions import successor
 from swarmd.model.ids import PROPOSED
-from swarmd.model.payload import Payload, payload_ids, payload_references, with_ids
+from swarmd.model.payload import Payload, has_payloads, payload_ids, payload_references, with_ids
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.spec import SECOND, ServiceSpec
@@ -112,6 +112,8 @@ def choose(
     even if the older one is gone.  A client that switches to an older revision long after the
     newest was created gets the older one.
     """
+    if not has_payloads(spec):
+        return Chosen(spec=spec, declined=())
     current_ids: tuple[str, ...] = ()
     declined: tuple[str, ...] = ()
     is_behind = False

@@ -67,7 +67,7 @@ def _expressions(spec: ServiceSpec) -> tuple[str, ...]:
 
 
 def _entries(value: object) -> int:
-    if isinstance(value, EndpointSpec):
+    if isinstance(value, (str, EndpointSpec)):
         return 0
     if isinstance(value, msgspec.Struct):
         return sum(map(_entries, filter(None, msgspec.structs.astuple(value))))

@@ -182,7 +182,8 @@ def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
         raise InvalidArgumentError("Jobs may not have an update config")
     _check_update(spec.update_config)
     _check_update(spec.rollback_config)
-    _check_endpoint(spec.endpoint_spec or EndpointSpec())
+    if spec.endpoint_spec is not None:
+        _check_endpoint(spec.endpoint_spec)
     check_placement(spec)
 
 
@@ -262,7 +263,7 @@ def _check_runtime(template: TaskSpec) -> None:
 def _modes(mode: ServiceMode) -> int:
     """How many modes are set."""
     parts = (mode.replicated, mode.global_, mode.replicated_job, mode.global_job)
-    return sum(part is not None for part in parts)
+    return len(parts) - parts.count(None)
 
 
 def _check_port_map(spec: ServiceSpec) -> None:
@@ -409,13 +410,15 @@ def _check_container(container: ContainerSpec) -> None:
         raise InvalidArgumentError(
             f'ContainerSpec: "{container.image}" is not a valid repository/tag'
         )
-    _check_privileges(container.privileges or Privileges())
+    if container.privileges is not None:
+        _check_privileges(container.privileges)
     twice = _first_twice(mount.target for mount in container.mounts)
     if twice is not None:
         raise InvalidArgumentError(f"ContainerSpec: duplicate mount point: {twice}")
     if container.healthcheck is not None:
         _check_health(container.healthcheck)
-    _check_nameservers(container.dns_config or DNSConfig())
+    if container.dns_config is not None:
+        _check_nameservers(container.dns_config)
 
 
 def _check_nameservers(config: DNSConfig) -> None:

@@ -14,7 +14,7 @@ from tests.unit.manager.test_write_cost import create
 
 SOURCE = Path(swarmd.__file__).parent
 #: Calls of swarmd's own functions.  Before you raise it, skip the new work for specs that do not need it.
-MAX_CALLS = 1600
+MAX_CALLS = 1350
 
 
 async def update(daemon, number):
@@ -82,5 +82,25 @@ def test_only_a_stream_of_writes_without_effect_shares_its_control_rounds(scene)
         assert 0 < await count_rounds(daemon, 30) < 15
         await asyncio.sleep(5)
         assert await count_rounds(daemon, 5) == 5
+
+    scene.run(story())
+
+
+def test_an_update_on_a_single_manager_sets_no_timer_and_skips_needless_work(scene):
+    async def story():
+        daemon = await scene.up()
+        await daemon.init(INIT)
+        await create(daemon, "web")
+        await asyncio.sleep(5)
+        counts = [count_own_calls(await update(daemon, number)) for number in range(9)]
+        assert not min(counts, key=Counter.total).keys() & {
+            "lib/bell.py:cancel_timer",
+            "lib/timeouts.py:_set_timer",
+            "manager/manager.py:_until_deposed",
+            "raft/keys.py:_write_shards",
+            "raft/status.py:status_of",
+            "raft/storage.py:_new_salt",
+            "store/view.py:__init__",
+        }
 
     scene.run(story())
