@@ -81,7 +81,7 @@ IO = {
     "keepalived": "connections process",
     "kept_logs": "gather keeper lines search",
     "legacy": "cli console daemon",
-    "lib": "bell tasks",
+    "lib": "bell tasks timeouts",
     "linux": (
         "trees background ca_roots clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
         "netlink nft_batch nft_sockets nftables patching port_users programs rtnetlink thread "
