@@ -35,8 +35,8 @@ async def send_response(
     assert isinstance(body, bytes)
     is_short_json = response.headers == JSON_HEADERS and len(body) <= _MAX_SHORT_BYTES
     stays_open = request.version == HttpVersion11 and request.keep_alive and not is_last
-    if response.status == 200 and is_short_json and stays_open and request.method != "HEAD":
-        head = _encode_head(facts, rfc822_formatted_time())
+    is_usual = response.status == 200 and is_short_json and stays_open and request.method != "HEAD"
+    if is_usual and (head := _encode_head(facts, rfc822_formatted_time())):
         await request.writer.write_eof(b"%bContent-Length: %d\r\n\r\n%b" % (head, len(body), body))
         return _SENT
     headers = {**facts.headers, **response.headers}
@@ -49,7 +49,10 @@ async def send_response(
 
 
 @lru_cache(maxsize=1)
-def _encode_head(facts: EngineFacts, date: str) -> bytes:
+def _encode_head(facts: EngineFacts, date: str) -> bytes | None:
+    """None if the engine has sent a value that aiohttp must check."""
     headers = {**facts.headers, **JSON_HEADERS, "Date": date}
+    if not all(value.isprintable() for value in headers.values()):
+        return None
     lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
-    return f"HTTP/1.1 200 OK\r\n{lines}".encode(errors="replace")
+    return f"HTTP/1.1 200 OK\r\n{lines}".encode()

@@ -1,8 +1,16 @@
 """A response with a cached head is the one that aiohttp would write."""
 
+import asyncio
+
 import aiohttp
+import pytest
+from aiohttp.base_protocol import BaseProtocol
+from aiohttp.http import StreamWriter
+from aiohttp.test_utils import make_mocked_request
 
 from swarmd.api import respond
+from swarmd.api.send import send_response
+from swarmd.api.versions import EngineFacts
 from tests.unit.api.parts import Swarm, serving
 
 
@@ -30,3 +38,13 @@ async def test_the_cached_head_equals_the_built_one_and_keeps_the_connection(tmp
     assert heads[2].pop("Connection") == "close"
     assert heads[0] == heads[1] == heads[2]
     assert len(connections) == 1
+
+
+@pytest.mark.parametrize("field", ["server", "os", "experimental"])
+async def test_a_line_break_in_a_header_of_the_engine_is_not_written(field):
+    loop = asyncio.get_running_loop()
+    writer = StreamWriter(BaseProtocol(loop), loop)  # any write raises ConnectionError
+    request = make_mocked_request("GET", "/info", writer=writer)
+    facts = EngineFacts(**{field: "a\rOther: b"})
+    with pytest.raises(ValueError, match="header injection"):
+        await send_response(request, respond.json({}), facts, is_last=False)
