@@ -5,8 +5,9 @@ from typing import Any
 import msgspec
 import pytest
 
+from swarmd.errors import UnsupportedError
 from swarmd.model.spec import SECOND, ServiceSpec, UpdateConfig
-from swarmd.wire.service import decode_spec, with_defaults
+from swarmd.wire.service import _OTHER_RUNTIMES, _SWAP, _UNKNOWN, decode_spec, with_defaults
 
 #: (first version that has it, where, a value): moby api/server/router/swarm/helpers.go.
 FIELDS: tuple[tuple[tuple[int, int], str, object], ...] = (
@@ -61,3 +62,20 @@ def test_only_a_monitor_that_is_missing_has_the_default(given: int | None, shown
     config = UpdateConfig(parallelism=3, monitor=given, max_failure_ratio=0.5)
     filled = with_defaults(msgspec.structs.replace(spec, update_config=config)).update_config
     assert filled == msgspec.structs.replace(config, monitor=shown)
+
+
+@pytest.mark.parametrize(
+    ("path", "value"),
+    [
+        *((path, "a") for path, _ in _UNKNOWN),
+        *((f"TaskTemplate.{name}", {}) for name in _OTHER_RUNTIMES),
+        *((f"TaskTemplate.Resources.{name}", 0) for name in _SWAP),
+    ],
+    ids=str,
+)
+def test_each_unsupported_field_is_refused_on_its_own(path: str, value: object) -> None:
+    """Fails if a table gets a row in a part of the spec that `_may_have_unknown` skips."""
+    for key in reversed(path.split(".")):
+        value = {key.removesuffix("[]"): [value] if key.endswith("[]") else value}
+    with pytest.raises(UnsupportedError):
+        decode_spec(msgspec.json.encode(value), (1, 51))
