@@ -24,9 +24,8 @@ async def load_manager_code() -> None:
     def load() -> None:
         import swarmd.daemon.manager_code  # noqa: F401, PLC0415
 
-        linecache.clearcache()  # the source that `raft/pinned.py` has checked
-
     await run_in_new_thread("imports", load)
+    linecache.clearcache()  # the source that `raft/pinned.py` has checked
 
 
 def make_network_forwarder(daemon: Daemon) -> Forwarder:
