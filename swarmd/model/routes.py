@@ -406,7 +406,8 @@ def has_traefik_routers(spec: "ServiceSpec") -> bool:
 
 def with_traefik(spec: "ServiceSpec", cluster: "Cluster | None") -> "ServiceSpec":
     """The spec as this swarm stores it; the same object if it is so already."""
-    if spec.reads_traefik == (wanted := reads_traefik(cluster) and has_traefik_routers(spec)):
+    wanted = reads_traefik(cluster) and has_traefik_routers(spec)
+    if spec.reads_traefik == wanted:
         return spec
     from msgspec.structs import replace  # noqa: PLC0415 - clients load this module, and start fast
 
@@ -432,8 +433,9 @@ def routes_of(spec: "ServiceSpec") -> tuple[Route, ...]:
         own: tuple[Route, ...] = option(spec.labels, ROUTE) or ()
     except InvalidArgumentError:
         return ()
-    previews = own and _preview_routes(own, preview_of(spec.labels))
-    return own and own + previews + _redirects(own, spec.labels)
+    if not own:
+        return ()
+    return own + _preview_routes(own, preview_of(spec.labels)) + _redirects(own, spec.labels)
 
 
 def _redirects(own: tuple[Route, ...], labels: Mapping[str, str]) -> tuple[Route, ...]:
@@ -465,36 +467,3 @@ def _preview_routes(own: tuple[Route, ...], host: str) -> tuple[Route, ...]:
 def is_in_mesh(spec: "ServiceSpec") -> bool:
     """Whether its tasks are in the ingress network.  Memoised, because each task asks."""
     return bool(routes_of(spec)) or any(port.is_ingress for port in spec.ports)
-
-
-def check_redirects(spec: "ServiceSpec") -> None:
-    """Raises InvalidArgumentError if a redirect would lead nowhere, or hide a route."""
-    if not (sources := option(spec.labels, REDIRECT_FROM)):
-        return
-    if not any(route.redirect_to for route in routes_of(spec)):
-        raise InvalidArgumentError(
-            f"label {REDIRECT_FROM} needs a host to lead to: add one without * to {ROUTE}, or omit it"
-        )
-    if any(route.host in sources and not route.redirect_to for route in routes_of(spec)):
-        raise InvalidArgumentError(
-            f"label {REDIRECT_FROM}: the service has a route for that host: remove one of the two"
-        )
-
-
-def check_canary_options(spec: "ServiceSpec", share_label: str) -> None:
-    """Raises InvalidArgumentError if an option for canaries could have no effect."""
-    labels = spec.labels
-    for label in filter(labels.get, (CANARY_HEADER, CANARY_PREVIEW, CANARY_VERDICT)):
-        if not labels.get(share_label):
-            raise InvalidArgumentError(f"label {label} needs {share_label}: add it, or omit both")
-        if not (labels.get(ROUTE) if label == CANARY_PREVIEW else claimed_routes(spec)):
-            raise InvalidArgumentError(f"label {label} needs a route: add {ROUTE}, or omit it")
-    if len({route.address for route in routes_of(spec)}) < len(routes_of(spec)):
-        raise InvalidArgumentError(
-            f"label {CANARY_PREVIEW}: the service has a route for that host: choose another"
-        )
-    if labels.get(CANARY_VERDICT) and labels.get(share_label) == "100%":
-        raise InvalidArgumentError(
-            f"label {CANARY_VERDICT}: at 100% the old tasks get no requests to compare with. "
-            "Choose a lower share, or promote the canary"
-        )

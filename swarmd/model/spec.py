@@ -6,7 +6,6 @@ left a part out; an empty struct, that they sent it empty.  Both come back as th
 
 from collections.abc import Mapping
 from enum import StrEnum
-from itertools import repeat
 from typing import assert_never
 
 from swarmd.model.base import NO_LABELS, Labels, Record
@@ -421,7 +420,7 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
         """Whether the service or its container has a label that begins with `swarmd.`."""
         container = self.task_template.container_spec
         labels = (*self.labels, *(container.labels if container else ()))
-        return any(map(str.startswith, labels, repeat("swarmd.")))
+        return any(label.startswith("swarmd.") for label in labels)
 
     @property
     def constraints(self) -> tuple[str, ...]:

@@ -177,8 +177,8 @@ class RaftDriver:
                 await asyncio.sleep(_REPLAY_PAUSE_S)
             elif not self._wakeup.is_set():
                 # Heartbeats and elections need a turn even if nothing arrives.
-                config, owes_commit = self._config, core.syncobj.owes_commit
-                self._wakeup.start_timer(config.commit_s if owes_commit else config.turn_s)
+                pause_s = self._config.commit_s if core.syncobj.owes_commit else self._config.turn_s
+                self._wakeup.start_timer(pause_s)
                 await self._wakeup.wait()
                 if self._links.has_peers:  # alone, a spare turn costs less than a timer per write
                     self._wakeup.cancel_timer()

@@ -19,7 +19,6 @@ from swarmd.model.container_options import check_options
 from swarmd.model.dependencies import parse_dependencies
 from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
 from swarmd.model.networking.port_addresses import check_addresses
-from swarmd.model.routes import check_canary_options, check_redirects
 from swarmd.model.schedule import check_schedule, check_zone, overlaps_runs
 from swarmd.model.settings import (
     CANARY,
@@ -59,6 +58,7 @@ from swarmd.model.spec import (
 from swarmd.model.storage.coverage import check_dump_covers
 from swarmd.model.storage.homes import check_copies, check_shared_home
 from swarmd.model.storage.volumes import SHARED_HOME, replicas_share_data
+from swarmd.model.validation.route_labels import check_canary_options, check_redirects
 from swarmd.model.validation.spec_size import size_problem
 
 #: The design size of a whole swarm.  A typo must not fill every manager's memory.
@@ -263,7 +263,7 @@ def _check_runtime(template: TaskSpec) -> None:
 def _modes(mode: ServiceMode) -> int:
     """How many modes are set."""
     parts = (mode.replicated, mode.global_, mode.replicated_job, mode.global_job)
-    return len(parts) - parts.count(None)
+    return sum(part is not None for part in parts)
 
 
 def _check_port_map(spec: ServiceSpec) -> None:
