@@ -62,6 +62,8 @@ def test_a_deployment_fails_early_with_a_bad_canary(shop: Shop, options: str):
     assert (ran.code, shop.swarm.loop.now - began < 50) == (1, True)
     assert "the canaries failed more often" in ran.out + ran.err
     assert "canary aborted, because the canaries failed more often" in shop.ok("history")
+    if not options:
+        shop.wait(1)  # only an atomic deployment waits for its rollback
     assert images(shop) == [OLD, OLD]
 
 
