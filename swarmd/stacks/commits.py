@@ -10,6 +10,7 @@ from swarmd.model.settings import is_one_off
 from swarmd.model.stack import AtomicState, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import open_deployment, revisions
+from swarmd.stacks.outcome import find_bystanders
 from swarmd.stacks.progress import State, judged
 from swarmd.store.view import View
 
@@ -70,7 +71,9 @@ def _conclude(
     services = [
         service for service in view.services_in(stack) if not is_one_off(view.spec(service).labels)
     ]
-    progress = judged(view, services, now)
+    progress = judged(
+        view, services, now, excused=find_bystanders(view, stack, commit.base_revision)
+    )
     if failed := next((service for service in progress if service.has_failed), None):
         return _fail(commit, f"{failed.name}: {failed.cause}")
     if any(service.state is State.WORKING for service in progress):

@@ -1,4 +1,4 @@
-"""The one rule for crash loops, so that a deployment and the list of problems agree."""
+"""Crash loops.  A deployment waits for, or warns of, each one that the list of problems has."""
 
 import itertools
 from collections import defaultdict
@@ -31,20 +31,29 @@ class Crashes(msgspec.Struct, frozen=True, kw_only=True):
     series: Sequence[Task]
     #: a host or engine has interrupted the series, which may have removed the cause
     is_resumed: bool
+    #: the version had not worked before this task, so the series may have awaited a dependency
+    is_first_start: bool
 
     @property
     def recovery_time(self) -> int:
-        """How long the task must run to end a loop.  The first to crash may have served well."""
-        return max(UPDATE_MONITOR, 2 * _longest_lifetime(self.series[:-1]))
+        """How long the task must run for a deployment.  The first to crash may have served well."""
+        return max(UPDATE_MONITOR, 2 * _longest_lifetime(self._list_failures()[:-1]))
 
     def is_loop(self, now: Timestamp) -> bool:
         """Whether the slot is in a crash loop, also if its task runs at the moment."""
-        return self._are_many() and not (self.is_resumed or self._has_run(self.recovery_time, now))
+        if self.is_first_start and self._has_run(self.recovery_time, now):
+            return False
+        return self.may_recur(now) and not self.is_resumed
+
+    def is_acute(self, now: Timestamp) -> bool:
+        """Whether it is a loop of failures that the task has yet to outlive."""
+        is_over = self.is_resumed or self._has_run(self.recovery_time, now)
+        return self._are_many(self._list_failures()) and not is_over
 
     def may_recur(self, now: Timestamp) -> bool:
         """Whether there was a loop, and it is too early for an all-clear."""
         quiet_time = max(_MINUTE, 2 * _longest_lifetime(self.series))
-        return self._are_many() and not self._has_run(quiet_time, now)
+        return self._are_many(self.series) and not self._has_run(quiet_time, now)
 
     def find_recent(self, now: Timestamp) -> Task | None:
         """A crash of the last minute, which may begin a loop.  A start after retries is none."""
@@ -54,9 +63,13 @@ class Crashes(msgspec.Struct, frozen=True, kw_only=True):
         has_started = last.ended_within(UPDATE_MONITOR) and self._has_run(UPDATE_MONITOR, now)
         return None if has_started else last
 
-    def _are_many(self) -> bool:
+    def _list_failures(self) -> list[Task]:
+        """Queue workers often exit with 0 after some work, in order to be restarted."""
+        return [task for task in self.series if task.has_failed or _is_false_start(task)]
+
+    def _are_many(self, ended: Sequence[Task]) -> bool:
         since = self.task.tried_since or self.task.created_at
-        return len(self.series) >= _LOOP or self.task.created_at - since >= _MAX_RETRY_TIME
+        return len(ended) >= _LOOP or self.task.created_at - since >= _MAX_RETRY_TIME
 
     def _has_run(self, nanoseconds: int, now: Timestamp) -> bool:
         return self.task.is_running and now - self.task.running_at >= nanoseconds
@@ -84,7 +97,15 @@ def find_crashes(view: View, service: Service, slot: Sequence[Task]) -> Crashes 
         return None
     ended = list(itertools.filterfalse(_was_cut_short, alike))
     series = list(itertools.takewhile(_is_crash, ended))
-    return Crashes(task=task, last=next(iter(ended), None), series=series, is_resumed=is_resumed)
+    proven_at = view.current(service).proven_at
+    is_new = not proven_at or proven_at >= task.created_at
+    return Crashes(
+        task=task,
+        last=next(iter(ended), None),
+        series=series,
+        is_resumed=is_resumed,
+        is_first_start=is_new and all(map(_is_false_start, series)),
+    )
 
 
 def has_ended_by_itself(task: Task) -> bool:
@@ -99,9 +120,12 @@ def is_pause(task: Task, slot: Sequence[Task]) -> bool:
 
 
 def _is_crash(task: Task) -> bool:
-    """Queue workers often exit with 0 every few minutes, in order to be restarted."""
-    limit = _MAX_LIFETIME if task.has_failed else _MINUTE
-    return has_ended_by_itself(task) and task.ended_within(limit)
+    """Also with the exit code 0: an entrypoint may swallow that of its server."""
+    return has_ended_by_itself(task) and task.ended_within(_MAX_LIFETIME)
+
+
+def _is_false_start(task: Task) -> bool:
+    return task.ended_within(UPDATE_MONITOR)
 
 
 def _was_cut_short(task: Task) -> bool:

@@ -1,8 +1,10 @@
 """What came of a stack's newest revision, read from the services that it changed."""
 
 from swarmd.dispatcher.control.slots import Cleanliness
-from swarmd.model.sameness import is_same_work
+from swarmd.model.ids import ServiceID
+from swarmd.model.sameness import in_one_order, is_same_work
 from swarmd.model.service import CheckState, Service, UpdateState
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import StackRevision
 from swarmd.model.task import TaskState
 from swarmd.stacks.content import AUTOMATIC_ROLLBACK, changed_in, content_at, is_empty_at, revisions
@@ -56,6 +58,22 @@ def list_superseded(view: View, stack: str, number: int) -> list[str]:
             if not (is_aborted or (new and is_same_work(new.spec, sent.service.spec))):
                 names.add(written.name)
     return sorted(names)
+
+
+def find_bystanders(view: View, stack: str, number: int) -> set[ServiceID]:
+    """The services, of any stack, that got no other tasks from revisions after `number`."""
+    former = {
+        member.object_id: member.service for member in content_at(view, stack, number).values()
+    }
+    return view.services().keys() - {
+        service.id
+        for service in view.services_in(stack)
+        if not ((old := former.get(service.id)) and _has_same_tasks(old.spec, view.spec(service)))
+    }
+
+
+def _has_same_tasks(old: ServiceSpec, new: ServiceSpec) -> bool:
+    return in_one_order(old).task_template == in_one_order(new).task_template
 
 
 def _problem(view: View, service: Service) -> str:

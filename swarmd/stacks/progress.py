@@ -4,10 +4,10 @@ Some failures are certain: a paused or rolled back update, a slot that its resta
 up.  Others could be retried for ever, such as a crash loop or a task without a node.  They count as
 failures after `PATIENCE`, or after the service's progress deadline.  That time starts anew with each
 deployment, which may have corrected the cause in another service.  A service is not done while
-it is in a crash loop (`crashes`), even if all its tasks run.
+it is in an acute crash loop (`crashes`), even if all its tasks run, unless the judge excuses that.
 """
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from enum import StrEnum
 
 import msgspec
@@ -96,10 +96,14 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
 class Judge:
     """Judges services at one moment, each once."""
 
-    def __init__(self, view: View, now: Timestamp, timeout: int = 0) -> None:
+    def __init__(
+        self, view: View, now: Timestamp, timeout: int = 0, excused: Container[ServiceID] = ()
+    ) -> None:
         self.view, self.now = view, now
         #: nanoseconds that the client is willing to wait; 0 if it has not said
         self.timeout = timeout
+        #: services whose crash loops say nothing about the release, and only get a warning
+        self.excused = excused
         self._known: dict[ServiceID, Progress] = {}
 
     def of(self, service: Service) -> Progress:
@@ -134,7 +138,8 @@ class _Release:
             exited = [task for task in exited if newest[key_of(task)] is task]
         self._completed = exited if exited and self._may_exit() else []
         self._crashes = self._find_crashes()
-        self._loops = {slot.task.id: slot for slot in self._crashes if slot.is_loop(judge.now)}
+        counted = () if service.id in judge.excused else self._crashes
+        self._loops = {slot.task.id: slot for slot in counted if slot.is_acute(judge.now)}
 
     def _find_crashes(self) -> list[Crashes]:
         suspects = {key_of(t) for t in self._tasks if t.tried_since or has_ended_by_itself(t)}
@@ -242,11 +247,15 @@ class _Release:
         return ""
 
     def _describe_crash(self) -> str:
+        advice = f"See `swarmd service ps {self._service.name}`"
+        if loop := next((slot for slot in self._crashes if slot.is_loop(self._judge.now)), None):
+            end = ending(loop.last) if loop.last else "ended"
+            return f"its task {end}, again and again. {advice}"
         recent = filter(None, (slot.find_recent(self._judge.now) for slot in self._crashes))
         if not (last := max(recent, key=lambda task: task.observed_at, default=None)):
             return ""
-        age_s, name = max(1, (self._judge.now - last.observed_at) // SECOND), self._service.name
-        return f"{age_s} s ago its task {ending(last)}. See `swarmd service ps {name}`"
+        age_s = max(1, (self._judge.now - last.observed_at) // SECOND)
+        return f"{age_s} s ago its task {ending(last)}. {advice}"
 
     # ---- failure
 
@@ -443,7 +452,11 @@ def _awaits_writer(task: Task) -> bool:
 
 
 def judged(
-    view: View, services: Sequence[Service], now: Timestamp, timeout: int = 0
+    view: View,
+    services: Sequence[Service],
+    now: Timestamp,
+    timeout: int = 0,
+    excused: Container[ServiceID] = (),
 ) -> list[Progress]:
     """The progress of each service."""
-    return list(map(Judge(view, now, timeout).of, services))
+    return list(map(Judge(view, now, timeout, excused).of, services))

@@ -34,7 +34,7 @@ from swarmd.stacks.content import (
     open_deployment,
     revisions,
 )
-from swarmd.stacks.outcome import list_superseded, outcome
+from swarmd.stacks.outcome import find_bystanders, list_superseded, outcome
 from swarmd.stacks.progress import judged
 from swarmd.stacks.recording import catch_up, purged
 from swarmd.stacks.surplus import list_stopping_services
@@ -235,8 +235,10 @@ async def progress(call: Call) -> Response:
         raise BadRequestError("invalid since: write the number of a revision")
     newest = max((kept.number for kept in revisions(view, stack)), default=0)
     base = int(since) if since else revision.number if revision else newest
-    is_watched = revision and revision.atomic  # then the leader's own verdict counts
-    services = judged(view, view.services_in(stack), now, 0 if is_watched else int(timeout))
+    atomic = revision.atomic if revision else None  # then the leader's own verdict counts
+    before = atomic.to if atomic else base - 1
+    excused = find_bystanders(view, stack, before) if revision else ()
+    services = judged(view, view.services_in(stack), now, 0 if atomic else int(timeout), excused)
     return respond.json(
         {
             "Index": view.index,

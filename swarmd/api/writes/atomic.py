@@ -26,7 +26,7 @@ from swarmd.stacks.content import (
     written_since,
 )
 from swarmd.stacks.guard import find_risks, select_triggers
-from swarmd.stacks.outcome import list_superseded
+from swarmd.stacks.outcome import find_bystanders, list_superseded
 from swarmd.stacks.partial_rollback import PartialRollback
 from swarmd.stacks.progress import PATIENCE, State, judged
 from swarmd.stacks.recording import Author, recorded
@@ -57,9 +57,8 @@ def conclude(view: View, stack: str, now: Timestamp) -> Sequence[Change]:
 
 def _judged(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp) -> list[Change]:
     changed = written_since(view, revision.stack, atomic.to)
-    found = judged(
-        view, [one for one in view.services_in(revision.stack) if one.id in changed], now
-    )
+    services = [service for service in view.services_in(revision.stack) if service.id in changed]
+    found = judged(view, services, now, excused=find_bystanders(view, revision.stack, atomic.to))
     # No verdict on answers, nor the wait for one, puts an old image on a new one's data.
     guarded = replace(revision, atomic=replace(atomic, is_guarded=True))
     failures = [service for service in found if service.has_failed]

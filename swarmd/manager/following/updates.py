@@ -110,7 +110,7 @@ def _describe_activity(view: View, service: Service) -> str:
 
 def _describe_start(view: View, service: Service, now: Timestamp) -> str:
     """A backup may have stopped its database too, and a good image would fail without that."""
-    judge = Judge(view, now)
+    judge = Judge(view, now, excused=view.services())  # the new image may end a crash loop
     for member in sharers(view, _get_home_owner(view, service), 1):
         is_server = not view.spec(member).runs_to_completion
         if is_server and judge.of(member).state in (State.WORKING, State.RECOVERING):
@@ -191,7 +191,7 @@ def _judge_update(view: View, service: Service, state: Following, now: Timestamp
     unwatched = replace(state, is_watched=False)
     if not current.is_untried or is_declined or target is None:
         return put_state(service, unwatched)
-    progress = Judge(view, now).of(service)
+    progress = Judge(view, now, excused=view.services().keys() - {service.id}).of(service)
     if not progress.has_failed or _is_deploying(view, service):
         return []
     if progress.has_bad_answers and not is_check_enforced(view, service):

@@ -35,6 +35,10 @@ def test_no_address_is_printed_for_a_service_without_tasks(shop: Shop) -> None:
     assert ADDRESS not in deploy(shop, "up other").out
 
 
+def test_a_global_service_has_an_address(shop: Shop) -> None:
+    assert ADDRESS in deploy(shop, web={**PORT, "deploy": {"mode": "global"}}).out
+
+
 def test_a_sleeping_service_keeps_its_address_unless_it_is_stopped(shop: Shop) -> None:
     asleep = {"replicas": 0, "labels": {AUTOSCALE: "connections=10", MIN: "0", MAX: "2"}}
     assert ADDRESS in deploy(shop, web={**PORT, "deploy": asleep}, other={}).out
