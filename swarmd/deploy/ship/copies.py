@@ -10,6 +10,10 @@ from swarmd.deploy.messages import Messages
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 
+#: About what a node needs to fetch a small change and create its container.  Copies would compete
+#: with that.  They wait no longer, because a rollout may take minutes.
+_HEAD_START_S = 0.25
+
 
 class PendingCopies:
     """The images of a stack that only one manager has so far.
@@ -22,6 +26,7 @@ class PendingCopies:
         #: both by service
         self._images: dict[str, str] = {}
         self._answers: dict[str, Json] = {}
+        self._is_awaited = threading.Event()
         self._thread = threading.Thread(target=self._copy_all, daemon=True)
 
     def add(self, service: str, image: str) -> None:
@@ -29,7 +34,7 @@ class PendingCopies:
         self._images[service] = image
 
     def start(self) -> None:
-        """Start the copies, for one image after the other: they may share layers."""
+        """Start the copies after the first task's head start.  Images take turns, to share layers."""
         if self._images:
             self._thread.start()
 
@@ -37,6 +42,7 @@ class PendingCopies:
         """Wait for the copies, and say where they are.  Raises PreconditionError if that is unknown."""
         if not self._images:
             return
+        self._is_awaited.set()
         with report_progress(messages.progress, "copying images to further nodes"):
             self._thread.join()
         for service in self._images:
@@ -51,6 +57,7 @@ class PendingCopies:
             warn_of_missing_copies(service, answer, messages.warn)
 
     def _copy_all(self) -> None:
+        self._is_awaited.wait(_HEAD_START_S)
         target = path("swarmd", "stacks", self._stack, "images")
         for service, image in self._images.items():
             query = {"name": image, "only": "copy"}

@@ -35,3 +35,18 @@ def test_the_command_fails_if_the_copies_are_not_confirmed() -> None:
 
     with pytest.raises(PreconditionError, match=r"no further copies: .*expired\nRun the command"):
         start(refuse).wait(SILENT)
+
+
+def test_the_first_task_has_a_head_start_which_delays_no_command(monkeypatch) -> None:
+    monkeypatch.setattr("swarmd.deploy.ship.copies._HEAD_START_S", 3600)
+    is_asked = threading.Event()
+    copies = start(lambda *_: is_asked.set() or {"Nodes": ["a"], "Problems": []})
+    assert not is_asked.wait(0.05)
+    copies.wait(SILENT)
+    assert is_asked.is_set()
+
+
+def test_the_copies_do_not_wait_for_the_end_of_a_rollout() -> None:
+    is_asked = threading.Event()
+    start(lambda *_: is_asked.set() or {})
+    assert is_asked.wait(60)
