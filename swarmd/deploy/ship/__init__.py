@@ -4,6 +4,7 @@
     recipes    a service's `build` → the arguments of `docker build`
     platforms  which architecture to build for
     docker     runs the client's `docker`
+    tags       the temporary tags of builds
     archives   an image's content, and the archive of its missing layers
     push       gets single layers out of the client's engine
     receiver   the registry on the loopback to which the engine pushes them

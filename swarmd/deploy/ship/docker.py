@@ -8,13 +8,16 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
+from typing import TypeVar
 
-from swarmd.client.http import Client, Json
+from swarmd.client.http import Client, Json, filters
 from swarmd.deploy.ship.recipes import Recipe
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
+
+_T = TypeVar("_T")
 
 _STDERR = 2
 _SOCKET_TIMEOUT_S = 10.0
@@ -44,24 +47,27 @@ class Docker:
             self.architecture = self._fetch_architecture()
         self._has_buildx = probe is not None and probe.returncode == 0
 
-    def _ask_socket(self, target: str) -> Json | None:
+    def _ask(self, by_socket: Callable[[Client], _T], by_command: Callable[[], _T]) -> _T:
         """Ask a local engine directly, which is much faster than starting `docker`.
 
-        After None the caller asks `docker`, which reaches every engine and explains a failure.
+        If that fails, ask `docker`, which reaches every engine and explains a failure.
         """
         if self.host.startswith("unix://"):
             with contextlib.suppress(SwarmError, OSError):
-                return Client(self.host, _SOCKET_TIMEOUT_S).get(target)
-        return None
+                return by_socket(Client(self.host, _SOCKET_TIMEOUT_S))
+        return by_command()
 
     def _fetch_architecture(self) -> str:
-        if version := self._ask_socket("/version"):
-            return str(version["Arch"])
-        return _output("version", "--format={{.Server.Arch}}").strip()
+        return self._ask(
+            lambda engine: str(engine.get("/version")["Arch"]),
+            lambda: _output("version", "--format={{.Server.Arch}}").strip(),
+        )
 
     def _inspect(self, tag: str) -> Json:
-        image = self._ask_socket(f"/images/{tag}/json")
-        return image or dict(json.loads(_output("image", "inspect", tag))[0])
+        return self._ask(
+            lambda engine: engine.get(f"/images/{tag}/json"),
+            lambda: dict(json.loads(_output("image", "inspect", tag))[0]),
+        )
 
     def check(self, recipe: Recipe) -> None:
         """Raises ComposeError if the build cannot even start."""
@@ -98,20 +104,33 @@ class Docker:
 
     def tag(self, image_id: str, name: str) -> None:
         """Give an image another name."""
-        if self.host.startswith("unix://"):
-            with contextlib.suppress(SwarmError, OSError):  # as in `_ask_socket`
-                engine = Client(self.host, _SOCKET_TIMEOUT_S)
-                engine.post(f"/images/{image_id}/tag", query={"repo": name})
-                return
-        _output("tag", "--", image_id, name)
+        self._ask(
+            lambda engine: engine.post(f"/images/{image_id}/tag", query={"repo": name}),
+            lambda: _output("tag", "--", image_id, name),
+        )
+
+    def list_tags(self, pattern: str) -> list[str]:
+        """The names that match a pattern.  Some engines add the other names of their images."""
+        query, template = filters({"reference": [pattern]}), "--format={{.Repository}}:{{.Tag}}"
+        return self._ask(
+            lambda engine: [
+                name
+                for image in engine.list("/images/json", query)
+                for name in image["RepoTags"] or ()
+            ],
+            lambda: _output("image", "ls", template, f"--filter=reference={pattern}").split(),
+        )
 
     def remove_tag(self, name: str) -> None:
-        """Remove a name of an image, if the engine has it and can be reached."""
-        if self.host.startswith("unix://"):
-            with contextlib.suppress(SwarmError, OSError):
-                Client(self.host, _SOCKET_TIMEOUT_S).delete(f"/images/{name}", {"noprune": "1"})
-                return
-        _run("image", "rm", "--no-prune", "--", name)
+        """Remove a name of an image, if the engine has it.  Raises PreconditionError."""
+        try:
+            self._ask(
+                lambda engine: engine.delete(f"/images/{name}", {"noprune": "1"}),
+                lambda: _output("image", "rm", "--no-prune", "--", name),
+            )
+        except PreconditionError:
+            if name in self.list_tags(name):
+                raise
 
     def save(self, image_id: str, file: Path) -> None:
         """Write the image's archive.  By a pipe: Ubuntu's snap of docker has a /tmp of its own."""

@@ -2,9 +2,10 @@
 
 import contextlib
 import json
-import secrets
 import tempfile
-from collections.abc import Callable, Collection, Mapping, Sequence
+import threading
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any, cast
@@ -14,6 +15,7 @@ from swarmd.client.progress import report_progress
 from swarmd.compose import Loaded
 from swarmd.compose.model import Model
 from swarmd.compose.relations import in_start_order
+from swarmd.deploy.ship import tags
 from swarmd.deploy.ship.archives import config_of, write_archive, write_layers
 from swarmd.deploy.ship.copies import PendingCopies, warn_of_missing_copies
 from swarmd.deploy.ship.docker import Docker
@@ -67,12 +69,31 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
                 local_name := _name_as_compose(loaded, stack, recipe.service)
             ):
                 shipper.tag(built[recipe.service], local_name)
-        names = {service: shipper.ship(service, image, copies) for service, image in built.items()}
+        # Not before the builds, which may use the images of those tags as their cache.
+        with _meanwhile(lambda: tags.remove_stale_tags(shipper.docker, _now(), say[1])):
+            names = {
+                service: shipper.ship(service, image, copies) for service, image in built.items()
+            }
     if copies:
         copies.start()
     for service, name in names.items():
         on_built(name, built[service])
     return with_images(loaded, names, [name for one in wanted for name in one.secrets])
+
+
+@contextlib.contextmanager
+def _meanwhile(work: Callable[[], object]) -> Iterator[None]:
+    """Do the work in another thread, and wait for it at the end of the block."""
+    thread = threading.Thread(target=work, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        thread.join()
+
+
+def _now() -> float:
+    return time.time()  # noqa: TID251 - a later command compares it
 
 
 def _name_as_compose(loaded: Loaded, stack: str, service: str) -> str:
@@ -87,8 +108,8 @@ def with_images(loaded: Loaded, names: Mapping[str, str], build_secrets: Sequenc
     A service without `build` gets one too, if it has the same `image` as a service with it.
     """
     services = cast("Mapping[str, Mapping[str, Any]]", loaded.model["services"])
-    tags = {_tag(services[one]): name for one, name in names.items() if _tag(services[one])}
-    images = {one: names.get(one) or tags.get(_tag(service)) for one, service in services.items()}
+    by_tag = {_tag(services[one]): name for one, name in names.items() if _tag(services[one])}
+    images = {one: names.get(one) or by_tag.get(_tag(service)) for one, service in services.items()}
     used = {one["source"] for service in services.values() for one in service.get("secrets", ())}
     model = {
         **loaded.model,
@@ -138,10 +159,10 @@ class _Shipper:
         aside = f" for {recipe.platform}, on an engine for {own}" if architecture != own else ""
         self._progress(f"Building {recipe.service}{aside}")
         repository = built_name(self._stack, recipe.service, "", "").partition(":")[0]
-        tag = f"swarmd-build/{repository.removeprefix(BUILT)}"
+        tag = tags.PREFIX + repository.removeprefix(BUILT)
         # Another command may build the same service on this engine meanwhile, and take that tag.
-        own_tag = f"{tag}:tmp-{secrets.token_hex(8)}"
-        self.cleanup.callback(self.docker.remove_tag, own_tag)
+        own_tag = tags.make_temporary_tag(tag, _now())
+        self.cleanup.callback(tags.remove_temporary_tag, self.docker, own_tag, self._warn)
         image = self.docker.build(recipe, own_tag, is_quiet=is_quiet)
         if image is None:
             advice = f". A build for {recipe.platform} may need buildx and QEMU" if aside else ""

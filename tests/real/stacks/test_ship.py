@@ -78,6 +78,7 @@ def test_only_the_changed_layers_leave_the_engine(
         assert "`docker save`: this stack has shipped none of its layers" in up("first")
         left_by_a_kill = f"127.0.0.1:1/{'0' * 32}:swarmd"
         swarm.engine_docker(3, "tag", "busybox", left_by_a_kill)
+        swarm.engine_docker(3, "tag", "busybox", f"swarmd-build/other/web:tmp-1-{'0' * 16}")
         for buildkit in "01":
             said = up(f"builder {buildkit}", buildkit=buildkit)
             assert "docker save" not in said, said
