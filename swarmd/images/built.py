@@ -62,6 +62,12 @@ class BuiltImages:
         self._loading: list[str] = []
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._bell = Bell()
+        #: cached, because the engine takes as long to tell it as to load a small layer
+        self._image_dir = ""
+
+    def on_engine(self) -> None:
+        """The engine answers again, and may keep its images elsewhere now."""
+        self._image_dir = ""
 
     async def names(self, prefix: str = BUILT) -> Sequence[str]:
         """The built images in the engine."""
@@ -156,7 +162,8 @@ class BuiltImages:
 
     async def _measure_room(self) -> int:
         """The bytes of the engine's disk that images may still take."""
-        space = await self._ports.meters.disk((await self._engine.info()).image_dir)
+        self._image_dir = self._image_dir or (await self._engine.info()).image_dir
+        space = await self._ports.meters.disk(self._image_dir)
         reserve = min(_RESERVE_BYTES, space.total_bytes // 10)
         return space.total_bytes - space.used_bytes - reserve
 

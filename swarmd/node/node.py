@@ -146,9 +146,8 @@ class Node:
         return planes
 
     def _new_agent(self) -> Agent:
-        ports, identity, settings = self._ports, self.identity, self._settings
         return Agent(
-            AgentPorts.of(ports),
+            AgentPorts.of(self._ports),
             AgentHooks(
                 connect=self._connect,
                 facts=self._facts,
@@ -166,12 +165,12 @@ class Node:
                 on_standalone=self._on_standalone,
                 before_removal=self._before_removal,
                 list_faults=lambda: (*self._faults.list_faults(), *self.entrance.list_faults()),
-                guard_start=TaskStarts(ports, self._mirrors, self._tasks).guard,
+                guard_start=TaskStarts(self._ports, self._mirrors, self._tasks).guard,
                 restore_folder=self._artifacts.restore_folder,
             ),
-            settings.agent,
-            node_id=identity.node_id,
-            cluster_id=identity.cluster_id,
+            self._settings.agent,
+            node_id=self.identity.node_id,
+            cluster_id=self.identity.cluster_id,
         )
 
     async def _before_removal(self, container_id: str) -> None:
@@ -261,6 +260,7 @@ class Node:
     def _on_engine(self) -> None:
         self.planes.resync()
         self._mirrors.on_engine()
+        self.images.built.on_engine()
         self._listing.on_change()
 
     def _on_standalone(self) -> None:

@@ -60,13 +60,17 @@ async def test_a_node_names_the_layers_that_it_has_in_a_fixed_order(
 class FullHost:
     """Its disk has room for 250 bytes beside the reserve."""
 
+    info_calls = disk_calls = 0
+
     async def inspect_image(self, _reference: str) -> EngineImage:
         return EngineImage(id=OLD.id, size_bytes=300)
 
     async def info(self) -> SimpleNamespace:
+        self.info_calls += 1
         return SimpleNamespace(image_dir="/")
 
     async def disk(self, _path: str) -> SimpleNamespace:
+        self.disk_calls += 1
         return SimpleNamespace(total_bytes=1000, used_bytes=650)
 
 
@@ -74,3 +78,12 @@ async def test_an_export_from_the_classic_store_does_not_fill_the_disk() -> None
     ports = SimpleNamespace(engine=FullHost(), meters=FullHost())
     with pytest.raises(PreconditionError, match=r"free 50 ?B"):
         await anext(BuiltImages(ports, None, None, Arrivals()).export(OLD_NAME))
+
+
+async def test_the_disk_is_measured_each_time_and_the_engine_asked_once_per_start() -> None:
+    host = FullHost()
+    images = BuiltImages(SimpleNamespace(engine=host, meters=host), None, None, Arrivals())
+    for _start in range(2):
+        images.on_engine()
+        assert [await images._measure_room() for _ in range(3)] == [250] * 3
+    assert (host.info_calls, host.disk_calls) == (2, 6)
