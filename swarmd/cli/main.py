@@ -482,7 +482,7 @@ def run(args: list[str]) -> int:
 def main() -> NoReturn:
     """The console script, which a shell runs too when it completes a line."""
     # Most commands end before the collector has found anything; the daemon sets its own pace.
-    gc.set_threshold(50_000)
+    gc.set_threshold(200_000)
     dump_no_core()  # many commands hold secrets, passwords or keys
     instruction = os.environ.get(COMPLETION_VARIABLE)
     if instruction:

@@ -68,3 +68,13 @@ def test_up_does_not_import_what_only_some_runs_need() -> None:
         "swarmd.deploy.ship.push",
         "swarmd.deploy.take_over.switch",
     }
+
+
+def test_the_imports_of_up_start_no_garbage_collection() -> None:
+    code = (
+        "import gc, swarmd.cli.main as cli; gc.collect(); "
+        "gc.callbacks.append(lambda *_: gc.get_freeze_count() > frozen or print('collecting')); "
+        "frozen = gc.get_freeze_count(); cli.main()"
+    )
+    printed = subprocess.check_output([sys.executable, "-c", code, "up", "--help"], text=True)
+    assert "collecting" not in printed
