@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from swarmd.api.message import Request, Upload
+from swarmd.deploy.ship.copies import warn_of_missing_copies
 from swarmd.engine.archive import digest_of
 from swarmd.errors import BadRequestError, NotFoundError, NotPermittedError
 from swarmd.images import arrivals, built, keeping
@@ -206,3 +207,20 @@ def test_an_upload_leaves_room_on_the_disk(swarm: Hosts, monkeypatch: pytest.Mon
     with pytest.raises(BadRequestError, match="too large for the free space"):
         swarm.ship(BASE)
     assert len(swarm.having(swarm.ship(b"small"))) == 3
+
+
+def test_a_node_that_cannot_take_its_copy_is_named_and_gets_it_later(swarm: Hosts) -> None:
+    async def only_the_first_has_room(images: built.BuiltImages) -> int:
+        return 1 << 30 if images is own.built else 0
+
+    own, warnings = swarm.first.daemon.node.images, []
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(built.BuiltImages, "_measure_room", only_the_first_has_room)
+        image = swarm.ship(BASE)
+        kept = swarm.do(own.keeping.spread(swarm.first.daemon.view(), [image]))[image]
+        assert swarm.run("shop_a", image, swarm.first).is_running
+    warn_of_missing_copies("web", {"Problems": kept.problems}, warnings.append)
+    assert f"too few copies: {swarm.world.machines[1].name}: not copied from" in warnings[0]
+    assert "too large for the free space" in warnings[0]
+    swarm.do(asyncio.sleep(2 * keeping.PERIOD_S))
+    assert len(swarm.having(image)) == 3

@@ -73,3 +73,5 @@ def warn_of_missing_copies(service: str, answer: Json, warn: Callable[[str], Non
     """Name each node that should keep the service's image, and could not copy it."""
     for problem in answer["Problems"]:
         warn(one_line(f"The image of {service} has too few copies: {problem}"))
+    if answer["Problems"]:
+        warn("That does not stop the deployment. The leader keeps trying to make the copies")

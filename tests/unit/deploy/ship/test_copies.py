@@ -26,7 +26,10 @@ def test_the_copies_are_made_in_the_background_and_reported_at_the_end() -> None
     is_deployed.set()
     copies.wait(Messages(lines.append, warnings.append))
     assert lines == ["The image of web is kept on a, b"]
-    assert warnings == ["The image of web has too few copies: c: full"]
+    assert warnings == [
+        "The image of web has too few copies: c: full",
+        "That does not stop the deployment. The leader keeps trying to make the copies",
+    ]
 
 
 def test_the_command_fails_if_the_copies_are_not_confirmed() -> None:
