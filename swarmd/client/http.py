@@ -121,6 +121,11 @@ class Response:
         self._reader.close()
         self._connection.close()
 
+    def abort(self) -> None:
+        """End the connection from another thread, which wakes the one that reads."""
+        with contextlib.suppress(OSError):  # it is closed already
+            self._connection.shutdown(socket.SHUT_RDWR)
+
     def _chunked(self) -> Iterator[bytes]:
         while size := int(self._line().partition(";")[0], 16):
             yield self._exactly(size)

@@ -11,9 +11,9 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import IO
 
-from swarmd.client.http import ApiError, Client, filters
+from swarmd.client.http import Client, filters
 from swarmd.deploy.ship.receiver import Receiver
-from swarmd.errors import PreconditionError, SwarmError
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 
 _PROBE_TIMEOUT_S, _SILENCE_TIMEOUT_S = 10.0, 300.0
 #: `{}` in base64.  Older engines refuse a push without this header.
@@ -27,6 +27,7 @@ def fetch_layers(
 ) -> Mapping[str, IO[bytes]]:
     """Return all but the lowest `known` layers by digest, in files that `cleanup` closes.
 
+    `cleanup` also closes the receiver, and removes the push's tag.
     `host` is the engine's address.  Raises SwarmError or OSError, with the reason for the user.
     """
     if not host.startswith("unix://"):
@@ -35,16 +36,15 @@ def fetch_layers(
         raise PreconditionError("your engine is in a virtual machine")
     receiver, engine = Receiver(layers, known), Client(host, _SILENCE_TIMEOUT_S)
     cleanup.callback(receiver.close_files)
-    with receiver.serve():
-        _check_loopback(host, receiver)
-        _remove_stale_tags(engine)
-        engine.post(f"/images/{image_id}/tag", query={"repo": receiver.repository, "tag": _TAG})
-        try:
-            error = _push(engine, receiver)
-            if receiver.has_manifest and not receiver.is_complete:
-                error = _push(engine, receiver)
-        finally:
-            engine.delete(f"/images/{receiver.repository}:{_TAG}", {"noprune": "1"})
+    cleanup.enter_context(receiver.serve())
+    _check_loopback(host, receiver)
+    _remove_stale_tags(engine)
+    engine.post(f"/images/{image_id}/tag", query={"repo": receiver.repository, "tag": _TAG})
+    # Not at once: the engine is slow to answer while it cancels the push.
+    cleanup.callback(_remove_tag, engine, f"{receiver.repository}:{_TAG}")
+    error = _push(engine, receiver)
+    if receiver.has_manifest and not receiver.is_complete:
+        error = _push(engine, receiver)
     if not receiver.is_complete:
         raise PreconditionError(f"a push of single layers failed: {error or 'one was left out'}")
     return receiver.files
@@ -65,8 +65,13 @@ def _remove_stale_tags(engine: Client) -> None:
     images = engine.list("/images/json", filters({"reference": [f"127.0.0.1:*/*:{_TAG}"]}))
     for name in (name for image in images for name in image["RepoTags"] or ()):
         if (match := _TEMPORARY_NAME.fullmatch(name)) and _is_port_free(int(match["port"])):
-            with contextlib.suppress(ApiError):  # already gone, or a container uses the image
-                engine.delete(f"/images/{name}", {"noprune": "1"})
+            _remove_tag(engine, name)
+
+
+def _remove_tag(engine: Client, name: str) -> None:
+    """It may be gone, or a container may use the image.  The next push tries again."""
+    with contextlib.suppress(SwarmError, OSError):
+        engine.delete(f"/images/{name}", {"noprune": "1"})
 
 
 def _is_port_free(port: int) -> bool:
@@ -85,11 +90,17 @@ def _push(engine: Client, receiver: Receiver) -> str:
     """
     response = engine.call("POST", f"/images/{receiver.repository}/push", {"tag": _TAG}, _NO_LOGIN)
     output = bytearray()
-    with contextlib.closing(response):
+    receiver.on_complete = response.abort  # a busy engine is slow to send its next line
+    try:
         for chunk in response.chunks():
             if receiver.is_complete or receiver.error:
                 return receiver.error
             output += chunk
+    except (UnavailableError, OSError):
+        if not receiver.is_complete:
+            raise
+    finally:
+        response.close()
     try:
         return str(json.loads(output.splitlines()[-1])["errorDetail"]["message"])
     except (LookupError, ValueError):

@@ -10,7 +10,7 @@ import secrets
 import socketserver
 import tempfile
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from io import BufferedReader
@@ -61,6 +61,8 @@ class Receiver(socketserver.ThreadingTCPServer):
         self.is_reached = False
         #: why such a request has failed
         self.error = ""
+        #: called in another thread when the last wanted layer has arrived
+        self.on_complete: Callable[[], None] = lambda: None
 
     @property
     def is_complete(self) -> bool:
@@ -111,6 +113,8 @@ class Receiver(socketserver.ThreadingTCPServer):
             digest = f"sha256:{hasher.hexdigest()}"
             if digest in self._wanted and self.files.setdefault(digest, file) is file:
                 cleanup.pop_all()
+                if self.is_complete:
+                    self.on_complete()
 
     def add_manifest(self, data: bytes) -> bool:
         """Return whether the push may go on, which it may only after an attestation's manifest.
@@ -203,7 +207,8 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _read_exactly(self, size: int) -> Iterator[bytes]:
         while size > 0:
-            if not (chunk := self.rfile.read(min(size, _CHUNK_BYTES))):
+            # Any further layer only keeps the engine busy with its compression.
+            if self.server.is_complete or not (chunk := self.rfile.read(min(size, _CHUNK_BYTES))):
                 raise ConnectionAbortedError
             size -= len(chunk)
             yield chunk

@@ -1,6 +1,7 @@
 """Checks all builds, runs them, and then ships what the swarm lacks."""
 
 import contextlib
+import importlib
 import json
 import tempfile
 import threading
@@ -63,6 +64,8 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
         wanted.sort(key=lambda recipe: order.index(recipe.service))
     built = {}
     with shipper.cleanup:
+        # This process is idle while the builder works.
+        shipper.cleanup.enter_context(_meanwhile(_import_push))
         for recipe in wanted:
             built[recipe.service] = shipper.build(recipe, is_quiet=is_quiet)
             if loaded.is_compose and (
@@ -90,6 +93,10 @@ def _meanwhile(work: Callable[[], object]) -> Iterator[None]:
         yield
     finally:
         thread.join()
+
+
+def _import_push() -> None:
+    importlib.import_module("swarmd.deploy.ship.push")
 
 
 def _now() -> float:
@@ -229,9 +236,11 @@ class _Shipper:
         self._progress(one_line(f"  reading the whole image with `docker save`: {reason}"))
         return None
 
-    def _write_archive(self, file: Path, config: bytes, image_id: str, known: int) -> None:
+    def _write_archive(
+        self, file: Path, config: bytes, image_id: str, known: int, cleanup: contextlib.ExitStack
+    ) -> None:
         saved = file.with_name("saved")
-        with contextlib.ExitStack() as cleanup, file.open("wb") as target:
+        with file.open("wb") as target:
             with report_progress(self._progress, "reading the image from your engine"):
                 layers = self._fetch_layers(image_id, layers_of(config), known, cleanup)
                 if layers is None:
@@ -248,9 +257,12 @@ class _Shipper:
         self, query: Mapping[str, str], config: bytes, image_id: str, known: int
     ) -> tuple[int, Json]:
         """The bytes that were sent, and the answer."""
-        with tempfile.TemporaryDirectory(prefix="swarmd-") as folder:
+        with (
+            tempfile.TemporaryDirectory(prefix="swarmd-") as folder,
+            contextlib.ExitStack() as cleanup,
+        ):
             file = Path(folder, "sent")
-            self._write_archive(file, config, image_id, known)
+            self._write_archive(file, config, image_id, known, cleanup)
             target_path = path("swarmd", "stacks", self._stack, "images")
             size = file.stat().st_size
             with (

@@ -89,9 +89,12 @@ def test_only_the_changed_layers_leave_the_engine(
         # Once the engine has pushed a layer, it offers it by its compressed digest, like a pulled one.
         (image,) = json.loads(swarm.engine_docker(3, "image", "inspect", f"{store}-web"))
         layers, network = image["RootFS"]["Layers"], (f"/run/netns/{swarm.host(3)}", CLONE_NEWNET)
-        with ThreadPoolExecutor(1, initializer=setns, initargs=network) as laptop:
+        with (
+            ThreadPoolExecutor(1, initializer=setns, initargs=network) as laptop,
+            contextlib.ExitStack() as cleanup,
+        ):
             for known in (0, 0, 1):
-                arguments = (variables["DOCKER_HOST"], image["Id"], layers, known, stack)
+                arguments = (variables["DOCKER_HOST"], image["Id"], layers, known, cleanup)
                 assert set(laptop.submit(fetch_layers, *arguments).result()) == set(layers[known:])
         built = swarm.engine_docker(3, "image", "ls", "--digests")
         assert not re.search(r"127\.0\.0\.1:\d+/\w{32}|tmp-", built)

@@ -3,13 +3,17 @@
 import contextlib
 import gzip
 import json
+import socket
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
+from types import SimpleNamespace
 
 import pytest
 
+from swarmd.client.http import Response
 from swarmd.deploy.ship.archives import zstd
-from swarmd.deploy.ship.push import fetch_layers
+from swarmd.deploy.ship.push import _push, fetch_layers
 from swarmd.deploy.ship.receiver import Receiver
 from swarmd.engine.archive import digest_of
 from swarmd.errors import PreconditionError
@@ -61,6 +65,23 @@ def test_the_manifest_tells_which_blobs_to_ask_for(receiver: Receiver) -> None:
     assert look() == [200, 200]
     assert ask(receiver, "PUT", "manifests/x", make_manifest("layer.v1.tar+gzip", "a", "b")) == 403
     assert look() == [200, 404]
+
+
+def test_a_push_ends_with_the_last_wanted_layer(receiver: Receiver) -> None:
+    """The engine prints nothing more, and would go on with the base."""
+
+    class Silent(Response):
+        def chunks(self) -> Iterator[bytes]:
+            uploads.submit(ask, receiver, "PATCH", "blobs/uploads/1", b"new")
+            return super().chunks()
+
+    near, far = socket.socketpair()
+    with near, far, ThreadPoolExecutor(1) as uploads:
+        far.sendall(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+        engine = SimpleNamespace(call=lambda *_: Silent(near.makefile("rb"), near))
+        assert (_push(engine, receiver), receiver.is_complete) == ("", True)
+    with pytest.raises(ConnectionError):
+        ask(receiver, "PATCH", "blobs/uploads/1", b"base")
 
 
 def test_a_damaged_blob_is_reported(receiver: Receiver) -> None:
