@@ -10,7 +10,7 @@ from swarmd.deploy.messages import Messages
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 
-#: About what a node needs to fetch a small change and create its container.  Copies would compete
+#: About what nodes need to drain an old task and create the new one.  Copies would compete
 #: with that.  They wait no longer, because a rollout may take minutes.
 _HEAD_START_S = 0.25
 
