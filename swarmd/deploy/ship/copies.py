@@ -10,9 +10,9 @@ from swarmd.deploy.messages import Messages
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 
-#: About what nodes need to drain an old task and create the new one.  Copies would compete
-#: with that.  They wait no longer, because a rollout may take minutes.
-_HEAD_START_S = 0.25
+#: Enough to replace a task that stops and starts quickly.  Copies would compete with that.
+#: They wait no longer, because a rollout may take minutes.
+_HEAD_START_S = 1.5
 
 
 class PendingCopies:
