@@ -50,7 +50,7 @@ IO = {
     "cli.commands.daily": "attach execute forward overrides run target terminal",
     "cli.commands.hosts": "checkout installed remote rolling source",
     "cli.commands.service": "create flags",
-    "cli.commands.stack": "deploy files",
+    "cli.commands.stack": "deploy files from_git",
     "cli.commands.swarm": "flags",
     "cli.commands.swarms": "remote",
     "cli.commands.volume": "copy pool",

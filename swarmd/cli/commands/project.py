@@ -11,7 +11,6 @@ import click
 
 from swarmd import compose
 from swarmd.cli.command import Parsed, Session, SeveralError, command, repeated, switch
-from swarmd.cli.commands.stack.follow import stop_following
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.ttl import TtlPlan, ttl_flag
 from swarmd.cli.commands.stack.wait import wait_for
@@ -291,6 +290,7 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     Its data and generated secrets stay, and `swarmd up` finds them again.  What the files call
     external stays, and so do data directories, even with --volumes.
     """
+    from swarmd.cli.commands.stack.follow import stop_following  # noqa: PLC0415 - keep `up` lean
     from swarmd.cli.commands.stack.manage import remove_stacks  # noqa: PLC0415 - keep `up` lean
 
     project, client = _open_project(session, flags, needs_files=False)

@@ -65,6 +65,8 @@ def test_up_does_not_import_what_only_some_runs_need() -> None:
         "swarmd.cli.commands.service.logs",
         "swarmd.cli.commands.stack.manage",
         "swarmd.cli.plan.run",
+        "swarmd.deploy.checkout",
+        "swarmd.deploy.git",
         "swarmd.deploy.ship.push",
         "swarmd.deploy.take_over.switch",
     }

@@ -6,6 +6,7 @@ wait          waits for a deployment, and reports its end
 history       history, diff and rollback
 limit         shows and changes quotas
 follow        controls the following of a git branch
+from_git      fetches a commit or starts following, for `up --git`
 ttl           changes when a stack expires, also for `up`
 check config  report on files, and print them merged
 schema        prints their JSON Schema, for editors

@@ -1,0 +1,67 @@
+"""The work of `swarmd up --git`, which a plain `up` does not import."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import click
+import msgspec
+
+from swarmd.cli.command import Session
+from swarmd.cli.commands.stack.follow import branch_path, describe_branch, wait_for_commit
+from swarmd.client.files import text
+from swarmd.client.http import ApiError
+from swarmd.deploy import git
+from swarmd.deploy.checkout import name_project, open_checkout
+from swarmd.deploy.project import Asked
+from swarmd.errors import PreconditionError
+from swarmd.model.branch import BranchSpec, describe_commit
+
+_NOTICE = (
+    "Nothing is built from git: a service with `build` runs its `image`.\n"
+    "Variables come only from a committed .env and from {flag}."
+)
+
+
+def fetch_commit(folder: Path, flags: Mapping[str, Any]) -> dict[str, Any]:
+    """Fetch the commit, and return the flags with which `up` deploys it."""
+    url, _, ref = flags["git"].partition("#")
+    asked = Asked.from_flags(flags)
+    asked = replace(asked, name=name_project(url, asked.name))
+    variables = "\n".join(map(text, asked.env_files))
+    commit = describe_commit(git.fetch(url, ref or "HEAD", folder))
+    click.echo(f"Fetched {commit} of {git.redact(url)}\n{_NOTICE.format(flag='--env-file')}")
+    return {
+        "checkout": open_checkout(folder, asked, variables),
+        "message": f"{commit}: {flags['message']}" if flags["message"] else commit,
+    }
+
+
+def follow_branch(session: Session, flags: Mapping[str, Any]) -> None:
+    """Have the swarm follow the branch, and wait for its first commit."""
+    client, asked = session.client, Asked.from_flags(flags)
+    stack = name_project(flags["git"], asked.name)
+    spec = BranchSpec(
+        url=flags["git"],
+        branch=flags["follow_branch"],
+        files=tuple(asked.files),
+        directory=asked.directory,
+        profiles=flags["profile"],
+        remove_orphans=flags["remove_orphans"],
+        git_secret=flags["git_secret"] or "",
+        env_secret=flags["env_secret"] or "",
+        swarm=session.swarm,
+    )
+    spec = msgspec.structs.replace(spec, interval=flags["follow_interval"] or spec.interval)
+    click.echo(_NOTICE.format(flag="--env-secret"))
+    try:
+        body = {"Spec": msgspec.to_builtins(spec), "Grants": flags["grant"]}
+        client.post(branch_path(stack), body)
+    except ApiError as error:
+        if not error.is_too_old:
+            raise
+        raise PreconditionError("following needs swarmd 0.4: upgrade all managers") from error
+    click.echo(describe_branch(stack, client.get(branch_path(stack))))
+    click.echo("Following goes on after this command has ended.")
+    wait_for_commit(client, stack, flags["timeout"] or 0)
