@@ -150,6 +150,11 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
     timeout = flags["timeout"] or flags["wait_timeout"] * SECOND
     is_detached = flags["detach"] and not flags["wait"]
     print_addresses_once = functools.cache(lambda: _print_addresses(client, project.name))
+
+    def on_started() -> None:
+        copies.end_head_start()  # many people press Ctrl-C once they see the address
+        print_addresses_once()
+
     with handover.guard() if handover else contextlib.nullcontext():
         sent = plan.deploy(specs, terms, PRINTED)
         if handover:
@@ -160,7 +165,7 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
             is_quiet=False,
             timeout=timeout,
             is_start_enough=is_detached,
-            on_started=None if is_for_run or is_detached else print_addresses_once,
+            on_started=None if is_for_run or is_detached else on_started,
         )
     plan.folders.check_arrival()
     ttl.finish()

@@ -26,7 +26,7 @@ class PendingCopies:
         #: both by service
         self._images: dict[str, str] = {}
         self._answers: dict[str, Json] = {}
-        self._is_awaited = threading.Event()
+        self._may_copy = threading.Event()
         self._thread = threading.Thread(target=self._copy_all, daemon=True)
 
     def add(self, service: str, image: str) -> None:
@@ -38,11 +38,15 @@ class PendingCopies:
         if self._images:
             self._thread.start()
 
+    def end_head_start(self) -> None:
+        """Make the copies now."""
+        self._may_copy.set()
+
     def wait(self, messages: Messages) -> None:
         """Wait for the copies, and say where they are.  Raises PreconditionError if that is unknown."""
         if not self._images:
             return
-        self._is_awaited.set()
+        self.end_head_start()
         with report_progress(messages.progress, "copying images to further nodes"):
             self._thread.join()
         for service in self._images:
@@ -57,7 +61,7 @@ class PendingCopies:
             warn_of_missing_copies(service, answer, messages.warn)
 
     def _copy_all(self) -> None:
-        self._is_awaited.wait(_HEAD_START_S)
+        self._may_copy.wait(_HEAD_START_S)
         target = path("swarmd", "stacks", self._stack, "images")
         for service, image in self._images.items():
             query = {"name": image, "only": "copy"}

@@ -49,6 +49,13 @@ def test_the_first_task_has_a_head_start_which_delays_no_command(monkeypatch) ->
     assert is_asked.is_set()
 
 
+def test_the_head_start_can_end_before_anybody_waits(monkeypatch) -> None:
+    monkeypatch.setattr("swarmd.deploy.ship.copies._HEAD_START_S", 3600)
+    is_asked = threading.Event()
+    start(lambda *_: is_asked.set() or {}).end_head_start()
+    assert is_asked.wait(60)
+
+
 def test_the_copies_do_not_wait_for_the_end_of_a_rollout() -> None:
     is_asked = threading.Event()
     start(lambda *_: is_asked.set() or {})
