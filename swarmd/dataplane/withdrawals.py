@@ -28,7 +28,7 @@ TOLD_S: Seconds = 10.0
 DEAD_S: Seconds = 0.5
 #: Pause before a peer is told again.
 AGAIN_S: Seconds = 0.1
-#: Tasks that end within this time are told together.
+#: Tasks that end within this time after an announcement share the next one.
 _GATHER_S: Seconds = 0.01
 
 #: Tells a peer; returns when its tables are changed.  Raises SwarmError or ConnectionError.
@@ -90,9 +90,9 @@ class Withdrawals:
         async with asyncio.TaskGroup() as group:
             while True:
                 await self._bell.wait()
-                await asyncio.sleep(_GATHER_S)
                 gathered, self._gathered = self._gathered, {}
                 group.create_task(self._round(gathered))
+                await asyncio.sleep(_GATHER_S)
 
     async def _round(self, gathered: dict[TaskID, tuple[PlaneNode, ...]]) -> None:
         told: dict[NodeID, tuple[PlaneNode, list[TaskID]]] = {}

@@ -63,6 +63,17 @@ async def test_tasks_that_end_together_are_told_together() -> None:
 
 
 @in_virtual_time
+async def test_the_first_task_is_told_without_waiting_for_others() -> None:
+    peers = Peers()
+    async with peers.running():
+        peers.withdrawals.announce([WEB_1], plane())
+        await asyncio.sleep(0.001)
+        peers.withdrawals.announce([WEB_2], plane())
+        await peers.withdrawals.heard(WEB_2)
+    assert [tasks for node, tasks in peers.told if node == TWO] == [(WEB_1,), (WEB_2,)]
+
+
+@in_virtual_time
 async def test_a_task_that_is_withdrawn_twice_is_told_once() -> None:
     """Its container was not seen for a moment."""
     peers = Peers()
