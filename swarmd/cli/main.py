@@ -482,7 +482,8 @@ def run(args: list[str]) -> int:
 def main() -> NoReturn:
     """The console script, which a shell runs too when it completes a line."""
     # Most commands end before the collector has found anything; the daemon sets its own pace.
-    gc.set_threshold(200_000)
+    # `up` imports the most.  Its threshold would let garbage pile up in the relay or the console.
+    gc.set_threshold(200_000 if "up" in sys.argv else 50_000)
     dump_no_core()  # many commands hold secrets, passwords or keys
     instruction = os.environ.get(COMPLETION_VARIABLE)
     if instruction:
