@@ -30,6 +30,8 @@ from swarmd.model.names import BUILT, built_name, is_image, is_mutable
 
 #: Gets one message, without a final line break.
 Say = Callable[[str], None]
+#: Deleting large images takes long, and the next build goes on with them.
+_OPTIONAL_WORK_TIMEOUT_S = 2.0
 
 
 def build_and_ship(  # noqa: PLR0913 - the keywords are optional
@@ -86,13 +88,11 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
 
 @contextlib.contextmanager
 def _meanwhile(work: Callable[[], object]) -> Iterator[None]:
-    """Do the work in another thread, and wait for it at the end of the block."""
+    """Do optional work in another thread.  Wait briefly for it, unless the block raises."""
     thread = threading.Thread(target=work, daemon=True)
     thread.start()
-    try:
-        yield
-    finally:
-        thread.join()
+    yield
+    thread.join(_OPTIONAL_WORK_TIMEOUT_S)
 
 
 def _import_push() -> None:

@@ -28,7 +28,7 @@ def remove_temporary_tag(docker: Docker, name: str, warn: Callable[[str], None])
     try:
         docker.remove_tag(name)
     except (SwarmError, OSError) as error:
-        warn(one_line(f"The temporary tag {name} was not removed: {error}"))
+        warn(one_line(f"The temporary tag {name} may be left: {error}"))
 
 
 def remove_stale_tags(docker: Docker, now: float, warn: Callable[[str], None]) -> None:

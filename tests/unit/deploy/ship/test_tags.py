@@ -1,7 +1,11 @@
 """Which temporary tags of builds are removed, and what the user learns if one stays."""
 
+import contextlib
+import threading
+
 import pytest
 
+from swarmd.deploy.ship import steps
 from swarmd.deploy.ship.docker import Docker
 from swarmd.deploy.ship.tags import make_temporary_tag, remove_stale_tags, remove_temporary_tag
 
@@ -35,9 +39,21 @@ def test_a_tag_that_stays_is_named_with_the_reason(docker, monkeypatch) -> None:
     warnings = []
     remove_temporary_tag(docker, "a:b", warnings.append)
     (warning,) = warnings
-    assert warning.startswith("The temporary tag a:b was not removed: ")
+    assert warning.startswith("The temporary tag a:b may be left: ")
     assert warning.endswith("a:b is in use")
 
 
 def test_a_failed_build_has_no_tag_to_warn_of(docker) -> None:
     remove_temporary_tag(docker, "a:b", pytest.fail)
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_a_slow_sweep_holds_up_neither_a_deployment_nor_ctrl_c(is_interrupted, monkeypatch):
+    monkeypatch.setattr(steps, "_OPTIONAL_WORK_TIMEOUT_S", 60 if is_interrupted else 0.01)
+    may_end, ended = threading.Event(), []
+    sweep = steps._meanwhile(lambda: ended.append(may_end.wait(30)))
+    with contextlib.suppress(KeyboardInterrupt), sweep:
+        if is_interrupted:
+            raise KeyboardInterrupt
+    assert not ended
+    may_end.set()
