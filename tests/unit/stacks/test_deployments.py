@@ -50,6 +50,7 @@ def last_lines(ran: Ran) -> dict[str, str]:
 
 
 def images(shop: Shop) -> list[str]:
+    shop.wait(0.01)  # the view is a follower's, which learns of a commit a little later
     view = shop.view
     return sorted(view.spec_of(t).image for t in view.tasks() if t.is_wanted and t.is_running)
 
