@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from swarmd.dispatcher.control.restart import may_run
-from swarmd.dispatcher.control.slots import key_of
+from swarmd.dispatcher.control.slots import Cleanliness, key_of
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.service import Service
 from swarmd.model.task import Task
@@ -26,7 +26,18 @@ def list_stopping_services(view: View, stack: str) -> list[str]:
 def _has_surplus(view: View, service: Service, placed: Sequence[Task]) -> bool:
     if service.job:
         return False
+    if _has_abandoned_task(view, service, placed):
+        return True
     wanted = {key_of(task) for task in view.tasks_of(service.id).values() if task.is_wanted}
     slots = view.scaled_spec(service).slots
     is_undecided = slots is not None and len(wanted) > slots
     return is_undecided or not wanted.issuperset(map(key_of, placed))
+
+
+def _has_abandoned_task(view: View, service: Service, placed: Sequence[Task]) -> bool:
+    """Whether a canary or start-first task was taken back, and the leader has yet to stop it."""
+    if service.update_status is not None:
+        return False
+    wanted, cleanliness = [task for task in placed if task.is_wanted], Cleanliness(view, service)
+    current = {key_of(task) for task in wanted if cleanliness.is_clean(task)}
+    return any(key_of(task) in current and not cleanliness.is_clean(task) for task in wanted)

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from swarmd.stacks.surplus import list_stopping_services
 from tests.unit.stacks.simulated import Shop
 from tests.unit.stacks.test_deployments import deploy, images
 
@@ -49,6 +50,16 @@ def test_an_atomic_deployment_that_nobody_promotes_in_time_is_taken_back(running
     ran = deploy(running, web(NEW), "--atomic --timeout 30s")
     assert "swarmd service promote shop_web" in ran.out
     assert (ran.code, images(running)) == (1, [OLD, OLD])
+
+
+def test_a_stack_is_not_back_before_the_leader_has_stopped_its_canary(running: Shop) -> None:
+    deploy(running, web(NEW))
+    store, stopping = running.swarm.first.daemon.node.manager.store, []
+    assert not list_stopping_services(store.view(), "shop")
+    store.watch(lambda _: stopping.append(list_stopping_services(store.glance(), "shop")))
+    running.ok("stack rollback --no-resolve-image shop")
+    running.wait(10)
+    assert (["shop_web"] in stopping, stopping[-1]) == (True, [])
 
 
 def test_an_abort_succeeds_and_is_in_the_history(running: Shop) -> None:
