@@ -387,6 +387,7 @@ OLD_NAMES = {
     "model.planechanges:note_difference": "legacy.network:note_difference",
     "model.planeparts": "model.networking.dataplane_delta",
     "model.port_addresses": "model.networking.port_addresses",
+    "model.routes:check_canary_options": "model.validation.route_labels:check_canary_options",
     "model.segments": "model.networking.segments",
     "model.settings:LEAST_MANAGER_GRACE": "model.setting_types:LEAST_MANAGER_GRACE",
     "model.settings:MOST_MANAGERS": "model.setting_types:MOST_MANAGERS",
