@@ -156,6 +156,14 @@ class Booted:
         except (FileNotFoundError, IndexError) as error:
             raise ProcessLookupError(pid) from error
 
+    def is_off(self) -> bool:
+        """It runs nothing on the host: a shutdown sends SIGSTOP, and nsenter would stop for good."""
+        try:
+            self.init()
+        except ProcessLookupError:
+            return True
+        return False
+
     def tried(self, *argv: str, data: bytes = b"") -> tuple[int, str]:
         """Exit status, and all that a command on the host wrote."""
         try:

@@ -92,7 +92,7 @@ class Outside:
     def await_off(self, number: int) -> None:
         """Returns when a host has shut down for its reboot."""
         host = self.hosts[number]
-        host.eventually("the host is off", lambda: host.tried("true")[0] == 255)
+        host.eventually("the host is off", host.is_off)
 
     def boot(self, number: int) -> None:
         """The second half of a reboot, which these hosts do not do by themselves."""
