@@ -8,7 +8,7 @@ both nodes: an hour of a busy cluster in a minute or two.  `peak` is the largest
 engine in swarm mode is idle only: its figure includes the engine, which swarmd has beside it.
 
 `anonymous` leaves out the mapped files, which processes share and the kernel can drop.  The last row
-is a Python that has only loaded the libraries of a worker and signed one certificate.
+is a Python that has only loaded the libraries of a worker and made one key.
 """
 
 import re
@@ -38,9 +38,9 @@ _ONLY_LIBRARIES = """
 from swarmd.daemon import footprint
 footprint.import_lean_aiohttp()
 import aiohttp.web, click, ctypes, msgspec, uvloop
-from swarmd.ca.crypto import X509Crypto
+from swarmd.ca.worker.certificates import new_request
 ctypes.CDLL("libnftables.so.1")
-X509Crypto().new_root("swarm", 10**18)
+new_request()
 print(open("/proc/self/status").read())
 """
 #: The fields of a process's status that a row shows.

@@ -18,7 +18,6 @@ from swarmd.api.access.listener_settings import Wanted, operators_certificate, w
 from swarmd.api.dispatch import RequestRouter
 from swarmd.api.listen import BACKLOG
 from swarmd.api.message import Request
-from swarmd.ca.api_certificates import server_certificate
 from swarmd.defaults import API_PROBLEM
 from swarmd.engine.version import NEWEST_API
 from swarmd.errors import NotManagerError, SwarmError
@@ -185,9 +184,13 @@ class RemoteApi:
             own = Credentials(certificate=chain, key=key, trusted=clients)
         named = {}
         if cluster.signing_root[1]:
+            from swarmd.ca import api_certificates  # noqa: PLC0415 - manager code
+
             here = filter(_HOST_NAME.fullmatch, ("localhost", platform.node()))
             names = (*settings.names, *here, advertised, *sorted(self._addresses()))
-            certificate, key = server_certificate(cluster.signing_root, filter(None, names), now)
+            certificate, key = api_certificates.server_certificate(
+                cluster.signing_root, filter(None, names), now
+            )
             named[SERVER_NAME] = Credentials(
                 certificate=certificate + cluster.chain, key=key, trusted=clients
             )

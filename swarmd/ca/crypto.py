@@ -28,7 +28,7 @@ from swarmd.ca.issue import BACK_DATE
 from swarmd.ca.own_root import MALFORMED
 from swarmd.errors import InvalidArgumentError, WireError
 from swarmd.ports import SINCE, CertificateFacts, Timestamp
-from swarmd.ports.crypto import SiteFacts
+from swarmd.ports.crypto import DECRYPTION_FAILED, SiteFacts
 
 ROOT_NAME = "swarm-ca"
 MANAGER_UNIT = "swarm-manager"
@@ -203,7 +203,7 @@ class X509Crypto:
         try:
             return _cipher(key).decrypt(nonce, data, None)
         except (InvalidTag, ValueError) as error:
-            raise WireError("decryption failed: wrong key, or modified data") from error
+            raise WireError(DECRYPTION_FAILED) from error
 
 
 # Three gossip keys, a disk key and a few spare; a key's schedule costs more than a datagram's seal.

@@ -49,7 +49,7 @@ from swarmd.ports.bundle import Ports
 from swarmd.raft.interface import Witness
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
-from swarmd.wire.backup import State
+from swarmd.wire.backup_state import State
 from swarmd.wire.errors import (
     IN_SWARM,
     IS_LOCKED,
@@ -89,6 +89,7 @@ class Daemon:
             ports.registries,
             ports.notifier,
         )
+        self.crypto = ports.crypto
         self.dns_zones = ports.acme.dns
         self._default_advertise = default_advertise_address
         self.events = EventLog()

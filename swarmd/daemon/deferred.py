@@ -12,7 +12,7 @@ from swarmd.api.docker.swarm import SwarmHandlers
 from swarmd.api.extensions.backup import Backups
 from swarmd.api.leader import Forwarder
 from swarmd.api.message import Handler, Request, Response
-from swarmd.ca.crypto import X509Crypto
+from swarmd.ca.worker.deferred import DeferredCrypto
 from swarmd.daemon.daemon import Daemon
 from swarmd.linux.thread import run_in_new_thread
 from swarmd.ports.follower import FollowerJob, FollowerResult
@@ -26,6 +26,12 @@ async def load_manager_code() -> None:
 
     await run_in_new_thread("imports", load)
     linecache.clearcache()  # the source that `raft/pinned.py` has checked
+
+
+async def prepare_manager(crypto: DeferredCrypto) -> None:
+    """Load the manager's code.  A manager checks others' certificates with `cryptography`."""
+    await load_manager_code()
+    crypto.load()
 
 
 def make_network_forwarder(daemon: Daemon) -> Forwarder:
@@ -88,6 +94,6 @@ class DeferredHandlers:
         return merge_handlers(
             *self._parts,
             *daemon.manager_api.list_handlers(),
-            Doctor(daemon, X509Crypto(), daemon.nouns.handlers()["problem_list"]).handlers(),
+            Doctor(daemon, daemon.crypto, daemon.nouns.handlers()["problem_list"]).handlers(),
             Backups(daemon).handlers(),
         )

@@ -11,6 +11,7 @@ import resource
 import signal
 import sys
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -38,15 +39,15 @@ from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.remote import RemoteApi
 from swarmd.api.server import Guards, Server
 from swarmd.api.socket_activation import FRONT, Inherited, take, turn_away
-from swarmd.ca.crypto import X509Crypto
+from swarmd.ca.worker.deferred import DeferredCrypto
 from swarmd.config import AgentConfig, DaemonConfig
 from swarmd.daemon import footprint, systemd
 from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.deferred import (
     DeferredFollower,
     DeferredHandlers,
-    load_manager_code,
     make_network_forwarder,
+    prepare_manager,
 )
 from swarmd.daemon.import_guard import ImportGuard
 from swarmd.daemon.logs import keeping, set_up
@@ -214,13 +215,14 @@ async def _run(
     upstream, kernel = Upstream(engine_path), LinuxKernel()
     proxy = HAProxy(kernel, proxy_root_for(config.state_dir))
     vrrp = Keepalived(kernel, vrrp_root_for(config.state_dir))
+    crypto = DeferredCrypto()
     await upstream.open()
     try:
         async with DockerEngine(engine_path) as engine:
             ports = Ports(
                 clock=SystemClock(),
                 random=SystemRandom(),
-                crypto=X509Crypto(),
+                crypto=crypto.as_port(),
                 disk=disk,
                 memory_files=memory_files,
                 log_files=log_files,
@@ -243,7 +245,7 @@ async def _run(
                 resolver_sockets=listen,
                 probe=is_answered,
                 standby=Standby(kernel, Path(f"{root_for(config.state_dir)}-names")),
-                load_manager_code=load_manager_code,
+                load_manager_code=partial(prepare_manager, crypto),
             )
             daemon = Daemon(
                 ports, settings, default_advertise_address=config.swarm_default_advertise_addr
@@ -306,11 +308,11 @@ async def _serve(
     copies = SecretGuard(upstream, str(root_for(config.state_dir)), daemon.may_have_secrets)
     trace = Trace(front, daemon.own_id, SystemClock().monotonic)
     gate = Gate(daemon, front, deferred.forwarded)
-    containers = CallerContainers(daemon, elsewhere, front, trace, X509Crypto())
+    containers = CallerContainers(daemon, elsewhere, front, trace, daemon.crypto)
     guards = Guards(trace, None if config.allow_secret_copies else copies, gate, containers)
     server = Server(config.hosts, front, upstream, elsewhere, guards, held=held)
     follower.make_protocol = server.protocols.for_token
-    remote = RemoteApi(daemon, gate, server.protocols, X509Crypto(), TLSNetwork().addresses)
+    remote = RemoteApi(daemon, gate, server.protocols, daemon.crypto, TLSNetwork().addresses)
     info.more_warnings = remote.warnings
     async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
         stack.callback(visits.close)

@@ -6,6 +6,7 @@ inside a function costs nothing.
 
 from swarmd.api.extensions import doctor
 from swarmd.api.writes import network, policies
+from swarmd.ca import crypto
 from swarmd.daemon import manager_api
 from swarmd.daemon.lifecycle import init, recover, restore
 from swarmd.manager import autolock, manager
@@ -13,6 +14,7 @@ from swarmd.raft import recovery, storage
 
 __all__ = [
     "autolock",
+    "crypto",
     "doctor",
     "init",
     "manager",

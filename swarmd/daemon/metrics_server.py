@@ -15,7 +15,6 @@ from prometheus_client import (
 )
 
 from swarmd.api.extensions import metrics
-from swarmd.ca.crypto import X509Crypto
 from swarmd.daemon.daemon import Daemon
 from swarmd.errors import StateError, SwarmError
 from swarmd.health.find import Found
@@ -42,8 +41,8 @@ class _Exporter:
         self._watch: Watch | None = None
 
     def collect(self) -> Iterator[Metric]:
-        node = self._daemon.node
-        expires_at = X509Crypto().facts(node.identity.certificate).not_after if node else 0
+        node, crypto = self._daemon.node, self._daemon.crypto
+        expires_at = crypto.facts(node.identity.certificate).not_after if node else 0
         standing = self._daemon.standing()
         yield from metrics.of_daemon(standing, expires_at)
         yield from metrics.of_crashes(self._daemon.crashes.counts, standing)
@@ -57,9 +56,7 @@ class _Exporter:
             if manager.is_leader():
                 yield from metrics.of_cluster(manager.store.view())
                 yield from metrics.of_backups(manager.store.view(), manager.store.now())
-                yield from metrics.of_routes(
-                    manager.store.view(), X509Crypto(), manager.store.now()
-                )
+                yield from metrics.of_routes(manager.store.view(), crypto, manager.store.now())
             if self._watch is not None:
                 yield from metrics.of_lasting_problems(manager.store.view(), self._watch.lasting)
         if self._problems is not None:

@@ -18,7 +18,7 @@ from swarmd.ports import Clock, Seconds
 from swarmd.store.apply import snapshot
 from swarmd.store.store import Store
 from swarmd.store.view import View
-from swarmd.wire.backup import State
+from swarmd.wire.backup_state import State
 
 if TYPE_CHECKING:
     from swarmd.manager.manager import Manager

@@ -7,6 +7,8 @@ import msgspec
 from swarmd.lib.redact import redacted
 from swarmd.ports.clock import Timestamp
 
+DECRYPTION_FAILED = "decryption failed: wrong key, or modified data"
+
 
 class CertificateFacts(msgspec.Struct, frozen=True, kw_only=True):
     """What swarmd reads out of a certificate."""

@@ -12,6 +12,7 @@
     packed              typed msgpack, between nodes
     plane_shards        which parts of a data plane a node lacks
     backup              the encrypted backup file
+    backup_state        its content, which a node handles without that encryption
 
 Requests to the engine:
 

@@ -15,9 +15,9 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.base import Record
-from swarmd.model.ids import Version
-from swarmd.ports import Timestamp
+from swarmd.wire.backup_state import State
+
+__all__ = ["SALT_BYTES", "VERSION", "State", "check", "seal", "unseal"]
 
 VERSION = 1
 SALT_BYTES = 16
@@ -26,23 +26,6 @@ _MAGIC = b"SWARMDBK"
 _HEAD = struct.Struct(f"<8sH{SALT_BYTES}sQ")
 _DIGEST_BYTES = hashlib.sha256().digest_size
 _NONCE = bytes(12)
-
-
-class State(Record, frozen=True, kw_only=True):
-    """A manager's state in a backup, including all secrets and the swarm's CA key."""
-
-    #: of the swarmd that took it
-    release: str
-    #: the last entry of the log that it includes, and the cluster time of that
-    index: Version
-    as_of: Timestamp
-    #: the manager knew a leader, so at most the very latest writes are missing
-    is_current: bool
-    #: as `store.apply.snapshot` gives them
-    slices: tuple[bytes, ...]
-
-    def __repr__(self) -> str:
-        return f"State(as_of={self.as_of}, {len(self.slices)} slices)"
 
 
 def seal(state: bytes, passphrase: str, salt: bytes) -> bytes:

@@ -40,6 +40,7 @@ IO = {
     "api.proxy": "events forward hijack remote_containers upstream",
     "artifacts": "backups",
     "autoscale": "loop",
+    "ca.worker": "certificates",
     "cli": "board main registry",
     "apps": "catalogue export install",
     "cli.bundle": "archive gist",

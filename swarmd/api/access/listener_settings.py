@@ -2,7 +2,6 @@
 
 from typing import NamedTuple
 
-from swarmd.ca.api_certificates import own_certificate
 from swarmd.errors import PreconditionError
 from swarmd.model.cluster import Cluster
 from swarmd.model.payload import Config, Secret, unseal
@@ -43,4 +42,6 @@ def wanted(view: View, cluster: Cluster) -> Wanted | None:
 
 def operators_certificate(crypto: Crypto, secret: Secret) -> tuple[str, str]:
     """(chain, key).  Raises SwarmError."""
+    from swarmd.ca.api_certificates import own_certificate  # noqa: PLC0415 - manager code
+
     return own_certificate(unseal(crypto, secret), f"secret {secret.spec.name}")

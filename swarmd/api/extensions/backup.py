@@ -1,6 +1,6 @@
 """`POST /swarmd/backup` and `/swarmd/restore`: export and restore a swarm's state.
 
-The body is an unencrypted `wire.backup.State`; the client encrypts it.  A client that may POST here
+The body is an unencrypted `wire.backup_state.State`; the client encrypts it.  A client that may POST here
 already has root access on every node.  Backup is not a GET, because proxies of Docker's socket
 allow GET for read-only monitors.  The query of a restore gives the new manager's addresses
 (`listen-addr`, `advertise-addr`, `data-path-addr`), as in `swarm init`.
@@ -14,7 +14,7 @@ from swarmd.api.message import Handler, Request, Response
 from swarmd.errors import BadRequestError, WireError
 from swarmd.model.cluster import ClusterSpec
 from swarmd.model.ids import NodeID
-from swarmd.wire.backup import State
+from swarmd.wire.backup_state import State
 from swarmd.wire.packed import pack, unpack
 from swarmd.wire.swarm import InitRequest
 

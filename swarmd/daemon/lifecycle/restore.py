@@ -30,7 +30,7 @@ from swarmd.raft.seal import KeySealer
 from swarmd.raft.storage import Storage
 from swarmd.store.apply import restore
 from swarmd.store.view import View
-from swarmd.wire.backup import State
+from swarmd.wire.backup_state import State
 from swarmd.wire.container import CLUSTER_LABEL
 
 

@@ -1,7 +1,5 @@
 """A node's kernel lacks a module of nftables, or a loop crashes, on simulated ports."""
 
-from types import SimpleNamespace
-
 import pytest
 
 from swarmd.api.proxy.info import SwarmInfo
@@ -69,9 +67,6 @@ def test_a_loop_that_keeps_crashing_shows_in_info_the_doctor_and_the_metrics(mon
 
     monkeypatch.setattr(SimKernel, "list_neighbours", crash)
     monkeypatch.setattr(checks, "collect_facts", collect_facts)
-    monkeypatch.setattr(
-        "swarmd.daemon.metrics_server.X509Crypto.facts", lambda *_: SimpleNamespace(not_after=0)
-    )
     swarm = Swarm()
     try:
         swarm.loop.run_until_complete(story())

@@ -1,7 +1,6 @@
 """`status`, `doctor` and the metrics agree, on a simulated swarm of three managers."""
 
 import json
-from types import SimpleNamespace
 
 import pytest
 
@@ -112,15 +111,12 @@ def test_an_expired_certificate_is_named_and_the_network_is_not_blamed(shop: Sho
     assert down.startswith("problem: h3 is down: its certificate has expired")
 
 
-def test_the_metric_of_the_alerts_waits_for_the_grace_time(shop: Shop, monkeypatch) -> None:
+def test_the_metric_of_the_alerts_waits_for_the_grace_time(shop: Shop) -> None:
     async def scrape() -> list[tuple[str, str]]:
         await exporter.find_problems()
         (metric,) = (m for m in exporter.collect() if m.name == "swarmd_lasting_problems")
         return [(sample.labels["kind"], sample.labels["hostname"]) for sample in metric.samples]
 
-    monkeypatch.setattr(
-        "swarmd.daemon.metrics_server.X509Crypto.facts", lambda *_: SimpleNamespace(not_after=0)
-    )
     exporter = _Exporter(shop.swarm.first.daemon)
     shop.swarm.world.kill(shop.swarm.third, power=True)
     shop.wait(5)
