@@ -1,5 +1,7 @@
 """What came of a stack's newest revision, read from the services that it changed."""
 
+from collections.abc import Container
+
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.model.ids import ServiceID
 from swarmd.model.sameness import in_one_order, is_same_work
@@ -8,6 +10,7 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import StackRevision
 from swarmd.model.task import TaskState
 from swarmd.stacks.content import AUTOMATIC_ROLLBACK, changed_in, content_at, is_empty_at, revisions
+from swarmd.stacks.progress import AllExcept
 from swarmd.store.view import View
 
 #: Services named in one outcome.
@@ -60,16 +63,17 @@ def list_superseded(view: View, stack: str, number: int) -> list[str]:
     return sorted(names)
 
 
-def find_bystanders(view: View, stack: str, number: int) -> set[ServiceID]:
+def find_bystanders(view: View, stack: str, number: int) -> Container[ServiceID]:
     """The services, of any stack, that got no other tasks from revisions after `number`."""
     former = {
         member.object_id: member.service for member in content_at(view, stack, number).values()
     }
-    return view.services().keys() - {
+    replaced = {
         service.id
         for service in view.services_in(stack)
         if not ((old := former.get(service.id)) and _has_same_tasks(old.spec, view.spec(service)))
     }
+    return AllExcept(replaced)
 
 
 def _has_same_tasks(old: ServiceSpec, new: ServiceSpec) -> bool:

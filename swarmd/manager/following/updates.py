@@ -27,7 +27,7 @@ from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import open_deployment
 from swarmd.stacks.guard import describe_service_risk
-from swarmd.stacks.progress import Judge, State
+from swarmd.stacks.progress import AllExcept, Judge, State
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change, PutOperation, PutService
 from swarmd.store.view import View
@@ -191,7 +191,7 @@ def _judge_update(view: View, service: Service, state: Following, now: Timestamp
     unwatched = replace(state, is_watched=False)
     if not current.is_untried or is_declined or target is None:
         return put_state(service, unwatched)
-    progress = Judge(view, now, excused=view.services().keys() - {service.id}).of(service)
+    progress = Judge(view, now, excused=AllExcept({service.id})).of(service)
     if not progress.has_failed or _is_deploying(view, service):
         return []
     if progress.has_bad_answers and not is_check_enforced(view, service):
