@@ -137,6 +137,7 @@ class _Side(asyncio.Protocol):
             return
         if self.other.buffered:
             self.transport.write(self.other.buffered)
+            self.other.buffered = b""
         if self.other.has_eof:
             self.transport.write_eof()
         self.other.transport.resume_reading()
@@ -171,14 +172,15 @@ class _Side(asyncio.Protocol):
     def connection_lost(self, error: Exception | None) -> None:
         self._sides.discard(self)
         self.is_lost = True
-        other_transport = self.other.transport
-        if other_transport is None:
+        other = self.other
+        del self.other  # no callback follows, and the cycle would keep both sides in memory
+        if other.transport is None:
             return
         if error is None:
-            other_transport.close()
-        elif not other_transport.is_closing():
-            _reset_on_close(self.other.sock)
-            other_transport.abort()
+            other.transport.close()
+        elif not other.transport.is_closing():
+            _reset_on_close(other.sock)
+            other.transport.abort()
 
 
 def _enable_keepalive(sock: socket.socket) -> None:

@@ -1,11 +1,14 @@
 """What the relay carries between a client of IPv6 and a server of IPv4, over real sockets."""
 
 import asyncio
+import gc
 import socket
+import weakref
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
+import uvloop
 
 from swarmd.ingress.ipv6_relay import connections
 from swarmd.ingress.marks import relay_address, relayed_port
@@ -54,6 +57,7 @@ def test_server_data_is_buffered_until_the_client_side_is_connected() -> None:
         second.connection_made(client)
     assert client.told == [b"220 ready", "eof"]
     assert server.told == ["pause", "resume"]
+    assert first.buffered == b""
 
 
 @pytest.fixture
@@ -130,6 +134,30 @@ async def test_a_reset_is_not_relayed_as_a_clean_close(server: socket.socket) ->
             async with beside(asyncio.to_thread(answer)):
                 with pytest.raises(ConnectionResetError):
                     await asyncio.to_thread(ask)
+
+
+@pytest.mark.parametrize("is_reset", [False, True])
+def test_a_closed_connection_is_freed_without_the_cyclic_collector(
+    server: socket.socket, is_reset: bool
+) -> None:
+    async def count_survivors() -> int:
+        async with connected() as (client, streams):
+            connection, _ = await asyncio.to_thread(server.accept)
+            with connection:
+                connection.sendall(b"ready")
+                assert await asyncio.to_thread(client.recv, 99) == b"ready"
+                sides = weakref.WeakSet(streams._sides)
+                assert len(sides) == 2
+                if is_reset:
+                    connections._reset_on_close(connection)
+        return len(sides)
+
+    gc.disable()
+    try:
+        with server:
+            assert uvloop.run(count_survivors()) == 0
+    finally:
+        gc.enable()
 
 
 async def test_a_client_is_refused_when_nobody_listens(server: socket.socket) -> None:
