@@ -4,10 +4,19 @@ import asyncio
 import cProfile
 import json
 from collections import Counter
+from inspect import unwrap
 from pathlib import Path
 
 import swarmd
 from swarmd.api.message import Request
+from swarmd.dispatcher.control.passes import control
+from swarmd.lib.bell import TimedEvent
+from swarmd.lib.timeouts import Timeouts
+from swarmd.manager.manager import Manager
+from swarmd.raft.keys import KeyFile
+from swarmd.raft.status import status_of
+from swarmd.raft.storage import Storage
+from swarmd.store.view import View
 from tests.unit.daemon.scene import INIT
 from tests.unit.daemon.swarm import API
 from tests.unit.manager.test_write_cost import create
@@ -15,6 +24,13 @@ from tests.unit.manager.test_write_cost import create
 SOURCE = Path(swarmd.__file__).parent
 #: Calls of swarmd's own functions.  Before you raise it, skip the new work for specs that do not need it.
 MAX_CALLS = 1350
+
+
+async def start_with_service(scene):
+    daemon = await scene.up()
+    await daemon.init(INIT)
+    await create(daemon, "web")
+    return daemon
 
 
 async def update(daemon, number):
@@ -44,25 +60,27 @@ async def update(daemon, number):
 
 
 def count_own_calls(profile):
-    """Comprehensions do not count, because Python 3.12 inlines them."""
+    """Calls by code object.  Comprehensions do not count, because Python 3.12 inlines them."""
     calls = Counter()
     for entry in profile.getstats():
         code = entry.code
         if not isinstance(code, str) and not code.co_name.endswith("comp>"):
             file = Path(code.co_filename)
             if file.is_relative_to(SOURCE) and not file.is_relative_to(SOURCE / "sim"):
-                calls[f"{file.relative_to(SOURCE)}:{code.co_name}"] += entry.callcount
+                calls[code] += entry.callcount
     return calls
+
+
+async def profile_updates(daemon, updates):
+    return [count_own_calls(await update(daemon, number)) for number in range(updates)]
 
 
 def test_a_plain_update_stays_within_its_budget_of_calls(scene):
     async def story():
-        daemon = await scene.up()
-        await daemon.init(INIT)
-        await create(daemon, "web")
+        daemon = await start_with_service(scene)
         await asyncio.sleep(5)
         # The cheapest leaves out periodic work.  The first ones have no old spec to delete.
-        counts = [count_own_calls(await update(daemon, number)) for number in range(9)]
+        counts = await profile_updates(daemon, 9)
         calls = min(counts[3:], key=Counter.total)
         assert 0 < calls.total() <= MAX_CALLS, calls.most_common(20)
 
@@ -71,13 +89,11 @@ def test_a_plain_update_stays_within_its_budget_of_calls(scene):
 
 def test_only_a_stream_of_writes_without_effect_shares_its_control_rounds(scene):
     async def count_rounds(daemon, updates):
-        counts = [count_own_calls(await update(daemon, number)) for number in range(updates)]
-        return sum(calls["dispatcher/control/passes.py:control"] for calls in counts)
+        counts = await profile_updates(daemon, updates)
+        return sum(calls[control.__code__] for calls in counts)
 
     async def story():
-        daemon = await scene.up()
-        await daemon.init(INIT)
-        await create(daemon, "web")
+        daemon = await start_with_service(scene)
         await count_rounds(daemon, 20)
         assert 0 < await count_rounds(daemon, 30) < 15
         await asyncio.sleep(5)
@@ -88,19 +104,19 @@ def test_only_a_stream_of_writes_without_effect_shares_its_control_rounds(scene)
 
 def test_an_update_on_a_single_manager_sets_no_timer_and_skips_needless_work(scene):
     async def story():
-        daemon = await scene.up()
-        await daemon.init(INIT)
-        await create(daemon, "web")
+        daemon = await start_with_service(scene)
         await asyncio.sleep(5)
-        counts = [count_own_calls(await update(daemon, number)) for number in range(9)]
-        assert not min(counts, key=Counter.total).keys() & {
-            "lib/bell.py:cancel_timer",
-            "lib/timeouts.py:_set_timer",
-            "manager/manager.py:_until_deposed",
-            "raft/keys.py:_write_shards",
-            "raft/status.py:status_of",
-            "raft/storage.py:_new_salt",
-            "store/view.py:__init__",
-        }
+        counts = await profile_updates(daemon, 9)
+        calls = min(counts, key=Counter.total)
+        needless = (
+            TimedEvent.cancel_timer,
+            Timeouts._set_timer,
+            Manager._until_deposed,
+            KeyFile._write_shards,
+            status_of,
+            Storage._new_salt,
+            View.__init__,
+        )
+        assert [function for function in needless if unwrap(function).__code__ in calls] == []
 
     scene.run(story())
