@@ -252,7 +252,7 @@ class Forwarder:
             )
         if any(mark in request.body for mark in TRAFFIC_LABELS):
             check_level(self._cluster.view(), ROUTES_LEVEL, "routes, probes and canaries")
-        if name.startswith("service_") and b"Swap" in request.body:
+        if name.startswith("service_") and b"swap" in request.body.lower():
             refuse_swap(read_json(request, parse, None))
 
     async def _ask(self, name: str, request: Request, request_id: RequestID) -> Answered:

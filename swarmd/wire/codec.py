@@ -173,18 +173,26 @@ def encoded(value: Any) -> msgspec.Raw:
 
 
 def at_path(value: Any, path: str) -> list[tuple[dict[str, Any], str]]:
-    """Every (object, key) that `path` leads to: "TaskTemplate.ContainerSpec.Mounts[].Type"."""
-    step, _, rest = path.partition(".")
-    key = step.removesuffix("[]")
-    if not isinstance(value, dict) or value.get(key) is None:
-        return []
-    if not rest:
-        return [(value, key)]
-    if key == step:
-        return at_path(value[key], rest)
-    if not isinstance(value[key], list):
-        return []  # no such JSON, as the record's decoder will say
-    return [found for part in value[key] for found in at_path(part, rest)]
+    """Every (object, key) that `path` leads to: "TaskTemplate.ContainerSpec.Mounts[].Type".
+
+    Keys match in any case, and are returned in the spelling and order of the JSON.
+    """
+    holders = [value]
+    found: list[tuple[dict[str, Any], str]] = []
+    for step in path.lower().split("."):
+        name = step.removesuffix("[]")
+        found, below = [], []
+        for holder in holders:
+            # Values of a wrong type are left for the record's decoder to refuse.
+            for key in holder if isinstance(holder, dict) else ():
+                if key.lower() == name and (part := holder[key]) is not None:
+                    found.append((holder, key))
+                    if name == step:
+                        below.append(part)
+                    elif isinstance(part, list):
+                        below += part
+        holders = below
+    return found
 
 
 # ---- reading

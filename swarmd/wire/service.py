@@ -55,6 +55,7 @@ _UNKNOWN = (
     (_CONTAINER + "Mounts[].ClusterOptions", "a cluster volume"),
 )
 _OTHER_RUNTIMES = ("PluginSpec", "NetworkAttachmentSpec")
+_OTHER_RUNTIME_KEYS = frozenset(map(str.lower, _OTHER_RUNTIMES))
 #: Docker's since API 1.52.  Their zero is a value.
 _SWAP = {
     "SwapBytes": (
@@ -89,13 +90,15 @@ def decode_spec(body: bytes, version: tuple[int, int]) -> ServiceSpec:
 
 def _may_have_unknown(value: Any) -> bool:
     """Whether the spec has any of the parts that `_refuse_unknown` looks into."""
-    template = value.get("TaskTemplate") if isinstance(value, dict) else None
-    if not isinstance(template, dict):
-        return False
-    has_other_runtime = not template.keys().isdisjoint(_OTHER_RUNTIMES)
-    return bool(
-        has_other_runtime or template.get("Resources") or at_path(template, "ContainerSpec.Mounts")
-    )
+    for spec, spelling in at_path(value, "TaskTemplate"):
+        template = spec[spelling]
+        for key, part in template.items() if isinstance(template, dict) else ():
+            name = key.lower()
+            if name in _OTHER_RUNTIME_KEYS or (name == "resources" and part):
+                return True
+            if name == "containerspec" and at_path(part, "Mounts"):
+                return True
+    return False
 
 
 def _refuse_unknown(value: Any) -> None:

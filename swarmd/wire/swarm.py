@@ -100,8 +100,9 @@ def decode_init(body: bytes) -> tuple[InitRequest, SpecChange]:
     """
     value, change = parse(body), SpecChange({})
     if isinstance(value, dict):
-        change = _change(value.get("Spec"))
-        value = {**value, "Spec": to_docker(change.over(ClusterSpec(name="default", labels={})))}
+        change = _change(_value_at(value, "Spec"))
+        value = {key: part for key, part in value.items() if key.lower() != "spec"}
+        value["Spec"] = to_docker(change.over(ClusterSpec(name="default", labels={})))
     asked = convert(value, InitRequest)
     if asked.auto_lock_managers:
         locked = {**change.values, "EncryptionConfig": {"AutoLockManagers": True}}
@@ -161,9 +162,14 @@ def _change(value: Any) -> SpecChange:
     return change
 
 
+def _value_at(value: Any, path: str) -> Any:
+    """The value at `path`, or None.  Of several spellings the last wins."""
+    return next((holder[key] for holder, key in reversed(at_path(value, path))), None)
+
+
 def _text_at(value: Any, path: str) -> str:
     """A member that is no part of the settings.  Raises BadRequestError."""
-    found = next((holder[key] for holder, key in at_path(value, path)), None) or ""
+    found = _value_at(value, path) or ""
     if not isinstance(found, str):
         raise BadRequestError(f"{path} must be a string")
     return found

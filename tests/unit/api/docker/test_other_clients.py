@@ -93,7 +93,11 @@ def _with_resources(**resources: object) -> dict[str, Any]:
 @pytest.mark.parametrize("minor", [51, 52])
 @pytest.mark.parametrize(
     ("field", "words"),
-    [("SwapBytes", "container label swarmd.memory-swap"), ("MemorySwappiness", "leave it out")],
+    [
+        ("SwapBytes", "container label swarmd.memory-swap"),
+        ("MemorySwappiness", "leave it out"),
+        ("swapbytes", "container label swarmd.memory-swap"),
+    ],
 )
 async def test_settings_of_swap_are_refused_and_not_dropped(
     api: Api, field: str, words: str, minor: int
