@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from ctypes import byref, c_char_p, c_size_t, c_void_p, string_at
 from datetime import datetime
 
-from swarmd.ca.worker.libcrypto import UnsupportedError, call, capture, owned
+from swarmd.ca.worker.libcrypto import NeedsFallbackError, call, capture, owned
 from swarmd.model.spec import SECOND
 from swarmd.ports import SINCE, CertificateFacts, Timestamp
 
@@ -60,27 +60,29 @@ def issuer(certificate: str, trusted: str) -> CertificateFacts | None:
 
 def _split_pem(text: str) -> list[str]:
     if not (blocks := _PEM_BLOCK.findall(text)):
-        raise UnsupportedError("a text holds no certificate")
+        raise NeedsFallbackError("a text holds no certificate")
     return blocks
 
 
 @contextlib.contextmanager
 def _parse(block: str) -> Iterator[int]:
-    """The certificate's X509 object.  A malformed field raises UnsupportedError when it is read."""
+    """The certificate's X509 object.  A malformed field raises NeedsFallbackError when it is read."""
     try:
         der = ssl.PEM_cert_to_DER_cert(block)
         if SINCE.encode() in der:
-            raise UnsupportedError("a certificate is from an external CA")
+            raise NeedsFallbackError("a certificate is from an external CA")
         with owned("X509", call("d2i_X509", None, byref(c_char_p(der)), len(der))) as parsed:
+            if capture("i2d_X509_bio", parsed) != der:
+                raise NeedsFallbackError("a certificate has trailing bytes, or is not in DER")
             yield parsed
     except ValueError as error:
-        raise UnsupportedError(f"a certificate is malformed: {error}") from error
+        raise NeedsFallbackError(f"a certificate is malformed: {error}") from error
 
 
 def _read_facts(parsed: int) -> CertificateFacts:
     public_key = capture("i2d_PUBKEY_bio", call("X509_get0_pubkey", parsed))
     if not public_key.startswith(_P256_PREFIX):
-        raise UnsupportedError("a certificate's key is not of the built-in CA's kind")
+        raise NeedsFallbackError("a certificate's key is not of the built-in CA's kind")
     subject = call("X509_get_subject_name", parsed)
     issuer_name = _encode_name(call("X509_get_issuer_name", parsed))
     is_root = _encode_name(subject) == issuer_name

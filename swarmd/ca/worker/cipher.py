@@ -2,7 +2,7 @@
 
 from ctypes import byref, c_char, c_int, create_string_buffer
 
-from swarmd.ca.worker.libcrypto import UnsupportedError, call, owned
+from swarmd.ca.worker.libcrypto import NeedsFallbackError, call, owned
 from swarmd.errors import WireError
 from swarmd.ports.crypto import DECRYPTION_FAILED
 
@@ -32,7 +32,7 @@ def unseal(key: bytes, nonce: bytes, data: bytes) -> bytes:
         call("EVP_CIPHER_CTX_ctrl", context, _EVP_CTRL_AEAD_SET_TAG, _TAG_BYTES, tag)
         try:
             _finish(context)
-        except UnsupportedError as error:
+        except NeedsFallbackError as error:
             raise WireError(DECRYPTION_FAILED) from error
     return plain
 
@@ -40,7 +40,7 @@ def unseal(key: bytes, nonce: bytes, data: bytes) -> bytes:
 def _transform(context: int, key: bytes, nonce: bytes, data: bytes, *, encrypt: bool) -> bytes:
     # OpenSSL is not told the first two lengths, so it would read past a shorter buffer.
     if (len(key), len(nonce)) != (_KEY_BYTES, _NONCE_BYTES) or len(data) > _MAX_DATA_BYTES:
-        raise UnsupportedError("a key, nonce or text has an unusual length")
+        raise NeedsFallbackError("a key, nonce or text has an unusual length")
     cipher = call("EVP_aes_256_gcm")
     call("EVP_CipherInit_ex", context, cipher, None, bytes(key), bytes(nonce), encrypt)
     # ctypes would make a class for each length of an array.  The extra byte allows an empty text.

@@ -6,7 +6,7 @@ from functools import partial
 from typing import cast
 
 from swarmd.ca.worker import certificates, cipher
-from swarmd.ca.worker.libcrypto import UnsupportedError
+from swarmd.ca.worker.libcrypto import NeedsFallbackError
 from swarmd.ports import Crypto
 
 log = logging.getLogger(__name__)
@@ -47,6 +47,6 @@ class DeferredCrypto:
         if self._loaded is None and name in _WORKER_OPERATIONS:
             try:
                 return _WORKER_OPERATIONS[name](*arguments, **keywords)
-            except UnsupportedError as error:
+            except NeedsFallbackError as error:
                 log.info("loading the cryptography package", extra={"reason": str(error)})
         return getattr(self.load(), name)(*arguments, **keywords)

@@ -9,7 +9,7 @@ from ctypes import c_char_p, c_int, c_long, c_void_p
 
 _INT, _POINTER = c_int, c_void_p
 #: The types of each function's result and arguments, as its manual page gives them.
-_PROTOTYPES = {
+_PROTOTYPES: dict[str, tuple[type | None, list[type]]] = {
     "ASN1_STRING_print_ex": (_INT, [_POINTER, _POINTER, ctypes.c_ulong]),
     "ASN1_TIME_print_ex": (_INT, [_POINTER, _POINTER, ctypes.c_ulong]),
     "BIO_ctrl": (c_long, [_POINTER, _INT, c_long, _POINTER]),
@@ -51,20 +51,21 @@ _PROTOTYPES = {
     "d2i_X509": (_POINTER, [_POINTER, _POINTER, c_long]),
     "i2a_ASN1_INTEGER": (_INT, [_POINTER, _POINTER]),
     "i2d_PUBKEY_bio": (_INT, [_POINTER, _POINTER]),
+    "i2d_X509_bio": (_INT, [_POINTER, _POINTER]),
 }
 _BIO_CTRL_INFO = 3
 
 
-class UnsupportedError(Exception):
+class NeedsFallbackError(Exception):
     """This package gives no answer for the input, or on this Python.  `ca.crypto` does."""
 
 
 def call(name: str, *arguments: object, minimum: int = 1) -> int:
-    """The function's result.  Raises UnsupportedError if it is NULL or below `minimum`."""
+    """The function's result.  Raises NeedsFallbackError if it is NULL or below `minimum`."""
     result = _load_functions()[name](*arguments)
     if result is None or result < minimum:
         _clear_errors()
-        raise UnsupportedError(f"OpenSSL's {name} failed")
+        raise NeedsFallbackError(f"OpenSSL's {name} failed")
     return result
 
 
@@ -102,5 +103,5 @@ def _load_functions() -> dict[str, Callable[..., int | None]]:
             functions[name] = function = library[name]
             function.restype, function.argtypes = prototype
     except (OSError, AttributeError) as error:
-        raise UnsupportedError(f"this Python has no shared OpenSSL 3: {error}") from error
+        raise NeedsFallbackError(f"this Python has no shared OpenSSL 3: {error}") from error
     return functions

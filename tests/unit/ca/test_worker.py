@@ -4,6 +4,7 @@ import contextlib
 import ctypes
 import logging
 import random
+import ssl
 import subprocess
 
 import pytest
@@ -57,7 +58,7 @@ def test_any_changed_bit_and_any_cut_is_refused_and_loads_nothing(port, caplog, 
 
 @pytest.mark.parametrize(("key", "nonce"), [(KEY[1:], NONCE), (b"", NONCE), (KEY, NONCE[1:])])
 def test_openssl_gets_no_short_buffer(key, nonce):
-    with pytest.raises(libcrypto.UnsupportedError):
+    with pytest.raises(libcrypto.NeedsFallbackError):
         cipher.seal(key, nonce, b"alive")
 
 
@@ -97,7 +98,7 @@ def test_a_changed_certificate_has_no_issuer():
     certificate, choices = issue(), random.Random(1)
     for position in range(400):
         text = with_byte(certificate, position, choices.randrange(256)).decode()
-        with contextlib.suppress(libcrypto.UnsupportedError):
+        with contextlib.suppress(libcrypto.NeedsFallbackError):
             certificates.facts(text)
             is_intact = "".join(text.split()) == "".join(certificate.split())
             assert bool(certificates.issuer(text, ROOT[0])) == is_intact
@@ -122,6 +123,11 @@ def test_another_kind_of_root_is_left_to_cryptography(port, caplog, tmp_path, co
     assert "built-in CA" in record.reason
 
 
+def test_trailing_bytes_are_refused(port):
+    text = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(issue()) + b"\0")
+    assert port.issuer(text, ROOT[0]) is None
+
+
 def test_an_external_cas_time_of_issue_is_read(port):
     assert port.facts(issue(node_id=f"{SINCE}86400")).not_before == DAY
 
@@ -137,7 +143,7 @@ def test_no_error_is_left_for_the_next_tls_read(monkeypatch):
     monkeypatch.setitem(libcrypto._PROTOTYPES, "ERR_peek_error", (ctypes.c_ulong, []))
     assert certificates.issuer(issue(), NEXT_ROOT[0]) is None
     assert libcrypto.call("ERR_peek_error", minimum=0) == 0
-    with pytest.raises(libcrypto.UnsupportedError):
+    with pytest.raises(libcrypto.NeedsFallbackError):
         certificates.facts(with_byte(ROOT[0], 0, 0).decode())
     assert libcrypto.call("ERR_peek_error", minimum=0) == 0
 
