@@ -2,6 +2,8 @@
 
 from collections.abc import Container
 
+import msgspec
+
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.model.ids import ServiceID
 from swarmd.model.sameness import in_one_order, is_same_work
@@ -10,7 +12,6 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import StackRevision
 from swarmd.model.task import TaskState
 from swarmd.stacks.content import AUTOMATIC_ROLLBACK, changed_in, content_at, is_empty_at, revisions
-from swarmd.stacks.progress import AllExcept
 from swarmd.store.view import View
 
 #: Services named in one outcome.
@@ -61,6 +62,15 @@ def list_superseded(view: View, stack: str, number: int) -> list[str]:
             if not (is_aborted or (new and is_same_work(new.spec, sent.service.spec))):
                 names.add(written.name)
     return sorted(names)
+
+
+class AllExcept(msgspec.Struct, frozen=True):
+    """Contains every service but the given ones, without listing the swarm's services."""
+
+    excluded: Container[ServiceID]
+
+    def __contains__(self, service_id: object) -> bool:
+        return service_id not in self.excluded
 
 
 def find_bystanders(view: View, stack: str, number: int) -> Container[ServiceID]:

@@ -93,15 +93,6 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
         return self.state in (State.RECOVERING, State.FAILED)
 
 
-class AllExcept(msgspec.Struct, frozen=True):
-    """Contains every service but the given ones, without listing the swarm's services."""
-
-    excluded: Container[ServiceID]
-
-    def __contains__(self, service_id: object) -> bool:
-        return service_id not in self.excluded
-
-
 class Judge:
     """Judges services at one moment, each once."""
 

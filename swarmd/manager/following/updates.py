@@ -27,7 +27,8 @@ from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import open_deployment
 from swarmd.stacks.guard import describe_service_risk
-from swarmd.stacks.progress import AllExcept, Judge, State
+from swarmd.stacks.outcome import AllExcept
+from swarmd.stacks.progress import Judge, State
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change, PutOperation, PutService
 from swarmd.store.view import View
