@@ -11,7 +11,7 @@ from swarmd.api.cluster import Decide
 from swarmd.ca.former import with_removed
 from swarmd.dispatcher.control.homes import evict_slots
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, is_lost
-from swarmd.errors import PreconditionError
+from swarmd.errors import NotFoundError, PreconditionError
 from swarmd.model.features import LOSSES_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeSpec, NodeState, Role
@@ -62,11 +62,22 @@ def update(reference: str, version: int, spec: NodeSpec, managers: Managers) -> 
 
 
 def lacks_managers(view: View, reference: str, spec: NodeSpec, managers: Managers) -> bool:
-    """Whether this is a demotion after which the reachable managers would lack a quorum."""
-    if spec.role is not Role.WORKER or all(one.is_reachable for one in managers.values()):
+    """Whether this is a demotion that needs another manager to connect, or to get its vote."""
+    if spec.role is not Role.WORKER:
         return False
-    node = find_node(view, reference)
-    return _is_staying_voter(node) and not _keeps_quorum(view, node, managers)
+    try:
+        node = find_node(view, reference)
+    except NotFoundError:  # the write says so, unless it is the repetition of one that succeeded
+        return False
+    return (
+        _is_staying_voter(node)
+        and _count_wanted_managers(view) > 1
+        and not _keeps_quorum(view, node, managers)
+    )
+
+
+def _count_wanted_managers(view: View) -> int:
+    return sum(node.spec.role is Role.MANAGER for node in view.nodes().values())
 
 
 def _is_staying_voter(node: Node) -> bool:
@@ -74,8 +85,7 @@ def _is_staying_voter(node: Node) -> bool:
 
 
 def _check_demotion(view: View, node: Node, managers: Managers) -> None:
-    wanted = [n for n in view.nodes().values() if n.spec.role is Role.MANAGER]
-    if len(wanted) == 1:
+    if _count_wanted_managers(view) == 1:
         raise PreconditionError("attempting to demote the last manager of the swarm")
     if node.member is not None and not _keeps_quorum(view, node, managers):
         raise PreconditionError(

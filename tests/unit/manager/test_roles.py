@@ -193,6 +193,21 @@ def first_leads(swarm: Swarm) -> bool:
     return daemon is not None and daemon.is_leader()
 
 
+def test_a_demotion_waits_for_the_promotion_before_it(swarm: Swarm) -> None:
+    """`node promote new && node demote old` moves the only manager."""
+
+    async def story() -> None:
+        await swarm.of_managers()
+        for machine in (swarm.second, swarm.third):
+            await swarm.give(machine, Role.WORKER)
+        await asyncio.sleep(WITHIN_S)
+        await swarm.give(swarm.second, Role.MANAGER)
+        await swarm.give(swarm.first, Role.WORKER)
+        assert await swarm.world.until(swarm.second.daemon.is_leader, WITHIN_S)
+
+    swarm.loop.run_until_complete(story())
+
+
 def test_a_demotion_waits_for_a_manager_that_is_about_to_connect(swarm: Swarm) -> None:
     """A new leader may not have dialled all others yet.  One that stays away is not counted."""
 
