@@ -18,7 +18,7 @@ from swarmd.ports import Container, Timestamp
 #: The probe interval of a new task, and its duration, so that a ready task gets traffic soon.
 EAGER_PAUSE, EAGER_FOR = SECOND // 2, 300 * SECOND
 #: The first interval between tries of a new task's port.
-_MIN_PORT_INTERVAL = EAGER_PAUSE // 16
+_MIN_PORT_INTERVAL = EAGER_PAUSE // 32
 #: A new task that fails for less than this is merely starting.
 QUIET_START = 5 * SECOND
 #: The minimum interval between two reports of why a task is not ready.

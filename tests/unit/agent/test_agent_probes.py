@@ -138,6 +138,6 @@ def test_a_probe_cannot_name_a_host_or_inject_a_line(text: str) -> None:
         PARSERS[READY](text)
 
 
-@pytest.mark.parametrize(("waited_s", "interval_s"), [(0, 1 / 32), (2, 0.2), (50, 0.5)])
+@pytest.mark.parametrize(("waited_s", "interval_s"), [(0, 1 / 64), (2, 0.2), (50, 0.5)])
 def test_a_closed_port_is_tried_less_often_as_time_passes(waited_s: int, interval_s: float) -> None:
     assert choose_port_interval(waited_s * SECOND, SECOND // 2) == interval_s * SECOND
