@@ -2,6 +2,7 @@
 
     main          the table of commands, imported lazily, and the one place for failures
     command       click with pflag's rules: flags with values, exit codes 125 and 1
+    collector     paces the garbage collector
     swarm_choice  which swarm a command goes to
     advice  makes suggested commands name that swarm
     suggestions   what a mistyped word may mean

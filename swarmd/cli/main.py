@@ -11,6 +11,7 @@ from typing import NoReturn
 
 import click
 
+from swarmd.cli import collector
 from swarmd.cli.advice import address_advice, restore_streams
 from swarmd.cli.command import COMPLETION_VARIABLE, LazyGroup, UsageError
 from swarmd.cli.flags import project
@@ -422,6 +423,7 @@ front = LazyGroup(
 
 @click.pass_context
 def _start(ctx: click.Context, /, **flags: object) -> None:
+    collector.resume()
     ctx.obj = open_session(ctx)
     if ctx.obj.swarm and (names := ctx.params["swarm"]):
         address_advice(",".join(names))
@@ -481,9 +483,7 @@ def run(args: list[str]) -> int:
 
 def main() -> NoReturn:
     """The console script, which a shell runs too when it completes a line."""
-    # Most commands end before the collector has found anything; the daemon sets its own pace.
-    # `up` imports the most.  Its threshold would let garbage pile up in the relay or the console.
-    gc.set_threshold(200_000 if "up" in sys.argv else 50_000)
+    collector.pause()
     dump_no_core()  # many commands hold secrets, passwords or keys
     instruction = os.environ.get(COMPLETION_VARIABLE)
     if instruction:
