@@ -8,12 +8,14 @@ import json
 import re
 import socket
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import IO
 
-from swarmd.client.http import Client, filters
+from swarmd.client.http import ApiError, Client, filters
 from swarmd.deploy.ship.receiver import Receiver
+from swarmd.deploy.ship.tags import describe_left_tag
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.lib.printable import one_line
 
 _PROBE_TIMEOUT_S, _SILENCE_TIMEOUT_S = 10.0, 300.0
 #: `{}` in base64.  Older engines refuse a push without this header.
@@ -23,7 +25,13 @@ _TEMPORARY_NAME = re.compile(rf"127\.0\.0\.1:(?P<port>[0-9]+)/[0-9a-f]{{32}}:{_T
 
 
 def fetch_layers(
-    host: str, image_id: str, layers: Sequence[str], known: int, cleanup: contextlib.ExitStack
+    host: str,
+    image_id: str,
+    layers: Sequence[str],
+    known: int,
+    cleanup: contextlib.ExitStack,
+    *,
+    warn: Callable[[str], None],
 ) -> Mapping[str, IO[bytes]]:
     """Return all but the lowest `known` layers by digest, in files that `cleanup` closes.
 
@@ -38,10 +46,10 @@ def fetch_layers(
     cleanup.callback(receiver.close_files)
     cleanup.enter_context(receiver.serve())
     _check_loopback(host, receiver)
-    _remove_stale_tags(engine)
+    _remove_stale_tags(engine, warn)
     engine.post(f"/images/{image_id}/tag", query={"repo": receiver.repository, "tag": _TAG})
     # Not at once: the engine is slow to answer while it cancels the push.
-    cleanup.callback(_remove_tag, engine, f"{receiver.repository}:{_TAG}")
+    cleanup.callback(_remove_tag, engine, f"{receiver.repository}:{_TAG}", warn)
     error = _push(engine, receiver)
     if receiver.has_manifest and not receiver.is_complete:
         error = _push(engine, receiver)
@@ -60,18 +68,25 @@ def _check_loopback(host: str, receiver: Receiver) -> None:
         )
 
 
-def _remove_stale_tags(engine: Client) -> None:
+def _remove_stale_tags(engine: Client, warn: Callable[[str], None]) -> None:
     """Remove the tags of commands that were killed.  A running one still has its tag's port."""
-    images = engine.list("/images/json", filters({"reference": [f"127.0.0.1:*/*:{_TAG}"]}))
+    try:
+        images = engine.list("/images/json", filters({"reference": [f"127.0.0.1:*/*:{_TAG}"]}))
+    except (SwarmError, OSError) as error:
+        warn(one_line(f"Temporary tags of earlier pushes were not removed: {error}"))
+        return
     for name in (name for image in images for name in image["RepoTags"] or ()):
         if (match := _TEMPORARY_NAME.fullmatch(name)) and _is_port_free(int(match["port"])):
-            _remove_tag(engine, name)
+            _remove_tag(engine, name, warn)
 
 
-def _remove_tag(engine: Client, name: str) -> None:
+def _remove_tag(engine: Client, name: str, warn: Callable[[str], None]) -> None:
     """It may be gone, or a container may use the image.  The next push tries again."""
-    with contextlib.suppress(SwarmError, OSError):
+    try:
         engine.delete(f"/images/{name}", {"noprune": "1"})
+    except (SwarmError, OSError) as error:
+        if not (isinstance(error, ApiError) and error.is_not_found):
+            warn(describe_left_tag(name, error))
 
 
 def _is_port_free(port: int) -> bool:

@@ -228,7 +228,9 @@ class _Shipper:
             from swarmd.deploy.ship.push import fetch_layers  # noqa: PLC0415 - slow to import
 
             try:
-                files = fetch_layers(self.docker.host, image_id, layers, known, cleanup)
+                files = fetch_layers(
+                    self.docker.host, image_id, layers, known, cleanup, warn=self._warn
+                )
             except (SwarmError, OSError) as error:
                 reason = str(error)
             else:

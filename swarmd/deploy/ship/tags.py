@@ -28,7 +28,12 @@ def remove_temporary_tag(docker: Docker, name: str, warn: Callable[[str], None])
     try:
         docker.remove_tag(name)
     except (SwarmError, OSError) as error:
-        warn(one_line(f"The temporary tag {name} may be left: {error}"))
+        warn(describe_left_tag(name, error))
+
+
+def describe_left_tag(name: str, error: Exception) -> str:
+    """The warning that a tag could not be removed."""
+    return one_line(f"The temporary tag {name} may be left: {error}")
 
 
 def remove_stale_tags(docker: Docker, now: float, warn: Callable[[str], None]) -> None:

@@ -103,4 +103,4 @@ def test_an_engine_elsewhere_is_not_asked_to_push(
 ) -> None:
     monkeypatch.setattr("sys.platform", platform)
     with contextlib.ExitStack() as cleanup, pytest.raises(PreconditionError, match=reason):
-        fetch_layers(f"{scheme}://{tmp_path}/absent", "id", LAYERS, 1, cleanup)
+        fetch_layers(f"{scheme}://{tmp_path}/absent", "id", LAYERS, 1, cleanup, warn=pytest.fail)
