@@ -15,6 +15,7 @@
     services      reads a service's spec, and the warnings about it
     nodes         changes a node's spec, in spite of other writers
     polling       the one way to wait, which outlasts a change of leader
+    background    does optional work in another thread
     progress      reports on a step that takes long
     operations    chooses a backup by its time, and follows moves and restores
     files         the bytes of files that a user names

@@ -1,5 +1,6 @@
 """The steps that `swarmd up` adds to a deployment: inspect the swarm, plan data, list addresses."""
 
+import contextlib
 import functools
 import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -10,6 +11,7 @@ from pathlib import Path
 
 from swarmd import compose
 from swarmd.client import ssh
+from swarmd.client.background import run_in_background
 from swarmd.client.files import payload_data
 from swarmd.client.http import ApiError, Client, Json, filters, resolve_host
 from swarmd.client.nodes import update_node
@@ -27,12 +29,15 @@ from swarmd.deploy.ship.docker import check_sources
 from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import recipes
 from swarmd.deploy.ship.steps import with_images
-from swarmd.errors import PreconditionError
+from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.features import FOLDERS_LEVEL
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name, match_stack
 from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
 from swarmd.model.settings import home_label, home_service, is_autoscaled, is_one_off
+
+#: The addresses of a node, by the host at which the client reached it.
+NodeAddresses = Mapping[str, Sequence[str]]
 
 
 def stack_services(client: Client, stack: str) -> list[Json]:
@@ -298,9 +303,13 @@ def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
         )
 
 
-def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
+def addresses(
+    client: Client, stack: str, prefetched: NodeAddresses | None = None
+) -> Iterator[tuple[str, str]]:
     """Each route and published port of the stack that can answer, with its service."""
-    find_hosts = functools.cache(lambda: _find_node_addresses(client))
+    find_hosts = functools.cache(
+        lambda: (prefetched or {}).get(resolve_host(client.host)) or _find_node_addresses(client)
+    )
     for service in sorted(
         _list_serving(client, stack), key=lambda service: service["Spec"]["Name"]
     ):
@@ -336,6 +345,23 @@ def _list_serving(client: Client, stack: str) -> Iterator[Json]:
             is_autoscaled(service["Spec"]["Labels"]) and service["ID"] not in list_stopped()
         ):
             yield service
+
+
+@contextlib.contextmanager
+def prefetch_node_addresses(client: Client) -> Iterator[NodeAddresses]:
+    """Ask during the block, since an engine is slow to describe itself.
+
+    `addresses` asks again after a failure or a change of manager.
+    """
+    found: dict[str, list[str]] = {}
+
+    def fetch() -> None:
+        with contextlib.suppress(SwarmError, OSError):
+            host = resolve_host(client.host)
+            found[host] = _find_node_addresses(client)
+
+    with run_in_background(fetch):
+        yield found
 
 
 def _find_node_addresses(client: Client) -> list[str]:

@@ -4,13 +4,13 @@ import contextlib
 import importlib
 import json
 import tempfile
-import threading
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any, cast
 
+from swarmd.client.background import run_in_background
 from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.client.progress import report_progress
 from swarmd.compose import Loaded
@@ -30,8 +30,6 @@ from swarmd.model.names import BUILT, built_name, is_image, is_mutable
 
 #: Gets one message, without a final line break.
 Say = Callable[[str], None]
-#: Deleting large images takes long, and the next build goes on with them.
-_OPTIONAL_WORK_TIMEOUT_S = 2.0
 
 
 def build_and_ship(  # noqa: PLR0913 - the keywords are optional
@@ -67,7 +65,7 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
     built = {}
     with shipper.cleanup:
         # This process is idle while the builder works.
-        shipper.cleanup.enter_context(_meanwhile(_import_push))
+        shipper.cleanup.enter_context(run_in_background(_import_push))
         for recipe in wanted:
             built[recipe.service] = shipper.build(recipe, is_quiet=is_quiet)
             if loaded.is_compose and (
@@ -75,7 +73,8 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
             ):
                 shipper.tag(built[recipe.service], local_name)
         # Not before the builds, which may use the images of those tags as their cache.
-        with _meanwhile(lambda: tags.remove_stale_tags(shipper.docker, _now(), say[1])):
+        # Deleting large images takes long, and the next build goes on with them.
+        with run_in_background(lambda: tags.remove_stale_tags(shipper.docker, _now(), say[1])):
             names = {
                 service: shipper.ship(service, image, copies) for service, image in built.items()
             }
@@ -84,15 +83,6 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
     for service, name in names.items():
         on_built(name, built[service])
     return with_images(loaded, names, [name for one in wanted for name in one.secrets])
-
-
-@contextlib.contextmanager
-def _meanwhile(work: Callable[[], object]) -> Iterator[None]:
-    """Do optional work in another thread.  Wait briefly for it, unless the block raises."""
-    thread = threading.Thread(target=work, daemon=True)
-    thread.start()
-    yield
-    thread.join(_OPTIONAL_WORK_TIMEOUT_S)
 
 
 def _import_push() -> None:

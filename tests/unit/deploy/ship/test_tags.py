@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from swarmd.deploy.ship import steps
+from swarmd.client import background
 from swarmd.deploy.ship.docker import Docker
 from swarmd.deploy.ship.tags import make_temporary_tag, remove_stale_tags, remove_temporary_tag
 
@@ -49,9 +49,9 @@ def test_a_failed_build_has_no_tag_to_warn_of(docker) -> None:
 
 @pytest.mark.parametrize("is_interrupted", [False, True])
 def test_a_slow_sweep_holds_up_neither_a_deployment_nor_ctrl_c(is_interrupted, monkeypatch):
-    monkeypatch.setattr(steps, "_OPTIONAL_WORK_TIMEOUT_S", 60 if is_interrupted else 0.01)
+    monkeypatch.setattr(background, "_OPTIONAL_WORK_TIMEOUT_S", 60 if is_interrupted else 0.01)
     may_end, ended = threading.Event(), []
-    sweep = steps._meanwhile(lambda: ended.append(may_end.wait(30)))
+    sweep = background.run_in_background(lambda: ended.append(may_end.wait(30)))
     with contextlib.suppress(KeyboardInterrupt), sweep:
         if is_interrupted:
             raise KeyboardInterrupt
