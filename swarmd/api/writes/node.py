@@ -90,7 +90,17 @@ def _check_demotion(view: View, node: Node, managers: Managers) -> None:
     if node.member is not None and not _keeps_quorum(view, node, managers):
         raise PreconditionError(
             "can't remove member from the raft: this would result in a loss of quorum"
+            + _describe_promotions(view)
         )
+
+
+def _describe_promotions(view: View) -> str:
+    names = ", ".join(
+        node.hostname or node.id
+        for node in view.nodes().values()
+        if node.spec.role is Role.MANAGER and not _is_staying_voter(node)
+    )
+    return names and f". Wait until the promotion of {names} is complete: see `swarmd node ls`"
 
 
 def _keeps_quorum(view: View, leaving: Node, managers: Managers) -> bool:

@@ -193,6 +193,12 @@ async def test_a_manager_that_is_being_demoted_does_not_count_for_the_quorum(api
     assert (await demote(api, "n3"))[1].endswith("loss of quorum")
 
 
+async def test_a_refused_demotion_names_a_promotion_that_is_not_complete(api: Api) -> None:
+    await api.cluster.commit(PutNode(record=worker("n2")))
+    await update(api, "n2", Role="manager")
+    assert "quorum. Wait until the promotion of host-n2 is" in (await demote(api, "n1"))[1]
+
+
 async def test_who_is_demoted_by_hand_does_not_become_a_manager_by_itself_again(api: Api) -> None:
     """Somebody may have broken into it."""
     await api.cluster.commit(PutNode(record=worker("n2")))
