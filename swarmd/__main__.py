@@ -1,6 +1,9 @@
 """`python -m swarmd` is the `swarmd` command."""
 
-from swarmd.cli.main import main
+try:
+    from swarmd.cli.main import main
+except KeyboardInterrupt:  # as `main` ends, without a traceback
+    raise SystemExit(130) from None
 
 __all__ = ["main"]
 
