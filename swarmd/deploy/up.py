@@ -1,6 +1,5 @@
 """The steps that `swarmd up` adds to a deployment: inspect the swarm, plan data, list addresses."""
 
-import contextlib
 import functools
 import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -11,7 +10,6 @@ from pathlib import Path
 
 from swarmd import compose
 from swarmd.client import ssh
-from swarmd.client.background import run_in_background
 from swarmd.client.files import payload_data
 from swarmd.client.http import ApiError, Client, Json, filters, resolve_host
 from swarmd.client.nodes import update_node
@@ -29,15 +27,12 @@ from swarmd.deploy.ship.docker import check_sources
 from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import recipes
 from swarmd.deploy.ship.steps import with_images
-from swarmd.errors import PreconditionError, SwarmError
+from swarmd.errors import PreconditionError
 from swarmd.model.features import FOLDERS_LEVEL
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name, match_stack
 from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
 from swarmd.model.settings import home_label, home_service, is_autoscaled, is_one_off
-
-#: The addresses of a node, by the host at which the client reached it.
-NodeAddresses = Mapping[str, Sequence[str]]
 
 
 def stack_services(client: Client, stack: str) -> list[Json]:
@@ -303,13 +298,9 @@ def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
         )
 
 
-def addresses(
-    client: Client, stack: str, prefetched: NodeAddresses | None = None
-) -> Iterator[tuple[str, str]]:
+def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
     """Each route and published port of the stack that can answer, with its service."""
-    find_hosts = functools.cache(
-        lambda: (prefetched or {}).get(resolve_host(client.host)) or _find_node_addresses(client)
-    )
+    find_hosts = functools.cache(lambda: _find_node_addresses(client))
     for service in sorted(
         _list_serving(client, stack), key=lambda service: service["Spec"]["Name"]
     ):
@@ -347,26 +338,9 @@ def _list_serving(client: Client, stack: str) -> Iterator[Json]:
             yield service
 
 
-@contextlib.contextmanager
-def prefetch_node_addresses(client: Client) -> Iterator[NodeAddresses]:
-    """Ask during the block, since an engine is slow to describe itself.
-
-    `addresses` asks again after a failure or a change of manager.
-    """
-    found: dict[str, list[str]] = {}
-
-    def fetch() -> None:
-        with contextlib.suppress(SwarmError, OSError):
-            host = resolve_host(client.host)
-            found[host] = _find_node_addresses(client)
-
-    with run_in_background(fetch):
-        yield found
-
-
 def _find_node_addresses(client: Client) -> list[str]:
     """Return the node's address, and the one that ssh uses: on a cloud the first is private."""
-    advertised = client.get("/info")["Swarm"].get("NodeAddr") or "NODE"
+    advertised = client.get("/info", {"only": "swarm"})["Swarm"].get("NodeAddr") or "NODE"
     host = resolve_host(client.host)
     by_ssh = ssh.find_address(host) if host.startswith("ssh://") else ""
     return [advertised, by_ssh] if by_ssh else [advertised]

@@ -107,6 +107,8 @@ class Merged:
 
     async def info(self, request: Request) -> Response:
         """The engine's `/info`, with swarmd's `Swarm` field."""
+        if request.query.get("only") == "swarm":  # an engine runs programs for its part
+            return respond.json({"Swarm": self._swarm.section()})
         document = await self._document("info", request)
         if isinstance(document, Response):
             return document

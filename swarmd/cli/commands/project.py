@@ -4,7 +4,6 @@ import contextlib
 import functools
 import os
 from collections.abc import Mapping
-from contextlib import nullcontext
 from dataclasses import replace
 from typing import Any
 
@@ -39,10 +38,8 @@ from swarmd.deploy.remove import remove_app_record
 from swarmd.deploy.revision import Deployment, terms_of
 from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.up import (
-    NodeAddresses,
     addresses,
     look_at,
-    prefetch_node_addresses,
     unnamed_volumes,
 )
 from swarmd.errors import InvalidArgumentError
@@ -144,8 +141,7 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
     ttl.start()
     terms += ttl.terms
     copies = PendingCopies(client, project.name)
-    with prefetch_node_addresses(client) if plan.needs_build else nullcontext() as prefetched:
-        specs = plan.prepare(PRINTED, is_build_quiet=flags["quiet_build"], copies=copies)
+    specs = plan.prepare(PRINTED, is_build_quiet=flags["quiet_build"], copies=copies)
     handover = None
     if plan.take_over:
         from swarmd.deploy.take_over.switch import Switch  # noqa: PLC0415 - slow to import
@@ -153,9 +149,7 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
         handover = Switch(client, plan.take_over, PRINTED)
     timeout = flags["timeout"] or flags["wait_timeout"] * SECOND
     is_detached = flags["detach"] and not flags["wait"]
-    print_addresses_once = functools.cache(
-        lambda: _print_addresses(client, project.name, prefetched)
-    )
+    print_addresses_once = functools.cache(lambda: _print_addresses(client, project.name))
 
     def on_started() -> None:
         copies.end_head_start()  # many people press Ctrl-C once they see the address
@@ -225,8 +219,8 @@ def _tell_result(client: Client, sent: Deployment, specs: compose.StackSpecs) ->
             _warn(warning)
 
 
-def _print_addresses(client: Client, stack: str, prefetched: NodeAddresses | None) -> None:
-    found = retry(lambda: list(addresses(client, stack, prefetched)))
+def _print_addresses(client: Client, stack: str) -> None:
+    found = retry(lambda: list(addresses(client, stack)))
     for name, address in found:
         click.echo(one_line(f"{name:<{max(len(one) for one, _ in found)}}  {address}"))
 

@@ -71,6 +71,12 @@ async def test_info_is_the_engines_with_our_swarm(
     assert engine.paths() == ["GET /v1.43/info"]
 
 
+async def test_the_swarms_part_of_info_needs_no_engine(client, engine):
+    async with client.get("/info?only=swarm") as answer:
+        assert (await answer.json())["Swarm"]["LocalNodeState"] == "inactive"
+    assert engine.paths() == []
+
+
 async def test_info_shows_what_was_last_seen_of_an_engine_that_is_away(
     tmp_path: Path, swarm: Swarm
 ) -> None:
