@@ -37,6 +37,8 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 PERIOD_S: Seconds = 300.0
+#: After an image has arrived, the engine first starts its task.
+_PRUNE_DELAY_S: Seconds = 3.0
 #: How long an unneeded image stays.  It arrives before its spec, and a saved plan waits an hour.
 GRACE_S: Seconds = 7200.0
 #: No image may take this much of a disk's last free space, or a tenth of a small disk.
@@ -72,6 +74,10 @@ class BuiltImages:
     async def names(self, prefix: str = BUILT) -> Sequence[str]:
         """The built images in the engine."""
         return list(filter(built_parts, await self._engine.image_names(prefix)))
+
+    async def has(self, image: str) -> bool:
+        """Whether a built image is in the engine.  Unlike `names`, it is quick among many images."""
+        return bool(built_parts(image) and await self._engine.inspect_image(image))
 
     async def known(self, prefix: str) -> dict[str, int]:
         """The layers of one stack's images, as `BuiltVerifier` takes them."""
@@ -171,7 +177,9 @@ class BuiltImages:
         """Prune once a period while there are built images, until cancelled."""
         has_any = True
         while True:
-            if not await self._bell.wait(PERIOD_S if has_any else None):
+            if await self._bell.wait(PERIOD_S if has_any else None):
+                await asyncio.sleep(_PRUNE_DELAY_S)
+            else:
                 self._arrivals.clear()  # no image has arrived for a period
             try:
                 has_any = await self._prune()

@@ -90,7 +90,7 @@ class Keeping:
 
     async def copy_here(self, view: View, image: str) -> None:
         """Bring the image to this manager, which may be none of its keepers.  Raises SwarmError."""
-        if image in await self._built.names(image):
+        if await self._built.has(image):
             return
         own, problem = view.node(self._identity().node_id), "no node that answers has it"
         if own is None:
@@ -104,9 +104,10 @@ class Keeping:
     async def _held(self, view: View, images: Sequence[str]) -> dict[str, frozenset[str]]:
         """The other nodes are asked only if one of the keepers lacks an image."""
         nodes = keepers(view)
-        held = await self._lists(view, nodes[:COPIES])
+        only = images[0] if len(images) == 1 else ""
+        held = await self._lists(view, nodes[:COPIES], only)
         if not all(held.get(node.id, frozenset()).issuperset(images) for node in nodes[:COPIES]):
-            held |= await self._lists(view, nodes[COPIES:])
+            held |= await self._lists(view, nodes[COPIES:], only)
         return held
 
     async def _spread(
@@ -135,7 +136,9 @@ class Keeping:
         names = sorted(node.hostname for node in having)
         return Kept(nodes=names, problems=sorted(problems) if len(having) < COPIES else [])
 
-    async def _lists(self, view: View, nodes: Collection[Node]) -> dict[str, frozenset[str]]:
+    async def _lists(
+        self, view: View, nodes: Collection[Node], only: str
+    ) -> dict[str, frozenset[str]]:
         """The built images of each of the nodes that answers, by its id."""
         own, asked = self._identity(), {node.id for node in nodes}
         found: dict[str, frozenset[str]] = {}
@@ -144,10 +147,10 @@ class Keeping:
             if node.id not in asked:
                 return
             if node.id == own.node_id:
-                found[node.id] = frozenset(await self._built.names())
+                found[node.id] = frozenset(await self._list_here(only))
             else:
                 link = await self._peers.to_node(node, own.advertise_address)
-                answer = await link.call(methods.LIST_BUILT, b"", timeout_s=None)
+                answer = await link.call(methods.LIST_BUILT, only.encode(), timeout_s=None)
                 found[node.id] = unpack(answer, frozenset[str])
 
         await for_ready_nodes(view, ask, each_s=_LIST_S, all_s=_ALL_LISTS_S)
@@ -171,8 +174,13 @@ class Keeping:
         return ""
 
     async def answer_list(self, _peer: Peer, _payload: bytes) -> bytes:
-        """→ the names of this node's built images."""
-        return pack(await self._built.names())
+        """A name, or nothing for all → this node's built images.  Before 0.4, it is always all."""
+        return pack(await self._list_here(_payload.decode(errors="replace")))
+
+    async def _list_here(self, only: str) -> Sequence[str]:
+        if not only:
+            return await self._built.names()
+        return [only] if await self._built.has(only) else []
 
     async def answer_keep(self, _peer: Peer, payload: bytes) -> bytes:
         """Copy an image for a manager's `spread`."""

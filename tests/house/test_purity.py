@@ -64,7 +64,7 @@ IO = {
     "dataplane.dns": "forward probe server sockets standby",
     "dataplane.overlay": "loop prober routing tunnel",
     "deploy": "checkout folder_scans folders followed_commit follower git up tar_streams volume_targets files project revision",
-    "deploy.ship": "archives copies docker push receiver steps tags",
+    "deploy.ship": "known_layers archives copies docker push receiver steps tags",
     "deploy.take_over": "plan",
     "dispatcher": "down_checks host_watch logs server wakeups",
     "dispatcher.control": "loop",

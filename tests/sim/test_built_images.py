@@ -82,6 +82,14 @@ def test_three_nodes_keep_an_image_and_get_only_the_layers_that_they_lack(swarm:
         assert [size > len(BASE) for size in machine.engine.loaded] == [True, False]
 
 
+def test_the_copies_of_one_image_are_found_without_listing_all(swarm: Hosts, monkeypatch) -> None:
+    image = swarm.ship(BASE, b"1")
+    swarm.do(asyncio.sleep(5))
+    monkeypatch.delattr(SimEngine, "image_names")
+    daemon = swarm.first.daemon
+    assert len(swarm.do(daemon.node.images.keeping.holders(daemon.view(), image))) == 3
+
+
 def test_a_small_change_is_passed_on_without_an_export_for_a_while(
     swarm: Hosts, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -43,9 +43,9 @@ from swarmd.deploy.up import (
     unnamed_volumes,
 )
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.golang import nanoseconds
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.rollout import PullPolicy
-from swarmd.model.spec import SECOND
 
 
 def _project(flags: Mapping[str, Any], *, needs_files: bool = True) -> Project:
@@ -147,7 +147,7 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
         from swarmd.deploy.take_over.switch import Switch  # noqa: PLC0415 - slow to import
 
         handover = Switch(client, plan.take_over, PRINTED)
-    timeout = flags["timeout"] or flags["wait_timeout"] * SECOND
+    timeout = flags["timeout"] or flags["wait_timeout"] * nanoseconds("1s")
     is_detached = flags["detach"] and not flags["wait"]
     print_addresses_once = functools.cache(lambda: _print_addresses(client, project.name))
 

@@ -2,6 +2,7 @@
 
     steps      the entry point: check, build, ship
     recipes    a service's `build` → the arguments of `docker build`
+    known_layers  which layers the manager has
     platforms  which architecture to build for
     docker     runs the client's `docker`
     tags       the temporary tags of builds

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import IO
 
+from swarmd.client.background import run_in_background
 from swarmd.client.http import ApiError, Client, filters
 from swarmd.deploy.ship.receiver import Receiver
 from swarmd.deploy.ship.tags import describe_left_tag
@@ -46,7 +47,6 @@ def fetch_layers(
     cleanup.callback(receiver.close_files)
     cleanup.enter_context(receiver.serve())
     _check_loopback(host, receiver)
-    _remove_stale_tags(engine, warn)
     engine.post(f"/images/{image_id}/tag", query={"repo": receiver.repository, "tag": _TAG})
     # Not at once: the engine is slow to answer while it cancels the push.
     cleanup.callback(_remove_tag, engine, f"{receiver.repository}:{_TAG}", warn)
@@ -55,6 +55,7 @@ def fetch_layers(
         error = _push(engine, receiver)
     if not receiver.is_complete:
         raise PreconditionError(f"a push of single layers failed: {error or 'one was left out'}")
+    cleanup.enter_context(run_in_background(lambda: _remove_stale_tags(engine, warn)))
     return receiver.files
 
 

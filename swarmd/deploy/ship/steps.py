@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import IO, Any, cast
 
 from swarmd.client.background import run_in_background
-from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.client.http import Client, Json, path
 from swarmd.client.progress import report_progress
 from swarmd.compose import Loaded
 from swarmd.compose.model import Model
@@ -20,11 +20,11 @@ from swarmd.deploy.ship import tags
 from swarmd.deploy.ship.archives import config_of, write_archive, write_layers
 from swarmd.deploy.ship.copies import PendingCopies, warn_of_missing_copies
 from swarmd.deploy.ship.docker import Docker
+from swarmd.deploy.ship.known_layers import KnownLayers
 from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import Recipe, recipes
 from swarmd.engine.archive import digest_of, layers_of
-from swarmd.engine.built import count_known
-from swarmd.errors import ErrorCode, PreconditionError, SwarmError
+from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import BUILT, built_name, is_image, is_mutable
 
@@ -54,9 +54,9 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
     """
     if not any("build" in service for service in loaded.written["services"].values()):
         return loaded
-    _known(client, stack)  # a refusal comes before the build
+    known = KnownLayers(client, stack)
     wanted = recipes(loaded, str(folder), node_platforms(nodes or client.list("/nodes")))
-    shipper = _Shipper(client, stack, Docker(), say)
+    shipper = _Shipper(client, stack, Docker(), say, known)
     for recipe in wanted:
         shipper.docker.check(recipe)
     if loaded.is_compose:
@@ -129,24 +129,15 @@ def _tag(service: Mapping[str, Any]) -> str:
     return str(service.get("image", "")).removesuffix(":latest")
 
 
-def _known(client: Client, stack: str) -> set[str]:
-    """The layers that the manager has, as `engine.built.chains`."""
-    try:
-        return set(client.get(path("swarmd", "stacks", stack, "layers"))["Chains"])
-    except ApiError as error:
-        if error.code is not ErrorCode.UNKNOWN_CALL:
-            raise
-        raise PreconditionError(
-            f"the daemon at {client.host} takes no built images: upgrade swarmd on all managers"
-        ) from error
-
-
 class _Shipper:
     """Builds and ships the images of one stack."""
 
-    def __init__(self, client: Client, stack: str, docker: Docker, say: tuple[Say, Say]) -> None:
+    def __init__(
+        self, client: Client, stack: str, docker: Docker, say: tuple[Say, Say], known: KnownLayers
+    ) -> None:
         self._client, self._stack, self.docker = client, stack, docker
         self._progress, self._warn = say
+        self._known = known
         #: removes the builds' temporary tags
         self.cleanup = contextlib.ExitStack()
 
@@ -185,7 +176,7 @@ class _Shipper:
         name = built_name(self._stack, service, image["Architecture"], digest_of(config))
         layers, query = layers_of(config), {"name": name}
         try:
-            known = count_known(layers, _known(self._client, self._stack))
+            known = self._known.count(layers)
             if layers[known:]:
                 self._progress(f"Shipping {service}: {len(layers) - known} of {len(layers)} layers")
             # A new base is copied at once, or a node would fetch it for each image that has it.

@@ -69,6 +69,7 @@ def test_up_does_not_import_what_only_some_runs_need() -> None:
         "swarmd.deploy.git",
         "swarmd.deploy.ship.push",
         "swarmd.deploy.take_over.switch",
+        "swarmd.model.spec",
     }
 
 
