@@ -95,7 +95,8 @@ def test_only_the_changed_layers_leave_the_engine(
         ):
             for known in (0, 0, 1):
                 arguments = (variables["DOCKER_HOST"], image["Id"], layers, known, cleanup)
-                assert set(laptop.submit(fetch_layers, *arguments).result()) == set(layers[known:])
+                fetching = laptop.submit(fetch_layers, *arguments, warn=pytest.fail)
+                assert set(fetching.result()) == set(layers[known:])
         built = swarm.engine_docker(3, "image", "ls", "--digests")
         assert not re.search(r"127\.0\.0\.1:\d+/\w{32}|tmp-", built)
         assert f"swarmd-build/{store}/web:latest" in image["RepoTags"]
