@@ -24,7 +24,7 @@ from swarmd.engine.streams import Lines, LogSplitter
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
 from swarmd.linux.pool import follow_link
-from swarmd.model.names import BUILT, short_image
+from swarmd.model.names import short_image
 from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL
 from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogChunk, Volume
 from swarmd.ports.compose import ComposeContainer
@@ -253,11 +253,7 @@ class DockerEngine:
 
     async def image_names(self, prefix: str) -> Sequence[str]:
         """The tags of all images that begin with `prefix`."""
-        query = NO_QUERY
-        if re.fullmatch(rf"{re.escape(BUILT)}[\w.-]+/", prefix):
-            # The engine measures each image that it lists.  Its `*` matches no slash.
-            query = {"filters": msgspec.json.encode({"reference": [f"{prefix}*"]}).decode()}
-        names = observe.image_names(await self._calls.call("GET", "/images/json", query))
+        names = observe.image_names(await self._calls.call("GET", "/images/json"))
         return sorted(name for name in names if name.startswith(prefix))
 
     async def inspect_image(self, reference: str) -> EngineImage | None:
