@@ -11,7 +11,7 @@ from swarmd.api.cluster import Decide
 from swarmd.ca.former import with_removed
 from swarmd.dispatcher.control.homes import evict_slots
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, is_lost
-from swarmd.errors import NotFoundError, PreconditionError
+from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.features import LOSSES_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeSpec, NodeState, Role
@@ -67,7 +67,7 @@ def lacks_managers(view: View, reference: str, spec: NodeSpec, managers: Manager
         return False
     try:
         node = find_node(view, reference)
-    except NotFoundError:  # the write says so, unless it is the repetition of one that succeeded
+    except SwarmError:  # the write says so, unless it is the repetition of one that succeeded
         return False
     return (
         _is_staying_voter(node)
