@@ -1,9 +1,11 @@
 """Runs the client's own `docker`, with its context, builder and logins."""
 
 import contextlib
+import functools
 import io
 import json
 import os
+import platform
 import re
 import shutil
 import subprocess
@@ -13,6 +15,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from swarmd.client.http import Client, Json, filters
+from swarmd.deploy.ship.platforms import architecture_of
 from swarmd.deploy.ship.recipes import Recipe
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
@@ -32,7 +35,6 @@ class Docker:
 
     Attributes:
         host: the engine's address, such as `unix:///var/run/docker.sock`; empty if it is unknown.
-        architecture: the engine's, as Go names it.
     """
 
     def __init__(self) -> None:
@@ -44,7 +46,7 @@ class Docker:
             is_off = os.environ.get("DOCKER_BUILDKIT", "").lower() in ("0", "false")
             probe = None if is_off else running.enter_context(_start_buildx_probe())
             self.host = _find_host()
-            self.architecture = self._fetch_architecture()
+            self._ask(lambda engine: engine.call("GET", "/_ping").read(), lambda: self.architecture)
         self._has_buildx = probe is not None and probe.returncode == 0
 
     def _ask(self, by_socket: Callable[[Client], _T], by_command: Callable[[], _T]) -> _T:
@@ -57,7 +59,16 @@ class Docker:
                 return by_socket(Client(self.host, _SOCKET_TIMEOUT_S))
         return by_command()
 
-    def _fetch_architecture(self) -> str:
+    def seems_native(self, architecture: str) -> bool:
+        """Whether the engine has this architecture.  A local one is taken to have this machine's."""
+        is_local = self.host.startswith("unix://")
+        if is_local and architecture == architecture_of(f"linux/{platform.machine()}"):
+            return True
+        return architecture == self.architecture
+
+    @functools.cached_property
+    def architecture(self) -> str:
+        """The engine's, as Go names it.  An engine runs several programs to answer."""
         return self._ask(
             lambda engine: str(engine.get("/version")["Arch"]),
             lambda: _output("version", "--format={{.Server.Arch}}").strip(),

@@ -74,7 +74,7 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
                 shipper.tag(built[recipe.service], local_name)
         # Not before the builds, which may use the images of those tags as their cache.
         # Deleting large images takes long, and the next build goes on with them.
-        with run_in_background(lambda: tags.remove_stale_tags(shipper.docker, _now(), say[1])):
+        with run_in_background(shipper.remove_stale_tags):
             names = {
                 service: shipper.ship(service, image, copies) for service, image in built.items()
             }
@@ -137,14 +137,15 @@ class _Shipper:
     ) -> None:
         self._client, self._stack, self.docker = client, stack, docker
         self._progress, self._warn = say
-        self._known = known
+        self._known, self._has_new_image = known, False
         #: removes the builds' temporary tags
         self.cleanup = contextlib.ExitStack()
 
     def build(self, recipe: Recipe, *, is_quiet: bool) -> Json:
         """What `docker image inspect` says of the image."""
-        architecture, own = architecture_of(recipe.platform), self.docker.architecture
-        aside = f" for {recipe.platform}, on an engine for {own}" if architecture != own else ""
+        architecture, aside = architecture_of(recipe.platform), ""
+        if not self.docker.seems_native(architecture):
+            aside = f" for {recipe.platform}, on an engine for {self.docker.architecture}"
         self._progress(f"Building {recipe.service}{aside}")
         repository = built_name(self._stack, recipe.service, "", "").partition(":")[0]
         tag = tags.PREFIX + repository.removeprefix(BUILT)
@@ -169,6 +170,12 @@ class _Shipper:
         """Give a built image another name on this machine, unless it has that."""
         if {name, f"{name}:latest"}.isdisjoint(image.get("RepoTags") or ()):
             self.docker.tag(image["Id"], name)
+            self._has_new_image = True
+
+    def remove_stale_tags(self) -> None:
+        """Remove the tags of killed commands, unless the builds have changed nothing."""
+        if self._has_new_image:
+            tags.remove_stale_tags(self.docker, _now(), self._warn)
 
     def ship(self, service: str, image: Json, copies: PendingCopies | None) -> str:
         """The image's name in the swarm."""
