@@ -67,6 +67,8 @@ TARGETS = dict.fromkeys(("", *MIDDLEWARES), ("http", PORT))
 TARGETS |= {"tls": ("https", TLS_PORT), "deaf": ("http", 9)}
 STREAM, FROM_BALANCER = ("-XPOST", "-T-", "-HExpect:"), ("--interface", BALANCER)
 FORGED = tuple(f"-HX-Forwarded-{header}" for header in ("Host: b.test", "Port: 81", "Proto: http"))
+#: A client that is still sending may see the connection end before it reads the refusal.
+ASK_FIRST = ("-HExpect: 100-continue", "--expect100-timeout", "30")
 GZIP = ("--compressed", "-HAccept-Encoding: gzip")
 TASK_ANSWERS = (
     *("error", "no-content", "chunks", "hints", "http-1.0", "large-cookies", "many-cookies"),
@@ -105,7 +107,7 @@ CASES = {
     "stripped path": ("/strip/a?b",),
     "empty POST": ("/small", "-XPOST"),
     "body at the limit": ("/small", "--data-binary", "@-", BODY_LIMIT),
-    "body over the limit": ("/small", "--data-binary", "@-", BODY_LIMIT + 1),
+    "body over the limit": ("/small", *ASK_FIRST, "--data-binary", "@-", BODY_LIMIT + 1),
     "stream at the limit": ("/small", *STREAM, BODY_LIMIT),
     "stream over the limit": ("/small", *STREAM, BODY_LIMIT + 1),
     "response headers": ("/headers",),
