@@ -175,6 +175,7 @@ class Keeping:
 
     async def answer_list(self, _peer: Peer, _payload: bytes) -> bytes:
         """A name, or nothing for all → this node's built images.  Before 0.4, it is always all."""
+        # The argument keeps its released name.
         return pack(await self._list_here(_payload.decode(errors="replace")))
 
     async def _list_here(self, only: str) -> Sequence[str]:
