@@ -166,10 +166,13 @@ IGNORED_HEADERS |= {"date", "x-forwarded-server", "accept-encoding"}
 
 
 def observe(case: tuple, version: str, received: list[loopback.Received]) -> dict[str, object]:
-    received.clear()
     url, *options = case
     upload = b"x" * options.pop() if options and isinstance(options[-1], int) else b""
-    answer = curl(url, version, *options, upload=upload)
+    for _ in range(30):  # curl may miss a refusal that overtakes its body, also Traefik's
+        received.clear()
+        answer = curl(url, version, *options, upload=upload)
+        if answer.status or "-dx" not in options or any(r.port != AUTH_PORT for r in received):
+            break
     facts, headers = {"status": answer.status}, {"client": answer.headers}
     if "answered-by" in answer.headers:
         facts["body"] = answer.body
