@@ -150,6 +150,11 @@ test-tools: .haproxy/bin/haproxy
 .haproxy/bin/haproxy: tools/get-haproxy tools/unpack-program
 	tools/get-haproxy .haproxy
 
+# A newer keepalived beside the system's, for the tests of the floating address.
+test-tools: .keepalived/bin/keepalived
+.keepalived/bin/keepalived: tools/get-keepalived tools/unpack-program
+	tools/get-keepalived .keepalived
+
 # swarmd looks for restic beside its Python.  Not part of `setup`, which also works without Debian.
 test-tools: $(BIN)/restic
 $(BIN)/restic: $(VENV)/installed tools/get-restic
@@ -175,4 +180,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .venv-3.13 .actionlint .engine .cli .traefik .haproxy .rclone .rsync .firewalls .sshd .mirrors .buildx .images .machine dist
+	rm -rf $(VENV) .venv-3.13 .actionlint .engine .cli .traefik .haproxy .keepalived .rclone .rsync .firewalls .sshd .mirrors .buildx .images .machine dist

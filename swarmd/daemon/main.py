@@ -61,6 +61,7 @@ from swarmd.engine.registries import EngineRegistries
 from swarmd.errors import InvalidArgumentError, StateError, SwarmError
 from swarmd.health.doctor.limits import limits
 from swarmd.health.notify.sending import AppriseNotifier
+from swarmd.keepalived.check import check_config
 from swarmd.keepalived.process import Keepalived
 from swarmd.lib.tasks import leaves, supervise
 from swarmd.linux.clock import SystemClock, SystemRandom
@@ -240,6 +241,7 @@ async def _run(
                 notifier=AppriseNotifier(),
                 proxy=proxy,
                 vrrp=vrrp,
+                check_vrrp_config=partial(check_config, kernel),
                 follower=(follower := DeferredFollower()),
                 acme=AcmeClient(),
                 resolver_sockets=listen,

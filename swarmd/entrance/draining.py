@@ -46,6 +46,7 @@ class Entrance:
         #: for other nodes' calls, by method
         self.handlers: dict[str, Callable[[Peer | None, bytes], Awaitable[bytes]]] = {}
         if floating := self._floating:
+            floating.check_config = ports.check_vrrp_config
             self.handlers[methods.CHECK_FLOATING] = floating.answer_check
             self.handlers[methods.RELAY_FLOATING] = floating.answer_relay
             proxy.holds_address = lambda: floating.is_holder

@@ -18,7 +18,7 @@ from swarmd.model.ids import NodeID
 from swarmd.model.networking.floating import FloatingPlan
 from swarmd.peers import methods
 from swarmd.ports import Kernel, Link, Peer, Seconds
-from swarmd.ports.vrrp import FITNESS_LIFETIME_S, Fitness, Vrrp, VrrpConfig
+from swarmd.ports.vrrp import FITNESS_LIFETIME_S, CheckVrrpConfig, Fitness, Vrrp, VrrpConfig
 from swarmd.routes.loop import ProxyLoop
 from swarmd.wire.packed import pack, unpack
 
@@ -65,6 +65,8 @@ class FloatingLoop:
         #: when each peer that the plan no longer has is dropped
         self._former_peers: dict[str, Seconds] = {}
         self._router_problem = self._claim_problem = ""
+        #: for `answer_check`; a start checks by itself
+        self.check_config: CheckVrrpConfig | None = None
 
     @property
     def is_needed(self) -> bool:
@@ -109,7 +111,10 @@ class FloatingLoop:
         try:
             links, current = await self._kernel.list_links(), await self._vrrp.read_config()
             if current is None or current.address != plan.address:
-                await check_start(self._vrrp, configure(plan, self._node_id, links), links)
+                config = configure(plan, self._node_id, links)
+                await check_start(self._vrrp, config, links)
+                if self.check_config:
+                    await self.check_config(config)
         except (OSError, SwarmError) as error:
             return pack(str(error))
         return pack("")

@@ -8,6 +8,7 @@ Without swarmd, a router may keep the address, but not take it.  Its peers may h
 their lists, and it would mistake their silence for their death.
 """
 
+import os.path
 import re
 from ipaddress import IPv4Address
 
@@ -16,6 +17,8 @@ from swarmd.ports.vrrp import ADVERT_INTERVAL_S, FITNESS_LIFETIME_S, Fitness, Vr
 
 CONFIG, FITNESS, RENEWED_AT = "keepalived.conf", "fitness", "renewed-at"
 _HOLDER_WEIGHT, _FITNESS_WEIGHT = 40, 80
+#: From 2.3 on, keepalived refuses a program whose path leads through a link, as /bin usually is.
+_SHELL = f"{os.path.realpath('/bin')}/sh"
 
 _TEMPLATE = """\
 # Written by swarmd, which ignores changes.
@@ -42,13 +45,13 @@ track_file is_holder {{
     weight {holder_weight}
 }}
 vrrp_script is_renewed {{
-    script "/bin/sh {folder}/is-renewed.sh"
+    script "{shell} {folder}/is-renewed.sh"
     interval 2
     fall 2
     weight -{expiry_weight}
 }}
 vrrp_script may_hold {{
-    script "/bin/sh {folder}/may-hold.sh"
+    script "{shell} {folder}/may-hold.sh"
     interval 2
     fall 2
 }}
@@ -74,7 +77,7 @@ vrrp_instance swarmd {{
         is_renewed
         may_hold
     }}
-    notify "/bin/sh {folder}/notify.sh"
+    notify "{shell} {folder}/notify.sh"
 }}
 """
 
@@ -88,6 +91,7 @@ def build_config(config: VrrpConfig, folder: str) -> str:
     # A container's packets leave with its host's address, but have passed a router by then.
     hops = "" if config.is_routed else " min_ttl 255"
     return _TEMPLATE.format(
+        shell=_SHELL,
         folder=folder,
         fitness=FITNESS,
         fitness_weight=_FITNESS_WEIGHT,

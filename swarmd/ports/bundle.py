@@ -30,7 +30,7 @@ from swarmd.ports.registries import Registries
 from swarmd.ports.resolver import Listen, Probe, StandbyResolver
 from swarmd.ports.task_probes import TaskProbes
 from swarmd.ports.volumes import Archive, VolumeFiles
-from swarmd.ports.vrrp import Vrrp
+from swarmd.ports.vrrp import CheckVrrpConfig, Vrrp
 
 
 async def _import_on_use() -> None:
@@ -76,6 +76,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     follower: Follower | None = None
     #: imports what only managers need, off the event loop; raises UnavailableError, OSError
     load_manager_code: Callable[[], Awaitable[None]] = _import_on_use
+    #: None means that `vrrp` accepts every configuration
+    check_vrrp_config: CheckVrrpConfig | None = None
 
     async def supervise(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
         """Run a loop, and start it again whenever it crashes (`lib.tasks`)."""

@@ -1,6 +1,6 @@
 """A node's VRRP router: a process of its own, which elects the holder of the floating address."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from enum import IntEnum
 from typing import Protocol
 
@@ -32,6 +32,10 @@ class VrrpConfig(msgspec.Struct, frozen=True, kw_only=True):
     peers: tuple[str, ...]
     #: a program moves the address, so the nodes need not share its network
     is_routed: bool = False
+
+
+#: Raises ProgramError or OSError unless a router would accept the configuration.  Starts none.
+CheckVrrpConfig = Callable[[VrrpConfig], Awaitable[None]]
 
 
 class Vrrp(Protocol):

@@ -175,6 +175,7 @@ class World:
             notifier=self.notifier,
             proxy=SimProxy(host.proxy, lambda: process.is_alive),
             vrrp=SimVrrp(self.segment, host.name, lambda: process.is_alive),
+            check_vrrp_config=self.segment.routers[host.name].check_config,
             acme=self.acme,
             resolver_sockets=kernel.listen,
             probe=self.probe_from(host),

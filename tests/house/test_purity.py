@@ -79,7 +79,7 @@ IO = {
     "ingress": "loop",
     "ingress.ipv6_relay": "connections main",
     "ingress.virtual_ips": "loop",
-    "keepalived": "connections process",
+    "keepalived": "check config connections process",
     "kept_logs": "gather keeper lines search",
     "legacy": "cli console daemon",
     "lib": "bell tasks timeouts",

@@ -27,12 +27,19 @@ class Router:
         self.is_retaining = False
         #: faults: it is not installed; a firewall drops its adverts; the operator's program fails
         self.is_missing = self.is_blocked = self.program_fails = False
+        #: a fault: why it refuses every configuration
+        self.refusal = ""
 
     @property
     def is_holder(self) -> bool:
         """Whether the host has the address."""
         config, links = self.config, self.host.kernel.links
         return config is not None and config.address in links[config.interface].addresses
+
+    async def check_config(self, _config: VrrpConfig) -> None:
+        """See `CheckVrrpConfig`."""
+        if self.refusal:
+            raise ProgramError(self.refusal)
 
     def set_holder(self, *, is_holder: bool) -> None:
         """Add or remove the address."""

@@ -178,6 +178,13 @@ def test_an_address_that_cannot_work_is_refused(shop, world):
     assert "swarmd.floating-address" not in shop.view.cluster.spec.labels
 
 
+def test_an_address_is_refused_if_a_router_refuses_its_configuration(shop, world):
+    world.segment.routers["h2"].refusal = "keepalived refuses the configuration"
+    ran = shop(f"{SET} {ADDRESS}")
+    assert (ran.code, "on h2, keepalived refuses the configuration" in ran.err) == (1, True), ran
+    assert "swarmd.floating-address" not in shop.view.cluster.spec.labels
+
+
 def test_the_help_names_the_health_path(shop):
     assert health.PATH in shop.ok("swarm update --help")
 

@@ -1,0 +1,33 @@
+"""Asks the installed keepalived whether it accepts a configuration, without starting a router."""
+
+import asyncio
+import shutil
+import tempfile
+from pathlib import Path
+
+from swarmd.errors import ProgramError
+from swarmd.keepalived.config import CONFIG, build_files
+from swarmd.ports import Kernel
+from swarmd.ports.vrrp import VrrpConfig
+
+
+async def check_config(kernel: Kernel, config: VrrpConfig) -> None:
+    """Raise ProgramError if keepalived refuses it; or OSError."""
+    program = shutil.which("keepalived") or "/usr/sbin/keepalived"
+    # Only root can write there, and /run is in memory, so a full disk does not matter.
+    folder = await asyncio.to_thread(tempfile.mkdtemp, prefix="swarmd-check-", dir="/run")
+    try:
+        for name, text in build_files(config, folder, uptime_s=0).items():
+            await asyncio.to_thread(Path(folder, name).write_text, text)
+        argv = [program, "--vrrp", f"--use-file={folder}/{CONFIG}", "--config-test"]
+        try:
+            await kernel.output(*argv)
+        except OSError as error:
+            # The folder differs on each node, and equal refusals are shown together.
+            reason = str(error).removeprefix(f"{' '.join(argv)}: ").replace(f"{folder}/", "")
+            raise ProgramError(
+                "keepalived refuses the configuration: install version 2.2 or later, or set the "
+                f"node label swarmd.proxy=no. It says: {reason}"
+            ) from error
+    finally:
+        await asyncio.to_thread(shutil.rmtree, folder)
