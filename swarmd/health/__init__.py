@@ -9,6 +9,7 @@ paths        blocked paths of the overlay networks
 services     missing replicas and crash loops
 slow_starts  tasks that take too long to get ready
 answers      routes whose clients get errors, and ejected tasks
+guards       pages that clients reach without their guard
 losses       slots that have lost their data, or may have old data
 failovers    slots that could not fail over, or have left writes behind
 floating     a floating address without a holder, or with several

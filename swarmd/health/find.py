@@ -12,6 +12,7 @@ from swarmd.health.clocks import find_wrong_clocks
 from swarmd.health.expiries import find_stalled_expiries
 from swarmd.health.failovers import find_failover_problems
 from swarmd.health.floating import find_floating_problems
+from swarmd.health.guards import find_guard_gaps
 from swarmd.health.losses import find_doubts, find_losses
 from swarmd.health.mirrors import find_mirror_problems
 from swarmd.health.node_faults import find_node_faults, list_reported
@@ -115,6 +116,7 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
             *find_stalled_update(view, service, now),  # a failure has the same key, and wins
             *deployments.of_update(service, judge),
             *_find_image_problems(view, service),
+            *find_guard_gaps(view, service),
             *find_foreign_writers(view, service, facts),
         ):
             yield of_service(view, service, finding) if isinstance(finding, Problem) else finding

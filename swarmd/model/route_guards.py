@@ -1,15 +1,21 @@
 """The labels that keep strangers from a service's routes, and the slips by which one gets lost."""
 
 import difflib
+import ipaddress
 import re
 from collections.abc import Iterator, Mapping
 from functools import cache, partial
+from itertools import islice
+
+from msgspec.structs import replace
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.memo import Memo
 from swarmd.lib.sites import covers, path_key
-from swarmd.model import routes
-from swarmd.model.networking.port_addresses import opened
+from swarmd.model import routes, settings
+from swarmd.model.networking.port_addresses import addresses_of, opened, port_addresses
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.traefik.guards import RouterGuard, find_router_guards
 from swarmd.model.traefik.middlewares import MAX_STEPS, rules_of
 from swarmd.model.traefik.routers import leading_routers, listed, local_name, traefik_labels
 
@@ -43,6 +49,70 @@ def describe_ineffective_guards(spec: ServiceSpec) -> Iterator[str]:
                 f"the label {label} has no effect on a container: "
                 f"set {guard} under deploy.labels, or with --label"
             )
+
+
+@Memo
+def list_guard_gaps(spec: ServiceSpec) -> tuple[str, ...]:
+    """A sentence, with its remedy, for each way to the service's pages that lacks their guard."""
+    if not routes.routes_of(spec):
+        return ()
+    dropped = (describe_dropped_guard(spec, *pair) for pair in list_dropped_guards(spec))
+    return (*_describe_bypass_ports(spec), *describe_ineffective_guards(spec), *islice(dropped, 1))
+
+
+def list_dropped_guards(spec: ServiceSpec) -> list[tuple[str, RouterGuard]]:
+    """The addresses of `swarmd.route`, each with a guard in Traefik's labels that it lacks."""
+    if not spec.labels.get(routes.ROUTE):
+        return []
+    container = spec.task_template.container_spec
+    labels = {**(container.labels if container else {}), **spec.labels}
+    traefik = traefik_labels(replace(spec, labels=labels))
+    own = set(filter(spec.labels.get, _GUARDS))
+    return [
+        (route.address, guard)
+        for route in routes.routes_of(spec)
+        if not route.redirect_to
+        for guard in find_router_guards(traefik, route)
+        if not (guard.replacement in own if guard.replacement else own)
+    ]
+
+
+def describe_dropped_guard(spec: ServiceSpec, address: str, guard: RouterGuard) -> str:
+    """Say what a route lacks, and what to write."""
+    doubt = "" if guard.replacement else ", which may be a guard"
+    labels = guard.replacement or f"{routes.ALLOW}, {routes.AUTH} or {routes.FORWARD_AUTH}"
+    return (
+        f"the route {address} of {spec.name} lacks Traefik's middleware {guard.middleware:.80}"
+        f"{doubt}: set {labels} under deploy.labels. To do without it, take it out of the label "
+        f"traefik.http.routers.{guard.router:.80}.middlewares"
+    )
+
+
+def _describe_bypass_ports(spec: ServiceSpec) -> Iterator[str]:
+    if not spec.ports:
+        return
+    has_guard, middlewares = any(map(spec.labels.get, _GUARDS)), _map_middlewares(spec)
+    guarded = {
+        route.port
+        for route in routes.routes_of(spec)
+        if has_guard or middlewares.get((route.host, route.path))
+    }
+    accepted = settings.value(spec.labels, routes.BYPASS_PORTS) or frozenset()
+    for port in spec.ports:
+        number = port.published_port or port.target_port
+        if port.protocol != "tcp" or port.target_port not in guarded or number in accepted:
+            continue
+        addresses = addresses_of(port_addresses(spec, is_ingress=port.is_ingress), port)
+        if addresses and all(ipaddress.ip_network(address).is_loopback for address in addresses):
+            continue
+        name = f"port {number}" if port.published_port else f"the published port to {number}"
+        reset = " (`ports: !reset []` in an override file)" if len(spec.ports) == 1 else ""
+        numbers = ",".join(map(str, sorted({*accepted, number})))
+        yield (
+            f"{name} reaches {spec.name} without the guards of its routes: remove the port{reset}, "
+            f'or publish it on 127.0.0.1. To accept it, add `{routes.BYPASS_PORTS}: "{numbers}"` '
+            "to deploy.labels"
+        )
 
 
 def list_lost_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:

@@ -112,6 +112,15 @@ def networks(label: str, text: str) -> tuple[str, ...]:
     return tuple(found)
 
 
+def _ports(label: str, text: str) -> frozenset[int]:
+    entries = _entries(label, text)
+    if not all(
+        re.fullmatch("[1-9][0-9]{0,4}", port) and int(port) <= _LAST_PORT for port in entries
+    ):
+        raise InvalidArgumentError(f"label {label}: write published ports, such as 8080,8443")
+    return frozenset(map(int, entries))
+
+
 def _name(label: str, text: str) -> str:
     if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}", text):
         raise InvalidArgumentError(f"label {label}: write a name of letters, digits and _.-")
@@ -245,6 +254,11 @@ COOKIE = _row(
 )
 AUTH = _row("route-auth", ValueType(_name), "Ask for a password from this secret, an htpasswd file")
 ALLOW = _row("route-allow", _NETWORKS, 'Answer only clients in these networks ("192.0.2.0/24")')
+BYPASS_PORTS = _row(
+    "route-bypass-ports",
+    ValueType(_ports, "list", ","),
+    'Accept that this published port reaches the tasks without the guards of the routes ("8080")',
+)
 TIMEOUT = _row(
     "route-timeout", ValueType(_timeout), "Time that a task may stay silent", default="60s"
 )

@@ -19,7 +19,7 @@ from swarmd.api.writes import service as decide_service
 from swarmd.api.writes.following import check_followable, describe_retry, show_following
 from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.quota import with_default_limits
-from swarmd.api.writes.route_guards import check_guards_are_kept
+from swarmd.api.writes.route_guards import check_guards_are_kept, check_traefik_guards
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
 from swarmd.dispatcher.control.published import find_route_blockers, list_route_ports
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
@@ -30,7 +30,7 @@ from swarmd.model.autoscale import policy_of, scaled
 from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
 from swarmd.model.node import PoolState
-from swarmd.model.route_guards import describe_openings
+from swarmd.model.route_guards import describe_openings, list_guard_gaps
 from swarmd.model.routes import ROUTE, with_traefik
 from swarmd.model.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
@@ -86,6 +86,7 @@ async def create(call: Call) -> Response:
     warnings += _sockets(call, None, spec)
     warnings += _list_limitations(call.view, None, spec)
     warnings += _describe_forward_auth(call, spec)
+    warnings += list_guard_gaps(with_traefik(spec, call.view.cluster))
     if spec.constraints != sent.constraints:
         warnings.append(
             f"without the grant {MANAGERS}, {spec.name} gets the constraint {ON_WORKERS}"
@@ -277,6 +278,7 @@ async def update(call: Call) -> Response:
         has_settings = stored.has_settings or new.has_settings
         if has_settings or stored.reads_traefik:
             warnings += describe_openings(stored, new)
+        warnings += list_guard_gaps(new)
         warnings += describe_retry(service, new)
         if has_settings:
             warnings += _describe_copies(view, stored, new)
@@ -417,6 +419,7 @@ def _check(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     decide_payload_refs.check_form(spec)
     check_followable(spec)
     check_templates(spec)
+    check_traefik_guards(stored, spec)
 
 
 def _registry_auth(request: Request) -> str:

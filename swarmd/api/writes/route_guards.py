@@ -4,7 +4,9 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import quote_word
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.route_guards import (
+    describe_dropped_guard,
     describe_ineffective_guards,
+    list_dropped_guards,
     list_guarding_middlewares,
     list_lost_guards,
     list_lost_middlewares,
@@ -23,6 +25,18 @@ def check_guards_take_effect(old: ServiceSpec | None, new: ServiceSpec) -> None:
             raise InvalidArgumentError(
                 f"the routes of {new.name} would lack a guard, because {problem}"
             )
+
+
+def check_traefik_guards(old: ServiceSpec | None, new: ServiceSpec) -> None:
+    """Raises InvalidArgumentError if a route would newly lack a guard of Traefik's labels.
+
+    It is for what a client sends.  A rollback restores what was accepted once.
+    """
+    dropped = list_dropped_guards(new)
+    known = set(list_dropped_guards(old)) if old and dropped else set()
+    for address, guard in dropped:
+        if (address, guard) not in known:
+            raise InvalidArgumentError(describe_dropped_guard(new, address, guard))
 
 
 def check_guards_are_kept(view: View, old: ServiceSpec, new: ServiceSpec) -> None:

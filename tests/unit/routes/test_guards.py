@@ -5,7 +5,11 @@ import re
 import pytest
 
 from swarmd.model import container_options, settings
-from swarmd.model.route_guards import describe_ineffective_guards, describe_openings
+from swarmd.model.route_guards import (
+    describe_ineffective_guards,
+    describe_openings,
+    list_dropped_guards,
+)
 from swarmd.model.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
 from swarmd.model.spec import ServiceMode, ServiceSpec, TaskSpec
 from tests.unit.routes.test_swarm import create, do, routes
@@ -211,3 +215,98 @@ def test_the_advice_for_an_auth_service_without_a_route_opens_the_guarded_one(sh
     assert "my.auth.localhost" in routes(shop)
     assert not [key for key, record in shop.view.certificates().items() if "auth" in record.host]
     assert "name its port 9091 instead" in shop(update.format(9092)).err
+
+
+ADMIN = router("office")
+CORS = {"traefik.http.middlewares.cors.headers.accessControlAllowOriginList": "*"}
+CHAIN = {"traefik.http.middlewares.all.chain.middlewares": "gzip,all,sso"}
+HOST = "Host(`a.test`)"
+PLAIN = {
+    "traefik.http.routers.plain.rule": HOST,
+    "traefik.http.routers.plain.entrypoints": "web",
+    "traefik.http.routers.plain.middlewares": "to-https@file",
+}
+
+
+@pytest.mark.parametrize(
+    ("labels", "route", "dropped"),
+    [
+        (ADMIN, "a.test:80", ["office"]),
+        (ADMIN, "*.b.test:80", ["office"]),
+        (ADMIN | {AUTH: "users"}, "a.test:80", ["office"]),
+        (ADMIN | {ALLOW: "192.0.2.9"}, "a.test:80", []),
+        (ADMIN, "a.test/shop:80", []),
+        (ADMIN, "a.test:81", []),
+        (ADMIN | {"traefik.enable": "false"}, "a.test:80", []),
+        (ADMIN | router("", "public", "Host(`b.test`)"), "b.test:80", []),
+        (router("office", rule=HOST), "a.test/shop:80", ["office"]),
+        (router("office", rule="HostRegexp(`.+`)"), "a.test:80", ["office"]),
+        (
+            router("office", rule=HOST) | router("", "api", f"{HOST} && PathPrefix(`/api`)"),
+            "a.test/api:80",
+            [],
+        ),
+        (router("gzip,cors") | CORS, "a.test:80", []),
+        (router("all") | CHAIN, "a.test:80", ["sso"]),
+        (router("authelia@file"), "a.test:80", ["authelia@file"]),
+        (router("authelia@file") | {FORWARD_AUTH: "auth:9091"}, "a.test:80", []),
+        (router("", rule=HOST) | PLAIN, "a.test:80", []),
+    ],
+)
+def test_a_route_needs_the_guards_that_traefik_has_before_its_pages(labels, route, dropped):
+    found = list_dropped_guards(make_spec(labels | {ROUTE: route}))
+    assert [guard.middleware for _, guard in found] == dropped
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_on_container", [False, True])
+def test_a_new_route_may_not_drop_a_guard_of_traefik(shop, monkeypatch, is_on_container):
+    def deploy(labels, **keys):
+        if is_on_container:
+            return up(shop, labels, labels=ADMIN, **keys)
+        return up(shop, ADMIN | labels, **keys)
+
+    before, refusal = shop.state(), deploy(OPEN)
+    assert (refusal.code, f"middleware office: set {ALLOW}" in refusal.err) == (1, True), refusal
+    assert shop.state() == before
+
+    with monkeypatch.context() as older_version:
+        older_version.setattr("swarmd.api.writes.route_guards.list_dropped_guards", lambda _: [])
+        assert deploy(OPEN).code == 0
+    result = deploy(OPEN, image="busybox:2")
+    assert (result.code, "middleware office" in result.err) == (0, True), result
+    assert "middleware office" in shop("status").out
+    assert deploy({ROUTE: "a.test:80,b.test:80"}).code == 1
+
+    assert deploy(OPEN | {ALLOW: "192.0.2.7"}).code == 0
+    assert "middleware office" not in shop("status").out
+    assert shop("stack rollback -d shop").code == 0
+
+
+@pytest.mark.slow
+def test_a_port_that_bypasses_a_guard_is_named_until_it_is_closed_or_accepted(shop):
+    guarded, gap = OPEN | {ALLOW: "192.0.2.7"}, "reaches shop_admin without the guards"
+    write(shop, guarded, ports=["8080:80"])
+    plan = shop(f"up --dry-run --pull never -p shop -f {shop.folder}/shop.yml")
+    assert f"port 8080 {gap}" in plan.err
+    label, value = re.search(r'add `(\S+): "(\S+)"`', plan.err).groups()
+    for labels, ports, is_open in (
+        (guarded, ["8080:80"], True),
+        (guarded | {label: value}, ["8080:80"], False),
+        (guarded | {label: value}, ["8080:80", "10.1.0.0/16:8081:80"], True),
+        (guarded, ["127.0.0.1:8080:80", "2222:22", "8080:80/udp"], False),
+        (guarded, [{"target": 80, "published": 81, "mode": "host"}], True),
+        (guarded, ["80"], True),
+        (OPEN, ["8080:80"], False),
+    ):
+        result = up(shop, labels, ports=ports)
+        assert (result.code, result.err.count(gap)) == (0, is_open), result
+        assert (gap in shop("status").out) == is_open
+
+
+@pytest.mark.slow
+def test_a_port_bypasses_a_middleware_that_the_swarm_reads(shop):
+    do(shop, "swarm update --traefik-labels")
+    assert "without the guards" in up(shop, ADMIN, ports=["8080:80"]).err
+    assert "without the guards" in shop("status").out
+    assert "without the guards" not in up(shop, router("gzip"), ports=["8080:80"]).err
