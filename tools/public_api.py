@@ -30,6 +30,8 @@ class _Signature(NamedTuple):
     #: "*args" and "**kwargs", if it takes them
     variadic: frozenset[str]
     is_async: bool
+    #: of a named tuple, which callers may unpack
+    length: int | None
 
 
 #: By dotted name; None for what is no function or class.
@@ -41,10 +43,15 @@ def main() -> int:
     """Print what breaks callers of the release; 0 if nothing does."""
     parser = argparse.ArgumentParser(prog="public_api", description="compare with a release")
     parser.add_argument("archive", help="the released package, as a tar file")
-    archive = parser.parse_args().archive
+    parser.add_argument(
+        "--allow-longer-tuples", action="store_true", help="for releases before 0.4.0"
+    )
+    args = parser.parse_args()
     with tempfile.TemporaryDirectory() as released:
-        subprocess.run(["tar", "-C", released, "-xf", archive], check=True)
-        breakages = find_breakages(Path(released), Path(__file__).parents[1])
+        subprocess.run(["tar", "-C", released, "-xf", args.archive], check=True)
+        breakages = find_breakages(
+            Path(released), Path(__file__).parents[1], allow_longer_tuples=args.allow_longer_tuples
+        )
     if not breakages:
         print("All released names and signatures still work.")
         return 0
@@ -52,10 +59,13 @@ def main() -> int:
     print(
         "Give what has moved a row in swarmd/legacy/moved.py.  Put new parameters last, with defaults."
     )
+    print("A named tuple keeps its fields: put new ones into a new class.")
     return 1
 
 
-def find_breakages(old_root: Path, new_root: Path) -> list[str]:
+def find_breakages(
+    old_root: Path, new_root: Path, *, allow_longer_tuples: bool = False
+) -> list[str]:
     """Compare the modules below `old_root` with those of the same names below `new_root`."""
     names = {
         ".".join(file.relative_to(old_root).with_suffix("").parts).removesuffix(".__init__"): [
@@ -69,7 +79,8 @@ def find_breakages(old_root: Path, new_root: Path) -> list[str]:
     for name, signature in old.items():
         parent = name.rpartition(".")[0]
         if name in new and signature is not None:
-            breakages += [f"{name}: {change}" for change in _compare(signature, new[name])]
+            before = signature._replace(length=None) if allow_longer_tuples else signature
+            breakages += [f"{name}: {change}" for change in _compare(before, new[name])]
         elif name not in new and (parent in new or parent not in old):
             breakages.append(f"{name}: it was removed")
     return breakages
@@ -140,7 +151,14 @@ def _inspect_signature(value: object) -> _Signature | None:
         required=frozenset(arg.name for arg in named if arg.default is arg.empty),
         variadic=frozenset(stars[arg.kind] for arg in parameters if arg.kind in stars),
         is_async=inspect.iscoroutinefunction(value),
+        length=_count_fields(value),
     )
+
+
+def _count_fields(value: object) -> int | None:
+    is_tuple = inspect.isclass(value) and issubclass(value, tuple)
+    fields = getattr(value, "_fields", None) if is_tuple else None
+    return None if fields is None else len(fields)
 
 
 def _compare(old: _Signature, new: _Signature | None) -> Iterator[str]:
@@ -149,6 +167,8 @@ def _compare(old: _Signature, new: _Signature | None) -> Iterator[str]:
         return
     if old.is_async != new.is_async:
         yield "it is now async" if new.is_async else "it is no longer async"
+    if old.length is not None and old.length != new.length:
+        yield f"it is no longer a named tuple of {old.length} fields"
     if removed := (old.keywords | old.variadic) - (new.keywords | new.variadic):
         yield f"it no longer takes {', '.join(sorted(removed))}"
     elif new.positional[: len(old.positional)] != old.positional:

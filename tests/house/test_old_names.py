@@ -34,7 +34,8 @@ def test_each_signature_that_differs_from_the_release_has_a_row(tmp_path: Path) 
     archive = ROOT / "tests/fixtures/2a29bf8/swarmd.tar.xz"
     subprocess.run(["tar", "-C", tmp_path, "-xf", archive], check=True)
     reported = {
-        line.partition(":")[0].removeprefix("swarmd.") for line in find_breakages(tmp_path, ROOT)
+        line.partition(":")[0].removeprefix("swarmd.")
+        for line in find_breakages(tmp_path, ROOT, allow_longer_tuples=True)
     }
     assert reported == {*WITHOUT_ROW, *(path.replace(":", ".") for path in ADAPTED)}
 

@@ -65,7 +65,7 @@ def main() -> None:
 
 @contextmanager
 def _hosts(code: Path, count: int) -> Iterator[RealSwarm]:
-    lab = Lab("record")
+    lab = Lab(os.environ.get("SWARMD_TEST_LAB", "record"))
     try:
         lab.create(count, engine=EngineOptions(program=str(_ENGINE / "dockerd")))
         swarm = RealSwarm(lab, _ENGINE / "docker", code.parent, nodes=count)

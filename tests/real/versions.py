@@ -11,8 +11,10 @@ FIRST = FIXTURES / "435c6bd"
 PREVIOUS = FIXTURES / "8c0fe60"
 #: Version 0.2.0.
 LEVEL_7 = FIXTURES / "2a29bf8"
-#: The latest release, 0.3.0, of feature level 8.
-LATEST = FIXTURES / "ca2234b0"
+#: Version 0.3.0.
+LEVEL_8 = FIXTURES / "ca2234b0"
+#: The latest release, 0.4.0, of feature level 9.
+LATEST = FIXTURES / "2dc6703a"
 #: Every recorded version: one for each feature level that was released.
 RECORDED = sorted(folder for folder in FIXTURES.iterdir() if folder.is_dir())
 #: The package `swarmd`; the state directories of the hosts `manager` and `worker`; what the API said.
@@ -25,7 +27,7 @@ def upgraded_from() -> list[Path]:
     """The versions that $SWARMD_TEST_FROM names: a recorded commit, or `all`; or else one of each release."""
     name = os.environ.get("SWARMD_TEST_FROM")
     if name is None:
-        return [FIRST, LEVEL_7, LATEST]
+        return [FIRST, LEVEL_7, LEVEL_8, LATEST]
     chosen = [folder for folder in RECORDED if name in (folder.name, "all")]
     if not chosen:
         names = ", ".join(folder.name for folder in RECORDED)

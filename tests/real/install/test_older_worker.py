@@ -1,4 +1,4 @@
-"""A preview with a generated secret and a followed tag, on a worker of the latest release."""
+"""A preview with a generated secret and a followed tag, on a worker of version 0.3.0."""
 
 import json
 
@@ -7,7 +7,7 @@ import pytest
 from tests.real.api.test_swarmd_command import read, swarmd
 from tests.real.registry import PASSWORD, USER, registry
 from tests.real.services.test_follow_image import push
-from tests.real.versions import LATEST, SOURCE, unpacked
+from tests.real.versions import LEVEL_8, SOURCE, unpacked
 
 pytestmark = pytest.mark.real
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.real
 @pytest.fixture
 def swarm(hosts, tmp_path_factory):
     hosts.reset()
-    hosts.daemons[3].source = unpacked(LATEST / SOURCE, tmp_path_factory.mktemp("release"))
+    hosts.daemons[3].source = unpacked(LEVEL_8 / SOURCE, tmp_path_factory.mktemp("release"))
     hosts.form(managers=1)
     yield hosts
     hosts.daemons[3].source = None

@@ -15,7 +15,7 @@ import pytest
 from swarmd import __version__
 from tests.real import steady
 from tests.real.swarm import SLEEP, WEB, DockerError, RealSwarm
-from tests.real.versions import FIRST, LATEST, PREVIOUS, SOURCE, unpacked, upgraded_from
+from tests.real.versions import FIRST, LATEST, LEVEL_8, PREVIOUS, SOURCE, unpacked, upgraded_from
 
 pytestmark = pytest.mark.real
 
@@ -107,8 +107,12 @@ def test_no_request_is_lost_in_an_upgrade_with_a_step_back(swarm: RealSwarm) -> 
     assert swarm.settled(steady.SERVICE, 3) == before
 
 
-@pytest.mark.upgrade
-@pytest.mark.parametrize("swarm", [LATEST], indirect=True, ids=[LATEST.name])
+@pytest.mark.parametrize(
+    "swarm",
+    [LEVEL_8, pytest.param(LATEST, marks=pytest.mark.upgrade)],
+    indirect=True,
+    ids=lambda folder: folder.name,
+)
 def test_data_moves_between_versions_and_a_backup_of_the_release_is_restored(
     swarm: RealSwarm, tmp_path: Path
 ) -> None:

@@ -1,4 +1,4 @@
-"""A project that the released `swarmd up` has deployed loses nothing at its next `up`."""
+"""A project that `swarmd up` of version 0.3.0 has deployed loses nothing at its next `up`."""
 
 import os
 import subprocess
@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.real.swarm import RealSwarm
-from tests.real.versions import LATEST, SOURCE, unpacked
+from tests.real.versions import LEVEL_8, SOURCE, unpacked
 
 pytestmark = pytest.mark.real
 
@@ -36,9 +36,9 @@ volumes: {outer: }
 
 @pytest.fixture
 def swarm(hosts: RealSwarm, tmp_path: Path) -> Iterator[RealSwarm]:
-    """A manager and a worker of the release."""
+    """A manager and a worker of that version."""
     hosts.reset()
-    code = unpacked(LATEST / SOURCE, tmp_path / "release")
+    code = unpacked(LEVEL_8 / SOURCE, tmp_path / "release")
     for number in (1, 2):
         hosts.daemons[number].source = code
         plain = hosts.engine_docker(number, "create", "busybox").strip()

@@ -21,7 +21,17 @@ from swarmd.model.payload import payload_ids, unseal
 from swarmd.peers.sealed_keys import opened
 from tests.real.record_stack import RECEIVER, data_of
 from tests.real.registry import PASSWORD
-from tests.real.versions import FIRST, LATEST, LEVEL_7, RECORDED, SAID, STATE, WITH_STACK, unpacked
+from tests.real.versions import (
+    FIRST,
+    LATEST,
+    LEVEL_7,
+    LEVEL_8,
+    RECORDED,
+    SAID,
+    STATE,
+    WITH_STACK,
+    unpacked,
+)
 from tests.unit.api.fake_cluster import Api, request
 from tests.unit.daemon.test_earlier_state import Json, Reopened, changed, identity_on, replayed
 
@@ -73,7 +83,9 @@ def test_the_agent_still_knows_the_files_of_its_task(manager: Manager) -> None:
     assert view.config(config).spec.name == "shop_site2"
 
 
-@pytest.mark.parametrize("manager", [LEVEL_7, LATEST], indirect=True, ids=["level 7", "level 8"])
+@pytest.mark.parametrize(
+    "manager", [LEVEL_7, LEVEL_8, LATEST], indirect=True, ids=lambda folder: folder.name
+)
 async def test_a_terminal_and_the_change_of_a_user_are_remembered(manager: Manager) -> None:
     (user,) = manager.api.cluster.view().cluster.users
     assert (user.name, user.version) == ("ada", 1)
@@ -81,7 +93,9 @@ async def test_a_terminal_and_the_change_of_a_user_are_remembered(manager: Manag
     assert [event["Action"] for event in events].count("terminal") == 1
 
 
-@pytest.mark.parametrize("manager", [LATEST], indirect=True, ids=["level 8"])
+@pytest.mark.parametrize(
+    "manager", [LEVEL_8, LATEST], indirect=True, ids=lambda folder: folder.name
+)
 def test_logins_receivers_and_the_ca_of_routes_keep_their_secrets(manager: Manager) -> None:
     view, crypto = manager.api.cluster.view(), X509Crypto()
     assert [account_of(crypto, login).password for login in view.logins().values()] == [PASSWORD]

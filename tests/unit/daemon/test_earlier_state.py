@@ -24,7 +24,7 @@ from swarmd.raft.storage import Storage
 from swarmd.store.store import Store
 from swarmd.store.tables import Tables
 from swarmd.wire.node import ManagerStatus
-from tests.real.versions import LATEST, LEVEL_7, RECORDED, SAID, STATE, unpacked
+from tests.real.versions import LATEST, LEVEL_7, LEVEL_8, RECORDED, SAID, STATE, unpacked
 from tests.unit.api.fake_cluster import Api, FakeCluster
 
 Json = Any
@@ -133,7 +133,9 @@ def test_networks_are_as_they_were(api: Api, said_then: Json) -> None:
     assert now.items() <= then.items()
 
 
-@pytest.mark.parametrize("version", [LEVEL_7, LATEST], indirect=True, ids=["level 7", "level 8"])
+@pytest.mark.parametrize(
+    "version", [LEVEL_7, LEVEL_8, LATEST], indirect=True, ids=lambda folder: folder.name
+)
 def test_updates_and_jobs_are_where_they_were(api: Api) -> None:
     view = api.cluster.view()
     named = {service.name: service for service in view.services().values()}
@@ -151,7 +153,9 @@ def test_updates_and_jobs_are_where_they_were(api: Api) -> None:
     assert named["unscheduled"].job.awaits_run
 
 
-@pytest.mark.parametrize("version", [LEVEL_7, LATEST], indirect=True, ids=["level 7", "level 8"])
+@pytest.mark.parametrize(
+    "version", [LEVEL_7, LEVEL_8, LATEST], indirect=True, ids=lambda folder: folder.name
+)
 def test_segments_and_virtual_ipv6_addresses_are_kept(api: Api) -> None:
     (wide,) = (one for one in api.cluster.view().networks().values() if one.spec.name == "wide")
     assert len(wide.more_vnis) == 1

@@ -3,6 +3,7 @@
 from tools.public_api import find_breakages
 
 STRUCT = "import msgspec\nclass C(msgspec.Struct):\n a: int\n"
+TUPLE = "import typing\nclass C(typing.NamedTuple):\n a: int\n b: int\n"
 #: Before, after, and what is reported.
 CHANGES = [
     ("def f(a): ...", "def f(a, b=1, *, c=2): ...", None),
@@ -10,6 +11,9 @@ CHANGES = [
     ("def dedent(text): ...", "from textwrap import dedent", None),
     (STRUCT, STRUCT + " b: int = 0", None),
     ("class C:\n def m(self): ...", "class _B:\n def m(self): ...\nclass C(_B): ...", None),
+    (TUPLE, TUPLE + " def m(self): ...", None),
+    (TUPLE, TUPLE + " c: int = 0", ".C: it is no longer a named tuple of 2 fields"),
+    (TUPLE, STRUCT + " b: int", ".C: it is no longer a named tuple of 2 fields"),
     ("A = 1", None, ": it was removed"),
     ("A, B = 1, 2", "A = 1", ".B: it was removed"),
     ("import os\n__all__ = ['os']", "", ".os: it was removed"),
@@ -35,3 +39,5 @@ def test_only_changes_that_break_a_caller_are_reported(tmp_path):
         if report:
             expected.append(f"case{number:02}{report}")
     assert find_breakages(old, new) == expected
+    others = [line for line in expected if "named tuple" not in line]
+    assert find_breakages(old, new, allow_longer_tuples=True) == others
