@@ -81,7 +81,7 @@ class ClusterHandlers:
         events: what happened; the daemon tells it which store to follow.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the parts of the daemon
         self,
         cluster: Cluster,
         leading: Leadership,
@@ -89,6 +89,8 @@ class ClusterHandlers:
         get_calls: Callable[[], ProxyCalls] | None = None,
         events: EventLog | None = None,
         volumes: VolumeHandlers | None = None,
+        *,
+        depart: swarm.Depart | None = None,
     ) -> None:
         payloads = {
             **Payloads(Kind.SECRET, crypto).handlers(),
@@ -111,7 +113,9 @@ class ClusterHandlers:
         }
         parts = {**self._routed, **networks.HANDLERS, **leadership.HANDLERS}
         self.forwarder = Forwarder(cluster, leading, parts)
-        self._membership = swarm.SwarmHandlers(cluster, self.forwarder.handlers()["swarm_update"])
+        self._membership = swarm.SwarmHandlers(
+            cluster, self.forwarder.handlers()["swarm_update"], depart
+        )
         self._leadership = leadership.LeadershipHandler(cluster, self.forwarder)
         self._versions = nodes.versions(cluster)
         self.networks = ForwardedNetworks(self.forwarder, cluster.networks_here)

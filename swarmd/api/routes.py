@@ -103,6 +103,7 @@ _OURS = """
     POST   /configs/{id}/update                    config_update        deploy      config
     GET    /swarmd/doctor                          doctor               administer  swarm
     POST   /swarmd/node/vacate                     node_vacate          administer  swarm
+    GET    /swarmd/node/leave                      swarm_leave_check    administer  swarm
     GET    /swarmd/nodes/{id}/logs                 node_logs            administer  swarm
     GET    /swarmd/versions                        node_versions        read        own
     GET    /swarmd/volumes                         swarm_volumes        read        own

@@ -14,6 +14,7 @@ from swarmd.api.leader import Forwarder
 from swarmd.api.message import Handler, Request, Response
 from swarmd.ca.worker.deferred import DeferredCrypto
 from swarmd.daemon.daemon import Daemon
+from swarmd.daemon.lifecycle._departure import depart
 from swarmd.linux.thread import run_in_new_thread
 from swarmd.ports.follower import FollowerJob, FollowerResult
 
@@ -66,7 +67,9 @@ class DeferredHandlers:
         """A router for all routes."""
         names = routes.names(routes.Kind.OURS).difference(*self._parts)
         handlers: dict[str, Handler] = {name: partial(self._answer, name) for name in names}
-        membership = SwarmHandlers(self._daemon, handlers["swarm_update"])
+        membership = SwarmHandlers(
+            self._daemon, handlers["swarm_update"], partial(depart, lambda: self._daemon.node)
+        )
         handlers |= {**membership.handlers(), **Backups(self._daemon).handlers()}
         return RequestRouter(*self._parts, handlers)
 

@@ -1,6 +1,7 @@
 """Puts together the handlers that answer from a manager's state."""
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Protocol
 
 from swarmd.api.cluster import Cluster
@@ -13,6 +14,7 @@ from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.handlers import ClusterHandlers
 from swarmd.api.leader import Leadership
 from swarmd.api.message import Handler
+from swarmd.daemon.lifecycle._departure import depart
 from swarmd.model.ids import NodeID
 from swarmd.node.node import Node
 from swarmd.ports import Timestamp
@@ -26,6 +28,9 @@ from swarmd.volumes.catalog import Catalog
 
 class _Daemon(Cluster, Leadership, Protocol):
     events: EventLog
+
+    @property
+    def node(self) -> Node | None: ...
 
     def now(self) -> Timestamp: ...
 
@@ -47,6 +52,7 @@ class ManagerApi:
             self._make_proxy_calls,
             events=daemon.events,
             volumes=self.volumes,
+            depart=partial(depart, lambda: daemon.node),
         )
         self.images = ImageHandlers(daemon.view, lambda: managing().images)
         self.routes = RouteHandlers(

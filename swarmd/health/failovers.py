@@ -8,6 +8,7 @@ from swarmd.dispatcher.control.homes import LEASE_MARGIN
 from swarmd.health.hosts import node_key
 from swarmd.health.problem import CERTAIN, PLANNED, Problem, Topic, of_service
 from swarmd.lib.golang import duration_text
+from swarmd.lib.printable import quote_word
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label
@@ -105,6 +106,10 @@ def _describe_progress(
 def _describe_lost_writes(record: Failover, writes: LostWrites, node: Node) -> Problem:
     host, volumes = name_of(node), ", ".join(writes.volumes)
     state = "is down" if node.status.state is NodeState.DOWN else "is back"
+    rescue = "The list of volumes marks the copy, and an export with --node saves it"
+    if node.status.has_left:
+        state = "has left the swarm"
+        rescue = "On that host, `docker volume inspect` shows where the files are"
     start = _format_time(writes.copied_at) if writes.copied_at else "the time of its backup"
     event = "was restored on another node" if writes.is_manual else "has failed over"
     end = (
@@ -118,10 +123,12 @@ def _describe_lost_writes(record: Failover, writes: LostWrites, node: Node) -> P
         title=f"{record.subject} {event}, and lacks its writes from {start} to "
         f"{_format_time(writes.down_at)}",
         cause=f"{host} {state}, and has them in its old copy of volume {volumes}, unless somebody "
-        f"removes or prunes that. If it was only cut off, it took writes until {end}. The list of "
-        "volumes marks the copy, and an export with --node saves it. When you have what you need, run "
+        f"removes or prunes that. If it was only cut off, it took writes until {end}. {rescue}. "
+        "When you have what you need, run "
         f"`swarmd volume accept-loss {record.subject}`, which deletes nothing",
-        command="swarmd volume ls",
+        command=f"docker volume ls    # on {quote_word(host)}"
+        if node.status.has_left
+        else "swarmd volume ls",
         since=writes.down_at,
         grace=CERTAIN,
     )

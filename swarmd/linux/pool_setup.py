@@ -94,24 +94,32 @@ def grow(engine_root: Path, size_bytes: int | None) -> None:
     _run("btrfs", "filesystem", "resize", "max", path)
 
 
-def remove(engine_root: Path) -> None:
+def remove(engine_root: Path, *, is_in_swarm: bool = True) -> None:
     """Unmount a pool that holds nothing, and delete its file.  A device is left as it is."""
     path = engine_root / POOL_NAME
     if not path.is_mount():
         raise PreconditionError("no pool of its own is mounted here: see `swarmd volume pool show`")
     if names := list_volumes(engine_root):
-        raise PreconditionError(
-            f"the pool has volume {', '.join(names)}: remove --mirror from their services and move "
-            "those slots, also to this very node. Then remove the old copies"
+        advice = (
+            "remove --mirror from their services and move those slots, also to this very node. "
+            "Then remove the old copies"
+            if is_in_swarm
+            else "this host is in no swarm, and may have the only copy. Save what you need of "
+            "those volumes, and remove them with docker"
         )
+        raise PreconditionError(f"the pool has volume {', '.join(names)}: {advice}")
     if orphans := list_orphans(engine_root):
         raise PreconditionError(
             f"no volume leads to {', '.join(map(str, orphans))} any more: save what you need of that, and delete it"
         )
     if slots := list_snapshot_slots(engine_root):
-        raise PreconditionError(
-            f"the pool has the mirror of {', '.join(slots)}: drain this node, or remove --mirror"
+        advice = (
+            "drain this node, or remove --mirror"
+            if is_in_swarm
+            else f"save what you need of {path / SNAPSHOTS}, delete its snapshots with "
+            "`btrfs subvolume delete`, and then that directory"
         )
+        raise PreconditionError(f"the pool has the mirror of {', '.join(slots)}: {advice}")
     _run("umount", path)
     _write_fstab(path, "")
     _remove_mount_point(path)

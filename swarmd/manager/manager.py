@@ -322,6 +322,7 @@ class Manager:
             methods.ORDER: self._order,
             methods.REPORT_OPERATION: self._report_operation,
             methods.REPORT_ROUND: self._report_round,
+            methods.DEPART: self._depart,
             methods.NEEDED_IMAGES: self._needed_images,
             methods.COPY_IMAGE: self._copy_image,
             methods.FIND_IMAGE: self._find_image,
@@ -401,6 +402,9 @@ class Manager:
 
     async def _report_round(self, peer: Peer, payload: bytes) -> bytes:
         return await self._loops().operations.report_round(peer, payload)
+
+    async def _depart(self, peer: Peer, payload: bytes) -> bytes:
+        return await self._loops().operations.depart(peer, payload)
 
     async def _needed_images(self, _peer: Peer, payload: bytes) -> bytes:
         if self.leading is None:

@@ -47,6 +47,8 @@ RESTORE_IMAGE = "artifacts.restore-image"
 ORDER = "volumes.order"
 REPORT_OPERATION = "volumes.report"
 REPORT_ROUND = "volumes.round"
+#: The id of a forced leave, or nothing for a forecast → Departure.
+DEPART = "volumes.depart"
 ROUTES = "routes.table"
 PROXY = "node.proxy"
 SAMPLES = "node.proxy_samples"
@@ -126,6 +128,7 @@ RULES: Mapping[str, Access] = {
     ORDER: Access.NODES,
     REPORT_OPERATION: Access.NODES,
     REPORT_ROUND: Access.NODES,
+    DEPART: Access.NODES,
     COPY_VOLUME: Access.NODES,
     COPY_ARCHIVE: Access.MANAGERS,
     ROUTES: Access.NODES,

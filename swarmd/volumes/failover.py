@@ -329,6 +329,8 @@ def _check_other_nodes(view: View, service: Service, slot: int, home: Node) -> I
 
 def _check_dead_home(view: View, service: Service, slot: int, home: Node) -> Iterator[str]:
     """Yield reasons why a person has to decide, now that the home is down."""
+    if home.status.has_left:
+        yield f"{name_of(home)} has left the swarm with its newest data: join that host again"
     if is_down_since_restore(view, home):
         yield f"the swarm was restored or recovered, so {name_of(home)} may still run it"
     if find_fence(view, service, slot, home) is None:

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 
-from swarmd.errors import SwarmError
+from swarmd.errors import NotFoundError, SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import log_bug
 from swarmd.model.ids import NodeID, RequestID
@@ -17,8 +17,9 @@ from swarmd.store.entry import Change, Kind
 from swarmd.store.sequencer import Write, nothing
 from swarmd.store.store import Store
 from swarmd.store.view import View
+from swarmd.volumes._departure import plan_departure
 from swarmd.volumes.failover import plan_failovers
-from swarmd.volumes.messages import Report, Round
+from swarmd.volumes.messages import Departure, Report, Round
 from swarmd.volumes.mirrors.plan import accept_round, plan_mirrors
 from swarmd.volumes.orders import accepted, make_mirror_order, order_for
 from swarmd.volumes.phases import advance
@@ -129,6 +130,20 @@ class Operations:
         report, arrived_at = unpack(payload, Round), self._store.now()
         await self._commit(lambda view, _: accept_round(view, peer.node_id, report, arrived_at))
         return pack(make_mirror_order(self._store.glance(), self._crypto, peer.node_id, report.id))
+
+    async def depart(self, peer: Peer, payload: bytes) -> bytes:
+        """Answer a node that wants to leave with a `Departure`.  The payload is its `run`."""
+        departure, run = Departure(), payload.decode("ascii", "replace")
+
+        def decide(view: View, now: Timestamp) -> Sequence[Change]:
+            nonlocal departure
+            if (node := view.node(NodeID(peer.node_id))) is None:
+                raise NotFoundError("node", peer.node_id)
+            departure, changes = plan_departure(view, node, run, now)
+            return changes
+
+        await self._commit(decide)
+        return pack(departure)
 
 
 def _concerns_copies(view: View, change: Touched) -> bool:

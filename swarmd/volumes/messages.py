@@ -74,3 +74,14 @@ class Round(Record, frozen=True, kw_only=True):
     is_refused: bool = False
     needs_move: bool = False
     image_problem: str = ""
+
+
+class Departure(Record, frozen=True, kw_only=True):
+    """What becomes of the data of a node that leaves the swarm."""
+
+    #: why it may leave only by force, and what to do instead
+    refusal: str = ""
+    #: the moves that a forced leave waits for, such as `db.1 to host3`
+    moves: tuple[str, ...] = ()
+    #: what stays behind
+    warnings: tuple[str, ...] = ()

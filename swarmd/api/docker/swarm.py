@@ -1,7 +1,7 @@
 """`/swarm`: init, join, unlock and leave, which the local node answers."""
 
 import ipaddress
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec
 
@@ -23,8 +23,10 @@ from swarmd.errors import (
     UnsupportedError,
 )
 from swarmd.model.cluster import ClusterSpec
+from swarmd.model.ids import id_of
 from swarmd.model.routes import ACME_DNS
 from swarmd.model.settings import BACKUP_TO, FLOATING_ADDRESS
+from swarmd.volumes.messages import Departure
 from swarmd.wire.codec import decode
 from swarmd.wire.errors import IN_SWARM, message_of
 from swarmd.wire.swarm import (
@@ -60,12 +62,16 @@ _SETTINGS_STAY = (
 _PORTS = range(1024, 49152)
 _MAX_SUBNET_SIZE = 29
 
+#: Returns what becomes of this node's data if it leaves.  Given the id of a forced leave instead of
+#: an empty text, it first moves the mirrored slots to other nodes.
+Depart = Callable[[str], Awaitable[Departure]]
+
 
 class SwarmHandlers:
     """Handlers for swarm init, join, unlock and leave."""
 
-    def __init__(self, cluster: Cluster, update: Handler) -> None:
-        self._cluster = cluster
+    def __init__(self, cluster: Cluster, update: Handler, depart: Depart | None = None) -> None:
+        self._cluster, self._depart = cluster, depart
         #: answers `POST /swarm/update`
         self._update = update
 
@@ -75,6 +81,7 @@ class SwarmHandlers:
             "swarm_init": self.init,
             "swarm_join": self.join,
             "swarm_leave": self.leave,
+            "swarm_leave_check": self._check_leave,
             "swarm_unlock": self.unlock,
         }
 
@@ -124,18 +131,36 @@ class SwarmHandlers:
         return respond.empty()
 
     async def leave(self, request: Request) -> Response:
-        """Leave the swarm.  A manager needs `force`, because the swarm's state may be lost."""
-        standing = self._cluster.standing()
+        """Leave the swarm.  A manager and a slot's home need `force`, since data may be lost."""
+        departure = await self._prepare_leave(request, id_of(self._cluster.token(16)))
+        await self._cluster.leave()
+        if departure.warnings:
+            return respond.json({"Warnings": departure.warnings})
+        return respond.empty()
+
+    async def _check_leave(self, request: Request) -> Response:
+        """Refuse as `leave` would, or respond with the moves that it would wait for."""
+        departure = await self._prepare_leave(request, "")
+        return respond.json({"Moves": departure.moves, "Warnings": departure.warnings})
+
+    async def _prepare_leave(self, request: Request, run: str) -> Departure:
+        """Raise if the node may not leave.  For `run`, see `Depart`."""
+        standing, force = self._cluster.standing(), request.flag("force")
         if standing.state == "inactive":
             raise UnavailableError(_NOT_IN_SWARM)
-        if standing.state == "locked" and not request.flag("force"):
+        if standing.state == "locked" and not force:
             raise UnavailableError(_LOCKED)
-        if (standing.is_manager or standing.has_log) and not request.flag("force"):
+        departure = await self._depart(run if force else "") if self._depart else Departure()
+        if force:
+            return departure
+        if standing.is_manager or standing.has_log:
             loss = self._what_is_lost()
             code = ErrorCode.FAILED_PRECONDITION if loss is _LAST else ErrorCode.QUORUM_AT_RISK
-            raise UnavailableError(_LEAVING + loss).with_code(code)
-        await self._cluster.leave()
-        return respond.empty()
+            reasons = filter(None, (departure.refusal, _LEAVING + loss))
+            raise UnavailableError("\n".join(reasons)).with_code(code)
+        if departure.refusal:
+            raise UnavailableError(departure.refusal).with_code(ErrorCode.FAILED_PRECONDITION)
+        return departure
 
     async def unlock(self, request: Request) -> Response:
         """Unlock this manager with the unlock key."""

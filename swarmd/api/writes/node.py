@@ -10,7 +10,7 @@ import msgspec
 from swarmd.api.cluster import Decide
 from swarmd.ca.former import with_removed
 from swarmd.dispatcher.control.homes import evict_slots
-from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, is_lost
+from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, list_last_mirrors
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.features import LOSSES_LEVEL
 from swarmd.model.ids import NodeID
@@ -140,16 +140,11 @@ def remove(reference: str, *, force: bool) -> Decide:
 
 def _check_mirrors(view: View, node: Node) -> None:
     """Raises PreconditionError if the node has the copy of a slot whose home is down or gone."""
-    for mirror in view.mirrors().values():
-        if (
-            mirror.copy
-            and mirror.copy.node_id == node.id
-            and is_lost(view, (mirror.service, mirror.slot))
-        ):
-            raise PreconditionError(
-                f"node {node.id} has the mirror of {mirror.subject}, whose home is away: start it, "
-                "and restore that slot first. To give the copy up, add --force"
-            )
+    if mirrors := list_last_mirrors(view, node):
+        raise PreconditionError(
+            f"node {node.id} has the mirror of {mirrors[0].subject}, whose home is away: start it, "
+            "and restore that slot first. To give the copy up, add --force"
+        )
 
 
 def _check_data(view: View, node: Node, now: Timestamp, *, force: bool) -> None:

@@ -2,6 +2,7 @@
 
 init                 creates a swarm and its first records
 join                 exchanges a join token for a certificate
+_departure           asks the leader what becomes of the node's data
 leave                notifies the other nodes and cleans up
 recover              continues with one manager after the majority is lost
 restore              restores a swarm from a backup

@@ -10,10 +10,13 @@ from swarmd.daemon.lifecycle.transfer_leadership import hand_over
 from swarmd.daemon.node_runner import NodeRunner
 from swarmd.errors import EngineError, SwarmError, UnavailableError
 from swarmd.gossip.keyring import KEY_BYTES
+from swarmd.model.storage.pool import SNAPSHOTS
 from swarmd.node.node import Node
 from swarmd.peers import methods
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
+from swarmd.volumes.mirrors.pool import LocalPool
+from swarmd.volumes.mirrors.retention import Retention
 
 log = logging.getLogger(__name__)
 
@@ -77,6 +80,17 @@ async def _clear_away(node: Node, ports: Ports) -> None:
     except OSError as error:
         log.error("could not delete the kept logs", extra={"reason": error})  # noqa: TRY400
     await node.planes.remove()
+    await _end_mirrors(ports)
+
+
+async def _end_mirrors(ports: Ports) -> None:
+    """Delete the pool's snapshots, which nothing would tidy later.  A last copy becomes a volume."""
+    try:
+        if pool := await LocalPool.find(ports):
+            for subject in await pool.port.list_names(f"{pool.path}/{SNAPSHOTS}"):
+                await Retention(ports, pool, subject).end(())
+    except (SwarmError, OSError) as error:
+        log.error("could not delete the pool's snapshots", extra={"reason": error})  # noqa: TRY400
 
 
 async def _goodbye(node: Node, runner: NodeRunner) -> str:

@@ -10,6 +10,7 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.loss import Loss
+from swarmd.model.storage.mirror import Mirror
 from swarmd.ports import Timestamp
 from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.losses import Slot, find_left_copies, find_newest_copy, find_returned_host
@@ -89,6 +90,16 @@ def is_lost(view: View, slot: Slot) -> bool:
     location = whereabouts(view, label)
     is_down = all(node.status.state is NodeState.DOWN for node in location.homes)
     return is_down and not location.claimant and bool(location.homes or label in view.losses())
+
+
+def list_last_mirrors(view: View, node: Node) -> list[Mirror]:
+    """The mirrors whose copy the node has, while their slot's home is down or gone."""
+    return [
+        mirror
+        for mirror in view.mirrors().values()
+        if mirror.copy and mirror.copy.node_id == node.id
+        if is_lost(view, (mirror.service, mirror.slot))
+    ]
 
 
 def summarize_loss(view: View, loss: Loss) -> str:

@@ -152,8 +152,10 @@ def _choose_target(
     A failing target is kept while its copy is recent, because it may only be rebooting.
     """
     current = view.node(mirror.target or (mirror.copy.node_id if mirror.copy else NO_NODE))
-    if current is home or (
-        current and not absence(current) and refusal(view, service, mirror.slot, current)
+    if current and (
+        current is home
+        or current.status.has_left
+        or (not absence(current) and refusal(view, service, mirror.slot, current))
     ):
         current = None
     if current:

@@ -95,7 +95,9 @@ def test_a_restore_leaves_the_slot_with_its_newest_data(swarm: RealSwarm, tmp_pa
 
 def test_the_slot_returns_to_its_host_after_that_has_joined_again(swarm: RealSwarm) -> None:
     old = swarm.docker(3, "info", "--format", "{{.Swarm.NodeID}}").strip()
-    swarm.docker(3, "swarm", "leave")
+    with pytest.raises(DockerError, match=r"swarmd volume move db\.1"):
+        swarm.docker(3, "swarm", "leave")
+    swarm.docker(3, "swarm", "leave", "--force")
     state = ("node", "inspect", "--format", "{{.Status.State}}", old)
     swarm.eventually("it is down", lambda: swarm.docker(1, *state) == "down\n")
     with pytest.raises(DockerError, match=r"has the data of db\.1"):

@@ -171,6 +171,6 @@ def test_a_follower_demotes_itself_and_never_applies_that(
     first, second, _ = site.form(managers=2)
     wait_for = second.manager.store.wait_for
     monkeypatch.setattr(second.manager.store, "wait_for", lambda index: wait_for(index + 1000))
-    demote, _ = find_commands(site.user.refused(second, "swarmd swarm leave"), NODE="h2")
+    _, demote, _ = find_commands(site.user.refused(second, "swarmd swarm leave"), NODE="h2")
     site.user.ok(second, demote)
     site.check(first, managers=1)

@@ -7,7 +7,13 @@ from swarmd.cli.plan.run import show
 from swarmd.client.http import Client, filters
 from swarmd.client.planned import PlannedClient
 from swarmd.errors import PreconditionError
+from swarmd.lib.printable import one_line
 from swarmd.model.labels import SERVICE_NAME_LABEL, TASK_ID_LABEL, TASK_NAME_LABEL
+
+
+def check_leave(client: Client, *, force: bool) -> Json:
+    """The daemon's forecast for this node's data; empty from an older one.  Raises its refusal."""
+    return client.find("/swarmd/node/leave", {"force": "1"} if force else None) or {}
 
 
 def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
@@ -23,6 +29,11 @@ def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
         raise PreconditionError(
             "a manager leaves only with --force: add it, or demote the node first"
         )
+    forecast = check_leave(client, force=force)
+    for move in forecast.get("Moves", ()):
+        click.echo(one_line(f"It would move {move} first, which the plan leaves out."), err=True)
+    for warning in forecast.get("Warnings", ()):
+        click.echo(one_line(f"WARNING: {warning}"), err=True)
     if not is_manager:
         click.echo(
             "This node knows only which tasks would stop. To see where they would start, run "

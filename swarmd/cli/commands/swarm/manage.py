@@ -174,21 +174,29 @@ def join_token(session: Session, args: list[str], *, rotate: bool, quiet: bool) 
 @switch("--dry-run", text="Show what would change, without changing it")
 @switch("--json", text="With --dry-run: print the plan as JSON")
 def leave(session: Session, args: list[str], *, force: bool, dry_run: bool, json: bool) -> int:
-    """Leave the swarm."""
+    """Leave the swarm.
+
+    A node with the data of a sticky slot refuses.  With --force, its mirrored slots move to other nodes
+    first, and the data of the others stays on this host.
+    """
     del args
     session.pin_host()
-    if dry_run:
-        from swarmd.cli.commands.swarm.leave_plan import plan_leave  # noqa: PLC0415 - only for a dry run
+    from swarmd.cli.commands.swarm.leave_plan import check_leave, plan_leave  # noqa: PLC0415 - seldom used
 
+    if dry_run:
         return plan_leave(session.client, force=force, is_json=json)
     if json:
         raise InvalidArgumentError("--json requires --dry-run")
+    for move in check_leave(session.client, force=True).get("Moves", ()) if force else ():
+        click.echo(one_line(f"Moving {move} first."))
     try:
-        session.client.post("/swarm/leave", query={"force": "1"} if force else None)
+        answer = session.client.post("/swarm/leave", query={"force": "1"} if force else None)
     except ApiError as error:
         if error.code is ErrorCode.QUORUM_AT_RISK:  # Docker's text names only --force
             raise ApiError(error.status, f"{error.message}\n{_KEEP_QUORUM}", error.code) from error
         raise
+    for warning in answer.get("Warnings", ()) if isinstance(answer, dict) else ():
+        click.echo(one_line(f"WARNING: {warning}"), err=True)
     click.echo("Node left the swarm.")
     return 0
 

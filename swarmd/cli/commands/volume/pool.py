@@ -96,7 +96,8 @@ def grow(session: Session, _args: list[str], *, size: int | None) -> None:
 def rm(session: Session, _args: list[str]) -> None:
     """Remove this host's pool, if it holds nothing."""
     with _open_engine_root(session) as root:
-        pool_setup.remove(root)
+        state = session.client.get("/info")["Swarm"]["LocalNodeState"]
+        pool_setup.remove(root, is_in_swarm=state != "inactive")
     click.echo("This host has no pool now.")
 
 

@@ -1,0 +1,137 @@
+"""Decides what becomes of a node's data when the node leaves the swarm.  Pure.
+
+A home is refused.  If it leaves by force, its mirrored slots move first, which sends a last copy.
+The other slots stay on its disk, and do not fail over.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from swarmd.dispatcher.scheduler.lost_data import advise_restore, list_last_mirrors
+from swarmd.errors import SwarmError
+from swarmd.lib.printable import quote_word
+from swarmd.model.ids import id_from
+from swarmd.model.node import Node
+from swarmd.model.settings import home_label, move_after
+from swarmd.model.spec import SECOND
+from swarmd.model.storage.operation import Action, Operation, operation_id
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PutOperation
+from swarmd.store.losses import Slot, list_stranded_slots
+from swarmd.store.view import View
+from swarmd.volumes.lookups import name_of
+from swarmd.volumes.messages import Departure
+from swarmd.volumes.phases import failed
+from swarmd.volumes.requests import Request, planned, requested
+
+#: A move that has been unable to go on for this long is given up.
+_MAX_MOVE_WAIT = 60 * SECOND
+_MAX_LISTED_MOVES = 3
+
+
+def plan_departure(
+    view: View, node: Node, run: str, now: Timestamp
+) -> tuple[Departure, list[Change]]:
+    """Return the answer to a node that wants to leave, and the changes that move its slots.
+
+    `run` identifies one forced leave.  Without it, the answer is a forecast and nothing changes.
+    """
+    slots = list_stranded_slots(view, node)
+    if node.member and not any(n.member for n in view.nodes().values() if n is not node):
+        names = ", ".join(map(_format_slot, slots))
+        kept = f"the data of {names} stays in this host's volumes"
+        return Departure(warnings=(kept,) if slots else ()), []
+    moves: list[str] = []
+    warnings = list(_describe_mirror_copies(view, node))
+    changes: list[Change] = []
+    for slot in slots:
+        try:
+            move = _find_move(view, slot, id_from(run, *slot), now)
+        except SwarmError as error:
+            warnings.append(_describe_stay(view, slot, str(error), now))
+            continue
+        if move is None or move.has_ended:
+            warnings.append(_describe_stay(view, slot, move.problem if move else "", now))
+        elif move.problem and _is_stalled(view, node, now):
+            warnings.append(_describe_stay(view, slot, move.problem, now))
+            changes += () if move.must_finish else failed(view, move, move.problem, now)
+        else:
+            target = view.node(move.node_id)
+            moves.append(move.subject + (f" to {name_of(target)}" if target else ""))
+            changes += () if move.id in view.open_operations() else [PutOperation(record=move)]
+    refusal = _describe_refusal(view, node, slots)
+    departure = Departure(refusal=refusal, moves=tuple(moves), warnings=tuple(warnings))
+    return departure, changes if run else []
+
+
+def _format_slot(slot: Slot) -> str:
+    return f"{slot[0]}.{slot[1]}"
+
+
+def _find_move(view: View, slot: Slot, run: str, now: Timestamp) -> Operation | None:
+    """The slot's open move, the one of this `run`, or a new one if it has a mirror.
+
+    Raises SwarmError if it cannot move.
+    """
+    move = view.operations().get(operation_id(*slot, Action.MOVE))
+    if move and (not move.has_ended or move.run == run):
+        return move
+    if home_label(*slot) not in view.mirrors():
+        return None
+    request = Request(action=Action.MOVE, slot=_format_slot(slot))
+    target = planned(view, requested(view, request, run, now)).node_id
+    return requested(view, Request(action=Action.MOVE, slot=request.slot, node=target), run, now)
+
+
+def _is_stalled(view: View, node: Node, now: Timestamp) -> bool:
+    """Whether no operation on the node's slots has made progress for a while."""
+    return all(
+        (operation.has_ended or operation.problem) and now - operation.since > _MAX_MOVE_WAIT
+        for operation in view.operations().values()
+        if operation.source == node.id
+        or home_label(operation.service, operation.slot) in node.spec.labels
+    )
+
+
+def _describe_refusal(view: View, node: Node, slots: Sequence[Slot]) -> str:
+    """Why the node may leave only by force; empty if it may leave."""
+    if mirrors := list_last_mirrors(view, node):
+        lost = [(mirror.service, mirror.slot) for mirror in mirrors]
+        return (
+            f"This node has the mirror of {', '.join(map(_format_slot, lost))}, whose home is away. "
+            f"Start that host first. If it is lost for good, {advise_restore(view, lost, None)} on a "
+            "manager. To give the copy up, add --force."
+        )
+    if not slots:
+        return ""
+    names = list(map(_format_slot, slots))
+    commands = [f"`swarmd volume move {name}`" for name in names]
+    if len(commands) > _MAX_LISTED_MOVES:
+        commands = [f"`swarmd node drain --move-data {quote_word(name_of(node))}`"]
+    return (
+        f"This node has the data of {', '.join(names)}. Move that first: on a manager, run "
+        f"{' and '.join(commands)}. With --force, only slots with a mirror move, and the data of "
+        "the others stays behind."
+    )
+
+
+def _describe_stay(view: View, slot: Slot, problem: str, now: Timestamp) -> str:
+    """What becomes of a slot that does not move; `problem` is why it could not."""
+    service, name = view.service_named(slot[0]), _format_slot(slot)
+    cause = f"{name} cannot move ({problem}), so its data" if problem else f"the data of {name}"
+    if service and move_after(view.spec(service).labels):
+        return (
+            f"{cause} stays in this host's volumes. After its --move-after, the slot starts empty"
+        )
+    return (
+        f"{cause} stays in this host's volumes, and the slot waits until this host joins again. "
+        f"Otherwise, {advise_restore(view, [slot], now)}"
+    )
+
+
+def _describe_mirror_copies(view: View, node: Node) -> Iterator[str]:
+    for _, mirror in sorted(view.mirrors().items()):
+        if mirror.copy and mirror.copy.node_id == node.id:
+            yield (
+                f"the mirror of {mirror.subject} is on this host, where it stays as an old copy. "
+                "The slot has no mirror until another node with a pool has copied it"
+            )
