@@ -5,7 +5,7 @@ Decide (no I/O): `task` and `outcome` (one task: what next, and what an outcome 
 `payloads` (what is held in memory only), `presence` (which containers are here), `actions`,
 `local` (what is known of one task), `orders`, `records`, `saving`, `description`,
 `probes` (whether a task is ready and live), `hooks` (commands after its start and before its stop),
-`faults` (which faults of the node are reported), `statuses`.
+`faults` (which faults of the node are reported), `statuses`, `masking` (hides secrets in errors).
 
 Act: `loop` (the `Agent`), `wiring` (what it is given), `executor` (orders → engine), `pulls` (images), `node_local` (networks that
 the node makes by itself), `files` (secrets and configs → memory), `observe` (engine → worker),

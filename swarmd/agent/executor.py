@@ -41,14 +41,16 @@ from swarmd.agent.actions import (
     Signal,
     Start,
 )
-from swarmd.agent.files import TaskFiles
+from swarmd.agent.files import TaskFiles, fills_in_secrets
 from swarmd.agent.folders.local import LocalFolders
+from swarmd.agent.masking import has_text
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.orders import Order
 from swarmd.agent.pulls import Pulls
 from swarmd.config import AgentConfig
 from swarmd.errors import EngineError, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.tasks import expire
+from swarmd.model.ids import TaskID
 from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, describe_incoming_mount
 from swarmd.model.storage.writers import describe_wait
 from swarmd.model.task import Task
@@ -123,10 +125,14 @@ class Executor:
     async def carry_out(self, order: Order) -> Outcome:
         """Execute an order.  Errors become outcomes; only cancellation propagates."""
         try:
-            return await self._execute(order)
+            outcome = await self._execute(order)
+            if order.spec and has_text(order.action, outcome):
+                outcome = await self._files.hide_secrets(TaskID(order.key), order.spec, outcome)
         except Exception as error:
             # A bug in one task's action must not crash the agent for all other tasks.
-            if isinstance(order.action, BringFiles):
+            if isinstance(order.action, BringFiles) or (
+                order.spec and fills_in_secrets(order.spec)
+            ):
                 # The message may contain part of a secret; the traceback does not.
                 traceback = error.__traceback__
                 error = RuntimeError(type(error).__name__).with_traceback(traceback)
@@ -136,6 +142,7 @@ class Executor:
                 extra={"action": type(order.action).__name__, "key": order.key},
             )
             return Refused(status=500, message=f"internal error: {error!r}")
+        return outcome
 
     async def _execute(self, order: Order) -> Outcome:
         """Run an order in its lane, with a deadline, and turn expected errors into outcomes."""

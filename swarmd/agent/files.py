@@ -9,6 +9,8 @@ import logging
 import re
 from collections.abc import Awaitable, Callable
 
+from swarmd.agent.actions import Outcome
+from swarmd.agent.masking import mask_outcome
 from swarmd.errors import (
     EngineError,
     NotFoundError,
@@ -82,18 +84,30 @@ class TaskFiles:
 
     async def for_variables(self, task: Task, spec: ServiceSpec) -> dict[str, bytes]:
         """Read the task's secrets, by target, if its spec uses any.  Raises SwarmError."""
-        if not (has_secret_variables(spec) or options_of(spec).command_secrets):
+        if not fills_in_secrets(spec):
             return {}
-        references = payload_files(spec.task_template.container_spec or ContainerSpec())
         try:
-            return {
-                file.target_name: await self._memory.read(task.id, file.stored_as)
-                for file in references
-                if file.kind == "secret"
-            }
+            return await self._read_secrets(task.id, spec)
         except OSError as error:
             await self._memory.remove(task.id)  # the files will be fetched again
             raise EngineError(0, f"cannot read the task's secrets: {error}") from error
+
+    async def hide_secrets(self, task_id: TaskID, spec: ServiceSpec, outcome: Outcome) -> Outcome:
+        """Return the outcome without the values that the task's variables and commands may have."""
+        if not fills_in_secrets(spec):
+            return outcome
+        try:
+            secrets = (await self._read_secrets(task_id, spec)).values()
+        except OSError:
+            return mask_outcome(outcome, None)
+        return await self._memory.run(lambda: mask_outcome(outcome, secrets))
+
+    async def _read_secrets(self, task_id: TaskID, spec: ServiceSpec) -> dict[str, bytes]:
+        return {
+            file.target_name: await self._memory.read(task_id, file.stored_as)
+            for file in payload_files(spec.task_template.container_spec or ContainerSpec())
+            if file.kind == "secret"
+        }
 
     async def _fetch_payload(self, task: Task, file: PayloadFile) -> PayloadData:
         try:
@@ -122,6 +136,11 @@ class TaskFiles:
             if not is_needed(TaskID(folder)):
                 await self._memory.remove(folder)
                 log.debug("removed a task's secrets and configs", extra={"task": folder})
+
+
+def fills_in_secrets(spec: ServiceSpec) -> bool:
+    """Whether a node writes secrets into the variables or commands of the spec's containers."""
+    return has_secret_variables(spec) or options_of(spec).command_secrets
 
 
 def container_root(info: EngineInfo) -> tuple[int, int]:

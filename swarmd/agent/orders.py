@@ -4,6 +4,7 @@ import msgspec
 
 from swarmd.agent.actions import Action
 from swarmd.model.assignment import StatusUpdate
+from swarmd.model.spec import ServiceSpec
 from swarmd.ports import Timestamp
 
 
@@ -13,6 +14,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     #: the task's id, or the id of a container that has no task
     key: str
     action: Action
+    #: the task's; it names the secrets that the outcome must not quote
+    spec: ServiceSpec | None = None
 
 
 class Work(msgspec.Struct, frozen=True, kw_only=True):

@@ -334,7 +334,7 @@ class Worker:
         if isinstance(step.action, Once) and self._revisions[task_id] > self._saved_revision:
             self._unsaved[task_id] = None
             return []
-        return [Order(key=task_id, action=step.action)]
+        return [Order(key=task_id, action=step.action, spec=local.spec)]
 
     def _order_stray_removals(self) -> list[Order]:
         if not self._is_engine_reachable:

@@ -126,6 +126,11 @@ def _urlquery(*values: object) -> str:
     return quote_plus(utf8(_shown(values)))
 
 
+def escape_all(text: str) -> tuple[str, ...]:
+    """The text as each of the escaping functions writes it."""
+    return _html(text), _js(text), _urlquery(text)
+
+
 def _call(function: object, *_: object) -> object:
     raise CallError(f"non-function of type {type_name(function)}")
 

@@ -168,7 +168,8 @@ def test_no_container_is_started_before_the_decision_is_saved() -> None:
     assert saved.memories is not None
     assert saved.memories.memories[0].status.state is TaskState.STARTING
     worker.saved(revision)
-    assert worker.tick(T0).orders == (Order(key="t1", action=Start(container_id="c1")),)
+    (order,) = worker.tick(T0).orders
+    assert (order.key, order.action) == ("t1", Start(container_id="c1"))
 
 
 def stopped_before_its_start() -> Worker:
