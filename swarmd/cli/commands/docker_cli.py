@@ -61,11 +61,11 @@ class Passed(click.Command):
 
 
 def _resolve_services(session: Session, verb: str, args: list[str]) -> list[str]:
-    """The arguments of `cp` or `top`, with a container in place of a service of the project."""
+    """The arguments of `cp`, `top` or `stats`, with a container in place of a service of the project."""
     resolved = []
     for position, arg in enumerate(args):
         name, colon, rest = arg.partition(":")
-        is_container = (verb == "cp" and colon) or (verb == "top" and position == 0)
+        is_container = {"cp": bool(colon), "top": position == 0, "stats": True}.get(verb)
         is_name = is_container and name[:1].isalnum()
         task = find_task(session, name, accepts_stopped=True) if is_name else None
         resolved.append(fetch_container_name(session, task) + colon + rest if task else arg)

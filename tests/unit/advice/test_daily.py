@@ -9,6 +9,7 @@ import pytest
 from swarmd.api.message import Request
 from swarmd.client.http import Client as HttpClient
 from swarmd.dispatcher.control.homes import evict_slots
+from swarmd.errors import UnavailableError
 from swarmd.model.names import short_image
 from swarmd.model.rollout import PULL_POLICY
 from swarmd.model.settings import home_label
@@ -293,7 +294,8 @@ def test_short_names_reach_slots_and_containers(
     for command in ("move db.1", "cancel db"):
         assert "blog_db" in run(site, f"swarmd volume {command}", 1)
     run(site, "swarmd service create --detach --no-resolve-image --name db busybox")
-    assert "blog_db" not in run(site, "swarmd volume backup db", 1)
+    assert "write blog_db.1 for the project's" in run(site, "swarmd volume restore db.1", 1)
+    assert "blog_db.1" in run(site, "swarmd volume backups blog_db")
 
     passed: list[list[str]] = []
     monkeypatch.setattr("shutil.which", lambda name: name)
@@ -302,7 +304,12 @@ def test_short_names_reach_slots_and_containers(
     (name,) = (f"blog_db.1.{task.id}" for task in list_tasks(site, "db") if task.is_running)
     run(site, "swarmd cp -a db:/d db")
     run(site, "swarmd top db")
-    assert passed == [["cp", "-a", f"{name}:/d", "db"], ["top", name]]
+    run(site, "swarmd stats --no-stream db")
+    assert passed == [
+        ["cp", "-a", f"{name}:/d", "db"],
+        ["top", name],
+        ["stats", "--no-stream", name],
+    ]
 
 
 def test_a_restart_says_how_an_edit_arrives(site: Site) -> None:
@@ -366,26 +373,75 @@ def test_a_long_refusal_names_every_grant(site: Site, monkeypatch: pytest.Monkey
     assert run(site, UP, 1).count("--grant-add port=") == 14
 
 
-@pytest.mark.parametrize("state", [None, {"Running": False}, {"Running": True}])
-def test_exec_knows_the_names_of_composes_containers(
-    site: Site, monkeypatch: pytest.MonkeyPatch, state: dict[str, bool] | None
-) -> None:
+def add_containers(monkeypatch: pytest.MonkeyPatch, *, is_running: bool, project="") -> list[str]:
+    """Let a container have each name.  Returns the list of those that commands then reach."""
     entered, find = [], HttpClient.find
 
     def find_container(client: HttpClient, path: str) -> object:
-        return (state and {"State": state}) if "/containers/" in path else find(client, path)
+        if "/containers/" not in path:
+            return find(client, path)
+        return {
+            "Id": "c0ffee" * 10,
+            "Name": f"/{path.split('/')[-2]}",
+            "State": {"Running": is_running},
+            "Config": {"Labels": {"com.docker.compose.project": project}},
+        }
 
     monkeypatch.setattr(HttpClient, "find", find_container)
+    monkeypatch.setattr("shutil.which", lambda name: name)
+    monkeypatch.setattr("os.execv", lambda _, argv: entered.append(argv[-1].partition(":")[0]))
     monkeypatch.setattr(
         "swarmd.cli.commands.daily.execute._execute", lambda _, name, __: entered.append(name)
     )
-    write_project(db=DB | {"container_name": "postgres"})
-    names = ["postgres", "blog-db-1", "other"]
-    for name in names:
-        run(site, f"swarmd exec -T {name} true")
+    return entered
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_no_container_takes_a_name_from_the_deployed_project(
+    site: Site, monkeypatch: pytest.MonkeyPatch, is_running: bool
+) -> None:
+    entered = add_containers(monkeypatch, is_running=is_running)
+    write_project(db=DB | {"container_name": "postgres"}, tool={"profiles": ["tools"]})
     (task,) = list_tasks(site, "db")
-    resolved = [f"blog_db.1.{task.id}"] * 2 + ["other"]
-    assert entered == (names if state and state["Running"] else resolved)
+    for command in ("swarmd exec -T {} true", "swarmd cp note {}:/tmp", "swarmd top {}"):
+        entered.clear()
+        for name in ("db", "postgres", "blog-db-1"):
+            assert ("its id c0ffee" in run(site, command.format(name))) == is_running
+        run(site, command.format("other"))
+        assert "is not running" in run(site, command.format("tool"), 1)
+        assert entered == [f"blog_db.1.{task.id}"] * 3 + ["other"]
+
+
+def test_cp_reaches_the_container_that_a_take_over_has_stopped(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    entered = add_containers(monkeypatch, is_running=False, project="blog")
+    assert "For the service, write db" in run(site, "swarmd cp note blog-db-1:/tmp")
+    run(site, "swarmd cp note db:/tmp")
+    assert entered == ["blog-db-1", f"blog_db.1.{list_tasks(site, 'db')[0].id}"]
+
+
+def test_a_broken_file_sends_no_command_for_a_service_to_a_container(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    entered = add_containers(monkeypatch, is_running=True)
+    Path("compose.yaml").write_text("services: [")
+    assert "compose.yaml" in run(site, "swarmd exec -T db true", 1)
+    run(site, "swarmd exec -T other true")
+    assert entered == ["other"]
+
+
+def test_without_a_leader_exec_enters_no_container_in_place_of_a_service(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object) -> None:
+        raise UnavailableError("the swarm has no leader")
+
+    entered = add_containers(monkeypatch, is_running=True)
+    monkeypatch.setattr(HttpClient, "list", fail)
+    assert "no leader" in run(site, "swarmd exec -T db true", 1)
+    run(site, "swarmd exec -T other true")
+    assert entered == ["other"]
 
 
 def test_an_export_overwrites_no_file_that_appears_meanwhile(

@@ -12,10 +12,11 @@ from swarmd.cli.command import Session
 from swarmd.cli.swarm_choice import PinError
 from swarmd.client.http import Json, filters, path
 from swarmd.compose.relations import name_in
-from swarmd.deploy.project import Asked, find, may_be_pinned
-from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.deploy.project import Asked, NoProjectError, find, may_be_pinned
+from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL
 
 #: On the service of `swarmd run`: the service of the files.  Every role sees Docker's labels.
 ONE_OFF_OF_LABEL = "com.docker.stack.one-off-of"
@@ -130,9 +131,14 @@ def find_target(session: Session) -> Target | None:
     try:
         return Target(session)
     except (SwarmError, OSError) as error:
-        if isinstance(error, PinError) or may_be_pinned(os.environ):
-            raise  # or the command would go to another swarm
+        _check_unpinned(error)
         return None
+
+
+def _check_unpinned(error: Exception) -> None:
+    """Raise the error of finding the project, if the command might go to another swarm without it."""
+    if isinstance(error, PinError) or may_be_pinned(os.environ):
+        raise error
 
 
 def find_task(
@@ -140,36 +146,80 @@ def find_task(
 ) -> Json | None:
     """The task of the project's service; None if the name is left to the daemon.
 
-    With `accepts_stopped`, that includes a container that a take-over has stopped.
+    Beside a deployed project, no container takes a name from it.  The exception, with
+    `accepts_stopped`, is the project's own that a take-over has stopped, by its name in Compose.
     """
     if session.project_flags:
         named = Target(session)
         replica = None if named.find(name) else named.find_replica(name)
         return named.find_running_task(*(replica or (name, index)))
-    if (target := _find_target_with(session, name)) is None:
-        return (
-            None
-            if index
-            else _find_by_container_name(session, name, accepts_stopped=accepts_stopped)
-        )
-    # `db` is also the beginning of one id in 256, which nobody means.
-    container = session.client.find(path("containers", name, "json"))
-    is_container = container and container["Name"] == f"/{name}" and not index
-    return None if is_container else target.find_running_task(name, index)
-
-
-def _find_by_container_name(session: Session, name: str, *, accepts_stopped: bool) -> Json | None:
-    target = find_target(session)
-    try:
-        if target is None or not target.services:
-            return None
-        container = session.client.find(path("containers", name, "json"))
-        if container and (accepts_stopped or container["State"]["Running"]):
-            return None
-        replica = target.find_replica(name)
-    except (SwarmError, OSError):  # as in `_find_target_with`
+    if (target := _find_deployed_target(session, name)) is None:
         return None
-    return target.find_running_task(*replica) if replica else None
+    is_service = bool(target.find(name)) or name in _list_declared(target)
+    replica = (name, index) if is_service else None if index else _find_replica(target, name)
+    if replica is None:
+        return None
+    if container := _find_container(session, name):
+        is_stopped = not container["State"]["Running"]
+        owner = (container["Config"].get("Labels") or {}).get(COMPOSE_PROJECT_LABEL)
+        if accepts_stopped and is_stopped and owner == target.project.name and not is_service:
+            warn(f"{name} is the stopped container of Compose. For the service, write {replica[0]}")
+            return None
+        if not is_stopped:
+            warn(
+                f"{name} means the service {name_in(target.project.name, replica[0])}. For the "
+                f"container named {name}, write its id {container['Id'][:12]}"
+            )
+    return target.find_running_task(*replica)
+
+
+def _find_deployed_target(session: Session, name: str) -> Target | None:
+    """The project here, if it is deployed.  Only the names in its files need a manager's answer."""
+    try:
+        target = Target(session)
+    except (SwarmError, OSError) as error:
+        _check_unpinned(error)
+        if not isinstance(error, NoProjectError) and _may_be_short_name(session, name):
+            raise
+        return None
+    try:
+        return target if target.services else None
+    except (SwarmError, OSError) as error:
+        is_worker = isinstance(error, SwarmError) and error.code is ErrorCode.NOT_MANAGER
+        if not is_worker and name in _list_declared(target):
+            raise
+        return None
+
+
+def _may_be_short_name(session: Session, name: str) -> bool:
+    """Whether some stack has such a service, for when a fault in the files hides the project."""
+    try:
+        services = session.client.list("/services")
+    except (SwarmError, OSError):
+        return False
+    return any(service["Spec"]["Name"].endswith(name_in("", name)) for service in services)
+
+
+def _list_declared(target: Target) -> set[str]:
+    """The services in the project's files; none if those cannot be loaded."""
+    try:
+        loaded = target.load()
+    except (SwarmError, OSError):
+        return set()
+    return {*loaded.model["services"], *loaded.left_out} if loaded else set()
+
+
+def _find_replica(target: Target, container_name: str) -> tuple[str, int] | None:
+    try:
+        return target.find_replica(container_name)
+    except (SwarmError, OSError):  # a fault in the files must not keep anybody from a container
+        return None
+
+
+def _find_container(session: Session, name: str) -> Json | None:
+    """The container of exactly this name: `db` is also the beginning of one id in 256."""
+    container = session.client.find(path("containers", name, "json"))
+    return container if container and container["Name"] == f"/{name}" else None
 
 
 def fetch_container_name(session: Session, task: Json) -> str:
@@ -179,19 +229,20 @@ def fetch_container_name(session: Session, task: Json) -> str:
 
 
 def qualify_slot(session: Session, slot: str) -> str:
-    """The full name for the project's `db` or `db.1`.  A service that is named `db` wins."""
+    """The full name for the project's `db` or `db.1`.
+
+    Raises InvalidArgumentError if that is also the full name of a service: advice that was printed
+    for that one must not reach the project's data.
+    """
     name = slot.partition(".")[0]
-    if (target := _find_target_with(session, name)) is None:
+    target = _find_deployed_target(session, name)
+    if target is None or not target.find(name):
         return slot
+    qualified = name_in(target.project.name, name) + slot.removeprefix(name)
     others = session.client.list("/services", filters({"name": [name]}))
-    is_taken = any(service["Spec"]["Name"] == name for service in others)
-    return slot if is_taken else name_in(target.project.name, name) + slot.removeprefix(name)
-
-
-def _find_target_with(session: Session, name: str) -> Target | None:
-    """The project here, if it has a deployed service of this short name."""
-    target = find_target(session)
-    try:
-        return target if target and target.find(name) else None
-    except (SwarmError, OSError):  # other names need no manager
-        return None
+    if not session.project_flags and any(service["Spec"]["Name"] == name for service in others):
+        raise InvalidArgumentError(
+            f"{name} is a service of the project here, and also the full name of another: write "
+            f"{qualified} for the project's. For the other, run the command in another folder"
+        )
+    return qualified
