@@ -78,6 +78,10 @@ class _Checkout(Project):
                 raise uses[0].at.refusal(str(error)) from error
         return _drop_builds(loaded), files
 
+    def is_private(self, path: str, /) -> bool:
+        """Whether it is the `.env` with the given variables, or a link to that."""
+        return self.private_file is not None and (self.folder / path).resolve() == self.private_file
+
     def _check_mount(self, source: Path) -> None:
         if self.private_file and source in self.private_file.parents:
             raise InvalidArgumentError(

@@ -78,6 +78,10 @@ class Project:
         """The swarms that its files pin it to.  Raises InvalidArgumentError."""
         return read_pin(self.texts, self.variables)
 
+    def is_private(self, _path: str, /) -> bool:
+        """Whether a file may be uploaded only as a secret, whatever its mode."""
+        return False
+
     def load(
         self, profiles: Sequence[str] = (), named: Sequence[str] = ()
     ) -> tuple[compose.Loaded, list[Json]]:

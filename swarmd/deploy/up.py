@@ -19,6 +19,7 @@ from swarmd.compose.project.finder_files import keep_finder_files
 from swarmd.compose.project.folders import FolderChooser
 from swarmd.compose.project.image_volumes import Paths, add_mounts, label_adopted
 from swarmd.compose.project.mounts import Carried, LocalFile, carried, find_covered, find_uses
+from swarmd.compose.project.private_files import convert_private_configs
 from swarmd.compose.relations import awaited, name_in
 from swarmd.compose.selection import only
 from swarmd.deploy.project import Project, confine, local_files
@@ -232,6 +233,7 @@ def plan_data(
     def make_plan(source: compose.Loaded) -> DataPlan:
         files = carried(source, project.name, read_mount, has_volume, folders)
         kept = keep_finder_files(files.loaded, project.name, swarm.services)
+        kept = convert_private_configs(kept, project.is_private)
         return DataPlan(project.name, swarm, replace(files, loaded=kept), root=project.root)
 
     plan, chosen = (

@@ -15,5 +15,6 @@ Modules:
     departures     where tasks will not behave as Compose's containers do
     take_over      what becomes of the data of Docker Compose's containers
     inheritance    what services keep of those containers afterwards
+    private_files  makes secrets of the configs that have a commit's given variables
     finder_files   keeps a `.DS_Store` that an earlier version has uploaded
 """

@@ -53,6 +53,26 @@ def test_a_revision_names_its_commit_and_an_unchanged_project_restarts_nothing(
     assert [item.message for item in revisions(shop.view, "shop")] == [f"commit {first[:12]}: note"]
 
 
+@pytest.mark.parametrize(
+    ("top", "keys", "target"),
+    [
+        ({}, {"volumes": ["./.env:/app/.env:ro"]}, "/app/.env"),
+        ({}, {"volumes": ["./.env:/app/.env"]}, "/app/.env"),
+        ({"configs": {"env": {"file": ".env"}}}, {"configs": ["env"]}, "/env"),
+    ],
+)
+def test_the_given_variables_are_mounted_as_a_secret(shop: Shop, top, keys, target) -> None:
+    repository, variables = shop.folder / "shop.git", shop.folder / "variables"
+    variables.write_text("KEY=marker12345")
+    commit(repository, project(top, **keys))
+    shop.ok(f"up --git {repository}#main --env-file {variables}")
+    container = shop.specs()["shop_web"].task_template.container_spec
+    (secret,) = container.secrets
+    assert (secret.file.name, secret.file.mode, secret.file.uid) == (target, 0o444, "0")
+    assert b"marker12345" in shop.state()[secret.secret_name]
+    assert (container.configs, dict(shop.view.configs())) == ((), {})
+
+
 def test_a_commit_reads_no_other_file_and_builds_nothing(shop: Shop) -> None:
     own = str(shop.folder / "own")
     Path(own).write_text("{}")
