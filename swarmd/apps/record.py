@@ -11,6 +11,7 @@ import msgspec
 
 from swarmd.client.http import Client, filters
 from swarmd.errors import StateError
+from swarmd.lib.printable import quote_word
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 
 RECORD_CONFIG = "swarmd-app"
@@ -49,8 +50,16 @@ def fetch_record(client: Client, stack: str) -> Record | None:
 
 def list_records(client: Client, stack: str = "") -> list[Record]:
     """Fetch the record of one stack, or those of all.  Raises StateError for a damaged one."""
+    records = fetch_records(client, stack)
+    for owner in (owner for owner, record in records.items() if record is None):
+        raise StateError(describe_damage(owner))
+    return list(filter(None, records.values()))
+
+
+def fetch_records(client: Client, stack: str = "") -> dict[str, Record | None]:
+    """As `list_records`, by stack, with None for a record that cannot be read."""
     labels = [APP_RECORD_LABEL, f"{NAMESPACE_LABEL}={stack}" if stack else NAMESPACE_LABEL]
-    records = []
+    records: dict[str, Record | None] = {}
     for config in client.list("/configs", filters({"label": labels})):
         spec = config["Spec"]
         owner = spec["Labels"][NAMESPACE_LABEL]
@@ -58,10 +67,16 @@ def list_records(client: Client, stack: str = "") -> list[Record]:
             continue
         try:
             record = msgspec.json.decode(base64.b64decode(spec.get("Data") or ""), type=Record)
-        except msgspec.DecodeError as error:
-            raise StateError(
-                f"the config {spec['Name']} is damaged, or your role may not read it: "
-                f"see `swarmd stack history {owner}` for who changed it"
-            ) from error
-        records.append(msgspec.structs.replace(record, stack=owner))
-    return sorted(records, key=lambda record: record.stack)
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+            records[owner] = None
+        else:
+            records[owner] = msgspec.structs.replace(record, stack=owner)
+    return dict(sorted(records.items()))
+
+
+def describe_damage(stack: str) -> str:
+    """Say that a stack's record cannot be read, and what to do."""
+    return (
+        f"the config {stack}_{RECORD_CONFIG} is damaged, or your role may not read it: "
+        f"see `swarmd stack history {quote_word(stack)}` for who changed it"
+    )

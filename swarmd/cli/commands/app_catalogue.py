@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from swarmd.apps import catalogue
-from swarmd.apps.record import list_records
+from swarmd.apps.record import Record, describe_damage, fetch_records
 from swarmd.apps.template import parse
 from swarmd.cli.command import Function, LazyGroup, Session, command, switch
 from swarmd.cli.format.tables import ellipsis, table
@@ -94,16 +94,20 @@ def ls(session: Session, _args: list[str]) -> None:
     """List the installed apps, and the removed ones whose parameters are kept."""
     services = session.client.list("/services")
     states = {service["Spec"]["Labels"].get(NAMESPACE_LABEL): "installed" for service in services}
+    records = fetch_records(session.client)
     rows = (
         (
-            app.stack,
-            states.get(app.stack, "removed"),
+            stack,
+            states.get(stack, "removed") if record else "unreadable",
             app.template,
             app.version,
             app.domain,
             app.source,
             app.commit[:12],
         )
-        for app in list_records(session.client)
+        for stack, record in records.items()
+        for app in [record or Record(stack=stack)]
     )
     _print_table("NAME STATE TEMPLATE VERSION DOMAIN CATALOGUE COMMIT", rows)
+    for stack in (stack for stack, record in records.items() if record is None):
+        click.echo(one_line(f"WARNING: {describe_damage(stack)}"), err=True)
