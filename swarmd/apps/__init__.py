@@ -5,6 +5,8 @@
     values      evaluates its variables and generators
     secrets     the markers that stand for secrets until a node fills them in
     convert     makes a plain Compose project of it
+    literals    recognises the passwords that a template has written out
+    public_passwords  names those of routed services, and what replaces each
     record      what a stack remembers of its template
     export      writes a converted template into a folder
     losses      finds the data and the users' changes that an upgrade would lose

@@ -112,6 +112,7 @@ class _Converter:
             if not any(volume.get("driver_opts", {}).values()):  # parameters that nobody has set
                 volume.pop("driver_opts", None)
         self._add_routes()
+        self._replace_literals()
         for name, service in self._model["services"].items():
             self._convert_service(service, self._loaded.place("services", name))
         return Converted(
@@ -173,6 +174,13 @@ class _Converter:
             labels.setdefault(ROUTE, ",".join(dict.fromkeys(texts)))
             if any(d.strip_path and d.service_name == name for d in self._template.domains):
                 labels.setdefault(STRIP_PATH, "yes")
+
+    def _replace_literals(self) -> None:
+        """Put the user's values in place of the passwords that the Compose file has written out."""
+        names = self._env.keys() & self._template.literals.keys()
+        for service in self._model["services"].values():
+            variables = service.get("environment", {})
+            variables.update({name: self._env[name] for name in names & variables.keys()})
 
     def _convert_payload(self, section: str, name: str, payload: _Section) -> None:
         """Move the data of a secret or config into a file of the project."""

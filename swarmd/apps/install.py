@@ -23,9 +23,10 @@ from swarmd import compose
 from swarmd.apps import catalogue, losses
 from swarmd.apps.convert import Converted, convert, render
 from swarmd.apps.export import PROJECT_FILE, write_files
+from swarmd.apps.public_passwords import find_public_passwords
 from swarmd.apps.record import RECORD_CONFIG, Record, fetch_record
 from swarmd.apps.template import Template, parse
-from swarmd.apps.values import is_password, name_secret
+from swarmd.apps.values import is_password, name_secret, resolve_alias
 from swarmd.client.expiries import fetch_expiries
 from swarmd.client.http import Client, Json
 from swarmd.compose.relations import name_in
@@ -128,6 +129,7 @@ def installed_app(record: Record, choices: Choices, source: str) -> App:
 def _configure(entry: catalogue.Entry, old: Record, choices: Choices) -> App:
     template = parse(entry)
     _check_choices(template, old, choices)
+    choices = _resolve_aliases(template, old, choices)
     given = choices.settings
     hidden = {name for name, text in given.items() if text and is_password(template, name, text)}
     hidden |= {name for name in old.passwords if given.get(name)}
@@ -145,9 +147,13 @@ def _configure(entry: catalogue.Entry, old: Record, choices: Choices) -> App:
         override=old.override if choices.override is None else choices.override,
     )
     project = convert(template, record)
+    public = find_public_passwords(template, record, project)
+    project = replace(project, warnings=[*project.warnings, *(item.describe() for item in public)])
     for name in record.passwords:
         if name_secret(template, name) not in project.secrets:
             advice = "leave it out" if name in given else f"add --unset {quote_word(name)}"
+            if flags := " ".join(dict.fromkeys(item.flag for item in public if item.flag)):
+                advice += f". To replace its public passwords, add {flags}"
             raise InvalidArgumentError(f"no service of {entry.name} uses {name}: {advice}")
     labels = {
         name: tuple(sorted(service.get("deploy", {}).get("labels", ())))
@@ -161,6 +167,19 @@ def _configure(entry: catalogue.Entry, old: Record, choices: Choices) -> App:
         passwords={name_secret(template, name): given[name] for name in sorted(hidden)},
         is_new=not old.template,
     )
+
+
+def _resolve_aliases(template: Template, old: Record, choices: Choices) -> Choices:
+    """Give each password under the name of the variable that all its users read."""
+    settings: dict[str, str] = {}
+    unset = set(choices.unset)
+    for name, text in choices.settings.items():
+        is_alias = text and name not in old.passwords and is_password(template, name)
+        variable = resolve_alias(template, name) if is_alias else name
+        if settings.setdefault(variable, text) != text:
+            raise InvalidArgumentError(f"{variable} is set under two names: leave one of them out")
+        unset |= {name} & old.settings.keys() - {variable}
+    return replace(choices, settings=settings, unset=unset)
 
 
 def _check_choices(template: Template, old: Record, choices: Choices) -> None:
@@ -380,7 +399,7 @@ def _complete_specs(specs: compose.StackSpecs, app: App) -> compose.StackSpecs:
     ) -> compose.StackPayloads:
         filled = dict(payloads.specs)
         for name, text in texts.items():
-            full_name, data = name_in(specs.stack, name), base64.b64encode(text.encode()).decode()
+            full_name, data = f"{specs.stack}_{name}", base64.b64encode(text.encode()).decode()
             filled[full_name] = {**filled[full_name], "Data": data}
         return replace(payloads, specs=filled)
 

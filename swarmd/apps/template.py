@@ -3,12 +3,13 @@
 import re
 import tomllib
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Annotated
 
 import msgspec
 
 from swarmd.apps.catalogue import TEMPLATE_FILE, Entry
+from swarmd.apps.literals import find_replaceable
 from swarmd.compose import ComposeError
 from swarmd.errors import InvalidArgumentError
 
@@ -54,12 +55,14 @@ class Template:
     domains: Sequence[Domain]
     #: path → content
     files: Mapping[str, str]
+    #: the variables of routed services with a password that no other parameter reaches
+    literals: Mapping[str, str] = field(default_factory=dict)
 
     def list_parameters(self, override: str = "") -> dict[str, str]:
         """All that a user can set, with the defaults as they are written."""
         parameters = dict(self.variables)
         used = _COMPOSE_VARIABLE.findall(f"{self.entry.compose_text}\n{override}")
-        for name, default in (*self.env.items(), *used):
+        for name, default in (*self.env.items(), *self.literals.items(), *used):
             if name:
                 parameters.setdefault(name, default)
         return parameters
@@ -86,12 +89,20 @@ def parse(entry: Entry) -> Template:
     env = dict(_list_env(file.config))
     if len(env) > _MAX_ITEMS:
         raise _make_error(entry, _find_line(text, "env"), f"env has over {_MAX_ITEMS} entries")
-    return Template(
+    template = Template(
         entry=entry,
         variables={name: _to_text(value) for name, value in file.variables.items()},
         env=env,
         domains=file.config.domains,
         files={mount.file_path: mount.content for mount in file.config.mounts if mount.file_path},
+    )
+    routed, declared = (
+        {domain.service_name for domain in template.domains},
+        template.list_parameters(),
+    )
+    literals = find_replaceable(entry.compose_text, routed, template.files.values())
+    return replace(
+        template, literals={name: text for name, text in literals.items() if name not in declared}
     )
 
 

@@ -10,12 +10,14 @@ import zlib
 from collections.abc import Callable
 from datetime import UTC, datetime
 
+from swarmd.apps.literals import PASSWORD_HASH
 from swarmd.apps.record import Record
 from swarmd.apps.secrets import find_marked, mark
 from swarmd.apps.template import Template
 from swarmd.compose.budget import Budget
 from swarmd.compose.interpolate import TemplateError, substitute_as_compose
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.printable import quote_word
 from swarmd.lib.redact import CONFIDENTIAL_NAME
 from swarmd.model.generators import parse_generator
 
@@ -41,12 +43,34 @@ def is_password(template: Template, name: str, value: str = "") -> bool:
     aliases = (key for key, text in texts.items() if text == f"${{{name}}}")
     if any(map(_PASSWORD_NAME.search, (name, *aliases))) or _URL_WITH_PASSWORD.search(value):
         return True
+    if name in template.literals or PASSWORD_HASH.search(f"{value} {texts.get(name, '')}"):
+        return True
     pending, seen = [texts.get(name, "")], set[str]()
     while pending:
         references = set(_REFERENCE.findall(pending.pop())) - seen
         seen |= references
         pending += [template.variables.get(reference, "") for reference in references]
     return any(reference.partition(":")[0] in _SECRET_GENERATORS for reference in seen)
+
+
+def resolve_alias(template: Template, name: str) -> str:
+    """Return the variable that a password of `config.env` only repeats, or else `name`.
+
+    Setting the repetition alone would give a database another password than its clients.
+    Raises InvalidArgumentError if it is not certain that the variable's other uses are meant too.
+    """
+    match = _REFERENCE.fullmatch(template.env.get(name, ""))
+    if name in template.variables or not (match and match[1] in template.variables):
+        return name
+    variable = match[1]
+    texts = (*template.variables.values(), *template.env.values(), *template.files.values())
+    is_shared = sum(variable in re.split(r"[${}:]", text) for text in texts if "${" in text) > 1
+    if is_shared and variable.lower() != name.lower():
+        raise InvalidArgumentError(
+            f"{name} repeats {variable}, which has other uses: to change them all, add --set "
+            f"{quote_word(variable)}=VALUE instead. To change only this one, use --override"
+        )
+    return variable
 
 
 def name_secret(template: Template, parameter: str) -> str:

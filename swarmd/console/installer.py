@@ -24,7 +24,8 @@ from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionE
 #: advice for the command line → the same for the form
 _FORM_ADVICE = {
     r"add --domain HOST": "fill in the domain",
-    r"add --set (\S+)=VALUE": r"fill in \1",
+    r"add --set (\S+)=(?:VALUE|HASH)": r"fill in \1",
+    r"--set (\S+)=(?:VALUE|HASH)": r"\1",
     r"^--domain takes": "the domain must be",
     r"give --name": "use",
     r"another --name": "another name",
@@ -37,14 +38,17 @@ def run(client: Client, job: Json, warn: Callable[[str], None]) -> Json:
     if job["step"] == "form":
         return {"parameters": _list_parameters(entry)}
     try:
-        request = Request(node=job["node"] or None)
-        with plan_app(client, _configure(entry, job), request, warn) as plan:
+        request, app = Request(node=job["node"] or None), _configure(entry, job)
+        with plan_app(client, app, request, lambda text: warn(_reword(text))) as plan:
             return _apply(plan, job, warn) if job["step"] == "apply" else _describe(plan, warn)
     except SwarmError as error:
-        message = str(error)
-        for pattern, advice in _FORM_ADVICE.items():
-            message = re.sub(pattern, advice, message)
-        raise InvalidArgumentError(message) from error
+        raise InvalidArgumentError(_reword(str(error))) from error
+
+
+def _reword(message: str) -> str:
+    for pattern, advice in _FORM_ADVICE.items():
+        message = re.sub(pattern, advice, message)
+    return message
 
 
 def _list_parameters(entry: Entry) -> list[Json]:

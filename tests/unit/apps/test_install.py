@@ -1,12 +1,15 @@
 """`swarmd app` against a simulated swarm."""
 
 import json
+import re
 from functools import partial
+from pathlib import Path
 
 import pytest
 
 from swarmd.api.message import Request
 from swarmd.client.http import ApiError
+from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 from swarmd.model.user import Caller, Rights, UserRole
 from tests.unit.stacks.simulated import simulated
 
@@ -289,3 +292,46 @@ def test_a_token_cannot_write_the_record_of_an_app_beyond_its_grants(shop, monke
 def test_an_app_takes_no_name_that_expires(shop, monkeypatch):
     monkeypatch.setattr("swarmd.apps.install.fetch_expiries", lambda _: {"wiki": {}})
     assert "swarmd stack ttl wiki none" in shop(write(shop)).err
+
+
+def test_the_manuals_override_takes_a_password(shop, monkeypatch):
+    manual = (Path(__file__).parents[3] / "docs/apps.md").read_text()
+    example = re.search(r"```yaml\n([^`]*SMTP_PASSWORD[^`]*)```\s+swarmd (.*)", manual)
+    monkeypatch.chdir(shop.folder)
+    Path("mail.yaml").write_text(example[1])
+    shop.ok(f"{write(shop, top={'services': {'wordpress': WEB}})} --name blog")
+    for password in ("first-marker", "second-marker"):
+        monkeypatch.setenv("SMTP_PASSWORD", password)
+        plan = shop(f"{example[2]} --dry-run")
+        shown = [plan, shop.ok(example[2]), shop.ok("app upgrade blog"), shop.specs()]
+        assert (plan.code, password in str(shown)) == (2, False)
+        assert read_state(shop)["blog_env.SMTP_PASSWORD"] == password.encode()
+    env = shop.specs()["blog_wordpress"].task_template.container_spec.env
+    assert 'SMTP_PASSWORD={{secret "env.SMTP_PASSWORD"}}' in env
+    shop.ok("app export --installed blog out")
+    shop.ok("up --dry-run -f out/compose.yaml")
+
+
+def test_the_advised_flags_replace_the_public_passwords(shop):
+    toml = f'{TOML}domains = [{{serviceName = "web", port = 80}}]'
+    variables = {"ROOT_PASSWORD": "changeme", "API_KEY": "${API_KEY:-changeme2}"}
+    install = f"{write(shop, toml, environment=variables)} --domain wiki.test"
+    flags = re.findall(r"add (--set \S+=)VALUE", shop(f"{install} --dry-run").err)
+    result = shop(f"{install} {' '.join(f'{flag}my-own' for flag in flags)}")
+    assert (result.code, len(flags), "public" in result.err) == (0, 2, False), result
+    assert "public" not in shop("app upgrade wiki").err
+    assert read_state(shop)["wiki_env.ROOT_PASSWORD"] == b"my-own"
+    assert not re.search("changeme|my-own", str(shop.specs()))
+
+
+@pytest.mark.parametrize("data", [b"[", b'{"stack": "\xff"}'])
+def test_a_damaged_record_marks_only_its_row(shop, data):
+    shop.ok(write(shop))
+    (shop.folder / "record").write_bytes(data)
+    labels = f"--label {APP_RECORD_LABEL}=yes --label {NAMESPACE_LABEL}=pr-1"
+    shop.ok(f"config create {labels} pr-1_swarmd-app {shop.folder}/record")
+    result = shop("app ls")
+    rows = [line.split()[:2] for line in result.out.splitlines()[1:]]
+    assert (result.code, rows) == (0, [["pr-1", "unreadable"], ["wiki", "installed"]])
+    assert "pr-1_swarmd-app is damaged" in result.err
+    assert "is damaged" in shop("app upgrade pr-1").err

@@ -114,3 +114,16 @@ async def test_apps_need_the_role_deploy(log_in):
 async def test_a_console_without_a_catalogue_offers_nothing(page):
     assert not (await page.ok("/api/session"))["hasApps"]
     assert await page.status("/api/apps/plan", FORM) == 404
+
+
+async def test_the_form_replaces_a_public_password(daemon, catalogue, log_in):
+    page = await log_in("administer")
+    write_template(catalogue, environment={"ROOT_PASSWORD": "changeme"})
+    fields = (await page.ok("/api/apps/form", {"template": "wiki"}))["parameters"]
+    assert {"name": "ROOT_PASSWORD", "default": "changeme", "isPassword": True} in fields
+    assert "fill in ROOT_PASSWORD" in str(await page.ok("/api/apps/plan", FORM))
+    form = FORM | {"settings": {"ROOT_PASSWORD": "by-bob"}}
+    plan = await page.ok("/api/apps/plan", form)
+    await page.ok("/api/apps/apply", form | {"version": plan["version"]})
+    names = [secret.spec.name for secret in daemon.cluster.view().secrets().values()]
+    assert ("wiki_env.ROOT_PASSWORD" in names, "fill in" in str(plan)) == (True, False)

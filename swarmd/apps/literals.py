@@ -1,0 +1,91 @@
+"""Recognises the passwords that a template has written out, and that are therefore public.  Pure."""
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any
+
+from swarmd.compose import ComposeError
+from swarmd.compose.document import parse
+
+#: As crypt(3) and the PHC format write one.
+PASSWORD_HASH = re.compile(
+    r"\$(?:argon2(?:id|i|d)|2[abxy]|apr1|scrypt|pbkdf2[\w-]*|[156y])\$\S{16}"
+)
+URL_PASSWORD = re.compile(r":([^\s:@]+)@")
+#: Narrower than what becomes a secret: `TOKEN_LIFETIME` and `PASSWORD_FILE` deserve no warning.
+_NAME = re.compile(
+    r"(?:passw(?:or)?d|(?<!by)pass|pwd|passphrase|secret|token|salt|(?<![a-z])key"
+    r"|(?:api|access|master|secret|private)key)(?:[_-]?(?:hash|base))?$",
+    re.IGNORECASE,
+)
+_PUBLIC_NAME = re.compile(r"public|publishable|site_?key", re.IGNORECASE)
+#: A switch, a path, a reference to something else, or the beginning of a call in a script.
+_NO_PASSWORD = re.compile(
+    r"(?:[01]|true|false|yes|no|on|off|null|none|\.?/.*|.*(?:\$\{|\{\{).*|\$\w+|[\w.]+[(\[])?",
+    re.IGNORECASE | re.DOTALL,
+)
+
+
+def is_literal_password(name: str, value: str) -> bool:
+    """Whether a variable has a password, a key or the hash of one, as plain text."""
+    if PASSWORD_HASH.search(value):
+        return True
+    is_named = _NAME.search(name) and not _PUBLIC_NAME.search(name)
+    return bool(is_named) and not _NO_PASSWORD.fullmatch(value)
+
+
+def find_replaceable(text: str, routed: Collection[str], others: Iterable[str]) -> dict[str, str]:
+    """Return the literal passwords in the variables of a Compose file's routed services.
+
+    Left out is one that the file or the `others` repeat, because the app needs it to be the same.
+    """
+    services = _read_services(text)
+    variables = [(name, *pair) for name in services for pair in _list_variables(services[name])]
+    passwords = {(key, value) for _, key, value in variables if is_literal_password(key, value)}
+    commands = (
+        str(service.get(key, ""))
+        for service in services.values()
+        for key in ("command", "entrypoint", "healthcheck")
+    )
+    urls = (match for *_, value in variables for match in URL_PASSWORD.findall(value))
+    rest = "\n".join((*commands, *urls, *others))
+    found = {}
+    for name, key, value in variables:
+        if name not in routed or (key, value) not in passwords:
+            continue
+        is_repeated = value in rest or any(
+            text == value and other != key and owner != name and (other, text) in passwords
+            for owner, other, text in variables
+        )
+        has_others = any(other == key and text != value for _, other, text in variables)
+        if not (is_repeated or has_others):
+            found[key] = value
+    return found
+
+
+def _read_services(text: str) -> dict[str, Mapping[str, Any]]:
+    try:
+        documents = parse("", text, is_compose=True)
+    except ComposeError:  # the conversion reports it, with its line
+        return {}
+    sections = (document.values.get("services") for document in documents)
+    return {
+        name: service
+        for section in sections
+        if isinstance(section, Mapping)
+        for name, service in section.items()
+        if isinstance(service, Mapping)
+    }
+
+
+def _list_variables(service: Mapping[str, Any]) -> list[tuple[str, str]]:
+    variables = service.get("environment")
+    if isinstance(variables, list):
+        variables = dict(str(entry).partition("=")[::2] for entry in variables)
+    if not isinstance(variables, Mapping):
+        return []
+    return [
+        (str(key), str(value).replace("$$", "$"))
+        for key, value in variables.items()
+        if isinstance(value, str | int)
+    ]
