@@ -4,12 +4,14 @@ from collections import Counter
 from collections.abc import Iterator
 
 from swarmd.dispatcher.control.published import find_route_blockers, list_route_ports
+from swarmd.errors import InvalidArgumentError
 from swarmd.health.hosts import node_key
 from swarmd.health.problem import CERTAIN, DAY, SLOW, Problem, Topic, of_service
 from swarmd.lib.printable import quote_word
 from swarmd.model.receiver import Severity
 from swarmd.model.storage.operation import Action
 from swarmd.ports import Crypto, Timestamp
+from swarmd.routes.dns_settings import find_refusals
 from swarmd.routes.report import certified
 from swarmd.routes.table import all_routes
 from swarmd.store.view import View
@@ -54,10 +56,28 @@ def _find_blocked_ports(view: View) -> Iterator[Problem]:
         yield of_service(view, service, problem)
 
 
+def _find_refused_providers(view: View) -> Iterator[Problem]:
+    """Version 0.4.0 accepted them.  The next order may be months away, so this is said at once."""
+    try:
+        refusals = find_refusals(view.cluster.spec.labels if view.cluster else {})
+    except InvalidArgumentError:  # the certificate of each host has that problem
+        return
+    for domain, refusal in refusals.items():
+        yield Problem(
+            key=f"dns-provider/{domain}",
+            topic=Topic.CERTIFICATE,
+            title=f"no certificate is ordered or renewed by the provider of {domain}",
+            cause=refusal,
+            command="swarmd route ls",
+            grace=SLOW,
+        )
+
+
 def routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Problem]:
     """Routes that are closed, and certificates that are missing or about to expire."""
     found = all_routes(view, crypto)
     hosts = certified(view, crypto, found, now)
+    yield from _find_refused_providers(view)
     if found.entries:
         yield from _find_blocked_ports(view)
     faults = Counter(entry.route.service_id for entry in found.entries if entry.problem)

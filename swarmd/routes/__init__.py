@@ -12,6 +12,7 @@ secrets  reads the certificates and passwords that routes name (pure)
 certificates  which hosts get one by ACME, and when (pure)
 ordering the leader's loop that orders them
 dns_settings    the domains that are proved by DNS-01, and their credentials (pure)
+_dns_hazards    the providers that can harm other records (pure)
 dns_challenges  adds and removes their TXT records
 samples  the leader reads what the proxies have counted for each task
 verdict  judges a canary by those figures (pure)

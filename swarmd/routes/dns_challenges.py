@@ -2,7 +2,7 @@
 
 A record is stored before the provider gets it, and forgotten when the zone's servers have lost it,
 so the next leader can remove it.  No call waits for those servers: the loop asks again.
-Providers are called one at a time, because some rewrite the whole zone.
+Providers are called one at a time, because some read a name's values and write them back.
 """
 
 import contextlib
@@ -20,6 +20,7 @@ from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.ports.acme import Account, Acme, AcmeError
 from swarmd.ports.dns_zones import DnsProvider, TxtRecord
+from swarmd.routes._dns_hazards import REWRITES_ZONE, SINGLE_VALUE, explain_refusal, locate_value
 from swarmd.routes.certificates import records_of
 from swarmd.routes.dns_settings import DnsSettings
 from swarmd.store.store import Store
@@ -30,6 +31,8 @@ _MAX_CNAMES = 8
 #: After the first, a record that a server lacks is a problem.  After the second, its order fails.
 _USUAL_PROPAGATION, _MAX_PROPAGATION = 120 * SECOND, HOUR // 2
 _MIN_REMOVAL_PAUSE, _MAX_REMOVAL_PAUSE = 15 * SECOND, HOUR
+#: For this long, a CA's resolver may still have the value that a name had before.
+_CACHE_LIFETIME = 60 * SECOND
 
 
 @dataclass
@@ -55,6 +58,10 @@ class NotReadyError(AcmeError):
     """The order stays open, and is tried again soon.  The text is empty while nothing is wrong."""
 
 
+class NameInUseError(NotReadyError):
+    """The order waits for another one, whose value its own would replace."""
+
+
 class DnsChallenges:
     """For one leadership term.  `put(old, new)` replaces a stored certificate."""
 
@@ -66,6 +73,8 @@ class DnsChallenges:
     ) -> None:
         self._store, self._acme, self._put = store, acme, put
         self._progress: dict[TxtRecord, _Progress] = {}
+        #: the records that were removed within `_CACHE_LIFETIME`, and when
+        self._removed_at: dict[TxtRecord, Timestamp] = {}
 
     async def prepare(self, record: Certificate, account: Account, settings: DnsSettings) -> None:
         """Return if the CA can verify the record's order now.  Raises NotReadyError, AcmeError."""
@@ -74,6 +83,8 @@ class DnsChallenges:
         challenge = record.open_challenge
         if challenge is None or challenge.problem:
             zone, name = await self.locate(record.host, settings)
+            if self._is_in_use(name, settings):
+                raise NameInUseError("")
             if not (value := await self._acme.fetch_dns_value(account, record.url)):
                 return
             challenge = DnsChallenge(order=record.url, zone=zone, name=name, value=value)
@@ -83,6 +94,8 @@ class DnsChallenges:
         txt = _txt(challenge)
         if (provider := settings.find_provider(txt.name)) is None:
             raise AcmeError(f"{txt.zone} has lost its provider during the order")
+        if refusal := explain_refusal(provider.name, settings.find_domain(txt.name)):
+            raise AcmeError(refusal)
         progress = self._progress.get(txt)
         if progress is None or progress.added_at is None or progress.provider != provider:
             progress = self._progress[txt] = _Progress(provider)
@@ -90,6 +103,20 @@ class DnsChallenges:
             progress.added_at = self._store.now()
             raise NotReadyError("")
         await self._check_servers(txt, progress.added_at, settings)
+
+    def _is_in_use(self, name: str, settings: DnsSettings) -> bool:
+        """Whether a new value would replace one that the CA needs, or still has in its cache."""
+        provider = settings.find_provider(name)
+        if provider is None or provider.name not in SINGLE_VALUE:
+            return False
+        since, records = self._store.now() - _CACHE_LIFETIME, records_of(self._store.view())
+        names = [txt.name for txt, at in self._removed_at.items() if at > since]
+        # A removal that keeps failing must not hold up a renewal.
+        names += (
+            txt.name for record in records.values() for txt in record.challenges if not txt.problem
+        )
+        place = locate_value(provider.name, name)
+        return any(locate_value(provider.name, other) == place for other in names)
 
     async def locate(self, host: str, settings: DnsSettings) -> tuple[str, str]:
         """(zone, name) of the TXT record that the CA will look for.  Raises NotReadyError."""
@@ -115,7 +142,9 @@ class DnsChallenges:
                 )
             if facts.alias:
                 name = facts.alias
-            elif settings.find_provider(name):
+            elif provider := settings.find_provider(name):
+                if refusal := explain_refusal(provider.name, domain):
+                    raise AcmeError(refusal)
                 return zone, name
             else:
                 raise AcmeError(
@@ -188,11 +217,16 @@ class DnsChallenges:
         others = tuple(other for other in record.challenges if _txt(other) != txt)
         await self._put(record, replace(record, challenges=others))
         self._progress.pop(txt, None)
+        now = self._store.now()
+        recent = {old: at for old, at in self._removed_at.items() if at > now - _CACHE_LIFETIME}
+        self._removed_at = recent | {txt: now}
 
     async def _try_removal(self, txt: TxtRecord, provider: DnsProvider | None) -> str:
         """Why it has failed; empty if it has not."""
         if provider is None:
             return "the swarm has no credentials for its zone"
+        if provider.name in REWRITES_ZONE:
+            return f"the DNS provider {provider.name} would rewrite the whole zone"
         try:
             await convert_bugs(self._acme.dns.remove(provider, txt), AcmeError, AcmeError)
         except AcmeError as error:

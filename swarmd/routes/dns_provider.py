@@ -27,7 +27,8 @@ from lexicon.exceptions import AuthenticationError, ProviderNotAvailableError
 
 from swarmd.linux.ca_roots import find_roots
 from swarmd.ports.acme import AcmeError
-from swarmd.ports.dns_zones import DnsProvider
+from swarmd.ports.dns_zones import DnsProvider, TxtRecord
+from swarmd.routes._dns_hazards import NOT_REPEATABLE, SINGLE_VALUE, explain_refusal
 from swarmd.routes.dns_zones import ProviderCall
 
 _REFUSALS = (AuthenticationError, dns.tsig.PeerError, dns.tsig.BadSignature)
@@ -63,6 +64,8 @@ def main() -> None:
 
 def _run(call: ProviderCall) -> None:
     provider, zone = call.provider, call.record.zone
+    if refusal := explain_refusal(provider.name, zone or "DOMAIN"):  # even a login may write
+        raise AcmeError(refusal)
     if call.action == "find":
         _check_installed(provider.name)
         return
@@ -89,6 +92,8 @@ def _run(call: ProviderCall) -> None:
             settings["ttl"] = _SHORT_TTL_S
         config.add_config_source(DictConfigSource(settings), 0)
         _execute(client, call)
+    except AcmeError:
+        raise
     except Exception as error:  # providers raise all kinds, also `Exception` itself
         reason = _explain(_find_cause(error), zone, ", ".join(names))
         raise AcmeError(f"the DNS provider {provider.name} {reason}") from None
@@ -140,14 +145,48 @@ def _execute(client: Client, call: ProviderCall) -> None:
         if is_ddns:
             _check_update_responses(operations.provider)
         is_done = True
+        if call.action != "login" and not _needs_change(operations, call):
+            return
         if call.action == "add":
             is_done = operations.create_record("TXT", record.name, record.value)
+        elif call.action == "remove" and call.provider.name == "godaddy":
+            _remove_at_godaddy(operations.provider, record)
         elif call.action == "remove":
             is_done = operations.delete_record(None, "TXT", record.name, record.value)
         elif is_ddns:
             _send_empty_update(operations.provider)
     if is_done is False:
         raise _NotDoneError
+
+
+def _needs_change(operations: Any, call: ProviderCall) -> bool:
+    """The leader repeats calls, which not all providers bear.  Raises AcmeError."""
+    name, record = call.provider.name, call.record
+    if name not in NOT_REPEATABLE:
+        return True
+    # The providers quote values differently, and one returns a list of them.
+    values = [str(found["content"]) for found in operations.list_records("TXT", record.name)]
+    is_present = any(record.value in value for value in values)
+    if call.action == "add" and name in SINGLE_VALUE and values and not is_present:
+        raise AcmeError(
+            f"the DNS provider {name} cannot add a second TXT value to {record.name}: remove "
+            "the one that is there if nothing needs it, or use a zone at another provider"
+        )
+    return is_present == (call.action == "remove")
+
+
+def _remove_at_godaddy(godaddy: Any, record: TxtRecord) -> None:
+    """Lexicon would replace all TXT records of the zone by those of one earlier listing."""
+    name = godaddy._relative_name(record.name)  # noqa: SLF001
+    path = f"/domains/{godaddy.get_root_domain_name()}/records/TXT/{name}"
+    found = godaddy._get(path)  # noqa: SLF001
+    others = [entry for entry in found if entry["data"] != record.value]
+    if others == found:
+        return
+    if others:
+        godaddy._put(path, others)  # noqa: SLF001
+    else:
+        godaddy._delete(path)  # noqa: SLF001
 
 
 def _send_empty_update(ddns: Any) -> None:

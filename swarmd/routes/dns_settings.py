@@ -13,6 +13,7 @@ from swarmd.model import routes
 from swarmd.model.features import DNS_CHALLENGE_LEVEL
 from swarmd.ports import Crypto
 from swarmd.ports.dns_zones import DnsProvider
+from swarmd.routes._dns_hazards import explain_refusal
 from swarmd.routes.secrets import secret_text
 from swarmd.store.entry import level_of
 from swarmd.store.view import View
@@ -67,6 +68,13 @@ def read_dns_settings(view: View, crypto: Crypto, labels: Mapping[str, str]) -> 
 def list_provider_names(domains: Mapping[str, str]) -> list[str]:
     """The providers that a value of `ACME_DNS` names."""
     return sorted(set(domains.values()) - {_CNAME_ONLY})
+
+
+def find_refusals(labels: Mapping[str, str]) -> dict[str, str]:
+    """By domain, why its provider is never called.  Raises InvalidArgumentError."""
+    domains = routes.option(labels, routes.ACME_DNS) if labels.get(routes.ACME_DNS) else {}
+    refusals = {domain: explain_refusal(name, domain) for domain, name in domains.items()}
+    return {domain: refusal for domain, refusal in refusals.items() if refusal}
 
 
 def _read_accounts(

@@ -26,7 +26,7 @@ from swarmd.ports.acme import Account, AcmeError
 from swarmd.ports.bundle import Ports
 from swarmd.routes import certificates
 from swarmd.routes.certificates import ACCOUNT, Keys, Wish, opened, records_of
-from swarmd.routes.dns_challenges import DnsChallenges, NotReadyError
+from swarmd.routes.dns_challenges import DnsChallenges, NameInUseError, NotReadyError
 from swarmd.routes.dns_settings import DnsSettings
 from swarmd.routes.messages import proxy_nodes
 from swarmd.routes.table import all_routes
@@ -50,6 +50,7 @@ _PROXIES_S: Seconds = 20.0
 _ANYCAST_LAG_S: Seconds = 10.0
 #: (first, longest) pause before a name is checked again.  That costs the CA nothing.
 _CHECK_AGAIN = 5 * SECOND, 300 * SECOND
+_NAME_IN_USE_PAUSE = 15 * SECOND
 _POINT_HERE = (
     "Point the name at this swarm; if only the nodes cannot reach it, run "
     "`swarmd swarm update --acme-skip-check`"
@@ -184,6 +185,8 @@ class Ordering:
                 try:
                     begun[host] = await convert_bugs(self._begin(host, wish), AcmeError, SwarmError)
                     self._checks.pop(host, None)
+                except NameInUseError:  # no failure, so the pause does not grow
+                    self._checks[host] = self._store.now() + _NAME_IN_USE_PAUSE, 0
                 except NotReadyError as error:
                     await self._postpone(host, str(error))
                 except AcmeError as error:

@@ -13,7 +13,12 @@ from swarmd.model.settings import value
 from swarmd.ports import Crypto, Seconds
 from swarmd.ports.acme import AcmeError
 from swarmd.ports.dns_zones import DnsZones
-from swarmd.routes.dns_settings import DnsSettings, list_provider_names, read_dns_settings
+from swarmd.routes.dns_settings import (
+    DnsSettings,
+    find_refusals,
+    list_provider_names,
+    read_dns_settings,
+)
 from swarmd.routes.secrets import find_secret
 
 #: Less than the time of a request.
@@ -31,6 +36,8 @@ async def check_dns_settings(
     check_level(call.view, DNS_CHALLENGE_LEVEL, "certificates by DNS-01")
     if not new.get(ACME_EMAIL):
         raise InvalidArgumentError("--acme-dns needs an account at the CA: add --acme-email")
+    if refusals := find_refusals(new):
+        raise InvalidArgumentError(refusals[min(refusals)])
     settings = read_dns_settings(call.view, crypto, new)
     secret = find_secret(call.view, "", value(new, ACME_DNS_SECRET) or "")
     if secret and (stack := secret.spec.labels.get(NAMESPACE_LABEL)):

@@ -61,6 +61,11 @@ class SimZones:
     async def add(self, provider: DnsProvider, record: TxtRecord) -> None:
         """As `DnsZones.add`.  The answer takes a while, so a leader may die without it."""
         await self.check_login(provider, record.zone)
+        if provider.name == "duckdns":  # it has one value for all names of a domain
+            domain = record.name.split(".")[-3:]
+            for other in list(self.records):
+                if other != record and other.name.split(".")[-3:] == domain:
+                    del self.records[other]
         self.records.setdefault(record, asyncio.get_running_loop().time() + self.propagation_s)
         await asyncio.sleep(0.5)
 

@@ -8,6 +8,7 @@ from swarmd.cli.commands.swarm import manage
 from swarmd.model.spec import SECOND
 from swarmd.ports.dns_zones import NameFacts
 from swarmd.routes import dns_challenges
+from swarmd.routes._dns_hazards import REWRITES_ZONE
 from swarmd.store.apply import restore, snapshot
 from tests.unit.routes.test_ordering import ON, replace_leader, shown
 from tests.unit.routes.test_swarm import create, do, proxies
@@ -59,6 +60,49 @@ def test_the_hosts_of_a_zone_share_a_wildcard_without_the_ca_reaching_them(shop,
     assert [shown(shop, host) for host in hosts] == [{f"order{n}"} for n in (0, 0, 0, 1, 2)]
     assert shop.ok("route ls").count("Simulated CA") == 5
     assert (ca.dns.records, stored(shop)) == ({}, [])
+
+
+def test_names_that_share_one_value_are_proved_in_turn(shop, ca):
+    hosts = ("me.a.test", "www.me.a.test", "x.eu.me.a.test")
+    write_secret(shop, "update dns", "LEXICON_DUCKDNS_AUTH_TOKEN=a")
+    shop.ok(f"{ON} --acme-dns me.a.test=duckdns --acme-dns-secret dns")
+    do(shop, create("web", f"--replicas 0 --route {':80,'.join(hosts)}:80"), wait_s=70)
+    assert (len(ca.issued), stored(shop)) == (1, []), "the CA may still have the first value"
+    shop.wait(200)
+    assert [shown(shop, host) for host in hosts] == [{f"order{n}"} for n in range(3)]
+    assert (len(ca.orders), ca.dns.records) == (3, {})
+
+
+def test_a_provider_that_rewrites_zones_is_refused(shop):
+    error = shop(f"{ON} --acme-dns a.test=namecheap").err
+    assert "--acme-dns a.test=cname --acme-dns ZONE=PROVIDER" in error
+    assert "swarmd.acme-dns" not in shop.view.cluster.spec.labels
+
+
+@pytest.mark.parametrize("moment", ["ordering", "issued"])
+def test_such_a_provider_of_an_earlier_version_is_named_and_not_called(
+    shop, ca, monkeypatch, moment
+):
+    ca.life = 300 * SECOND
+    secret = "LEXICON_NAMECHEAP_AUTH_TOKEN=a\nLEXICON_CLOUD_AUTH_TOKEN=b"
+    write_secret(shop, "update dns", secret)
+    with monkeypatch.context() as earlier:
+        earlier.delitem(REWRITES_ZONE, "namecheap")
+        shop.ok(f"{ON} --acme-dns a.test=namecheap --acme-dns-secret dns")
+        do(shop, WEB, wait_s=40 if moment == "issued" else 4)
+    zone, issued = dict(ca.dns.records), len(ca.issued)
+    assert (len(zone), issued) == ((0, 1) if moment == "issued" else (1, 0))
+    replace_leader(shop)
+    assert "renewed by the provider of a.test" in shop("status").out
+    shop.wait(200)
+    assert (ca.dns.records, len(ca.issued)) == (zone, issued)
+    assert "namecheap rewrites the whole zone" in " ".join(shop.ok("route ls").split())
+
+    ca.dns.records.clear()
+    ca.dns.names["_acme-challenge.a.test"] = NameFacts(alias="a.spare.test")
+    shop.ok("swarm update --acme-dns a.test=cname --acme-dns spare.test=cloud")
+    wait_until(shop, lambda: len(ca.issued) > issued)
+    assert "renewed by the provider" not in shop("status").out
 
 
 def test_a_wildcard_is_renewed(shop, ca):

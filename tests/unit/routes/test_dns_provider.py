@@ -96,7 +96,7 @@ async def test_a_provider_is_found_without_credentials_or_a_request(api):
     assert api.requests == []
 
 
-@pytest.mark.parametrize("name", ["route53", "oci", "qcloud", "softlayer", "gransy", "localzone"])
+@pytest.mark.parametrize("name", ["route53", "oci", "qcloud", "softlayer", "gransy"])
 @pytest.mark.parametrize(("is_packaged", "remedy"), [(True, "lead .* CNAME"), (False, "install")])
 def test_a_provider_without_its_library_is_refused(monkeypatch, name, is_packaged, remedy):
     monkeypatch.setattr(sys, "prefix", sys.base_prefix if is_packaged else "/opt/venv")

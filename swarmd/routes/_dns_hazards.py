@@ -1,0 +1,35 @@
+"""The providers of dns-lexicon that can harm records other than the challenge's own.  Pure.
+
+`tests/unit/routes/test_dns_hazards.py` names all others.
+"""
+
+#: They parse the whole zone and write it back, which loses what they do not understand.
+REWRITES_ZONE = {
+    "joker": "can change the zone's other TXT records",
+    "localzone": "loses the comments and directives of the zone's file",
+    "namecheap": "can lose mail settings, SRV records and dynamic addresses",
+    "online": "can lose records that it does not convert",
+    "valuedomain": "loses MX records, and all others with a space in their value",
+}
+#: A name has one TXT value at a time.  At DuckDNS, all names of a domain have the same one.
+SINGLE_VALUE = frozenset({"duckdns", "flexibleengine", "zonomi"})
+#: Adding a value twice, or removing one that is gone, destroys the name's other values.
+NOT_REPEATABLE = frozenset(
+    {"constellix", "flexibleengine", "gehirn", "rackspace", "yandexcloud", "zonomi"}
+)
+
+
+def explain_refusal(provider: str, domain: str) -> str:
+    """Why swarmd never calls this provider, and what to do; empty if it does."""
+    if provider not in REWRITES_ZONE:
+        return ""
+    return (
+        f"the DNS provider {provider} rewrites the whole zone, and {REWRITES_ZONE[provider]}: "
+        "lead each name's _acme-challenge by a CNAME record to a zone at another provider, and "
+        f"write --acme-dns {domain}=cname --acme-dns ZONE=PROVIDER with your other zones"
+    )
+
+
+def locate_value(provider: str, name: str) -> str:
+    """Two challenges for which this is equal would share their TXT values."""
+    return ".".join(name.split(".")[-3:]) if provider == "duckdns" else name
