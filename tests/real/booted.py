@@ -1,8 +1,8 @@
-"""A host with systemd and Debian's engine, made of this machine's file system; what it changes is its own.
+"""Hosts with systemd, which systemd-nspawn boots.  They end with the process that made them.
 
-Its root is an overlay over this machine's, and systemd-nspawn boots it.  It starts Debian's engine and
-nothing else that may be installed here.  Its one link leads nowhere.  It ends with the process that
-made it.
+`Host` is what all of them can do.  `Booted` is the quickest to make: its root is an overlay over
+this machine's, it starts Debian's engine and nothing else that may be installed here, and its one
+link leads nowhere.  `debian_hosts` has hosts as users have them.
 """
 
 import contextlib
@@ -23,6 +23,7 @@ ADDRESS, NEIGHBOUR = "192.0.2.11", "192.0.2.12"
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _ENABLED = ("containerd.service", "docker.service")
 _LONGEST_S = 90.0
+_PULL_CABLES = "ip link set group default down"
 #: $0 is the folder, $1 the control group, $2 the tests' Python.  The mounts end with the namespace, the notes that
 #: systemd-nspawn keeps in /run/systemd too.
 _START = """
@@ -39,7 +40,7 @@ exec systemd-nspawn --quiet --boot --directory="$0/root" --machine=booted --priv
   --bind="$0/docker:/var/lib/docker" --bind="$0/containerd:/var/lib/containerd"
 """
 #: Where control groups are of version 1, a guest may only read them.
-_FREE_CGROUPS = """\
+FREE_CGROUPS = """\
 [Service]
 ExecStartPre=/bin/sh -c 'for tree in /sys/fs/cgroup/*/; do mount -o remount,bind,rw $$tree || true; done'
 """
@@ -49,13 +50,104 @@ class FailedError(Exception):
     """A command on the host failed, or something did not come about; what was said."""
 
 
-class Booted:
-    """The host; `booted` makes it."""
+class Host:
+    """A host that has its files in `folder`."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._cgroup = f"/swarmd-{folder.name}"
+        #: systemd-nspawn
         self._process: subprocess.Popen[bytes] | None = None
+
+    def _start(self, *argv: str) -> "subprocess.Popen[bytes]":
+        """Run the command that boots it, in a mount namespace of its own, while this thread lives."""
+        with (self._folder / "console").open("ab") as console:
+            self._process = subprocess.Popen(
+                ["setpriv", "--pdeathsig", "KILL", "unshare", "--mount", *argv],
+                stdin=subprocess.DEVNULL,
+                stdout=console,
+                stderr=console,
+            )
+        return self._process
+
+    def fail(self) -> None:
+        """As without power: its peers hear nothing of it.  It may boot again."""
+        if self._process is not None:
+            with contextlib.suppress(ProcessLookupError):
+                init = self.init()
+                # Dying processes would still close their connections.
+                subprocess.run(
+                    ["nsenter", "--net", f"--target={init}", *_PULL_CABLES.split()], check=False
+                )
+                os.kill(init, signal.SIGKILL)
+            self._process.kill()
+            self._process.wait()
+        cgroups.remove(self._cgroup)
+
+    def end(self) -> None:
+        """Nothing is left on this machine."""
+        self.fail()
+        shutil.rmtree(self._folder)
+
+    def init(self) -> int:
+        """Its process 1, as seen from this machine.  Raises ProcessLookupError."""
+        assert self._process is not None
+        pid = self._process.pid
+        try:
+            return int(Path(f"/proc/{pid}/task/{pid}/children").read_text().split()[0])
+        except (FileNotFoundError, IndexError) as error:
+            raise ProcessLookupError(pid) from error
+
+    def is_off(self) -> bool:
+        """It runs nothing on the host: a shutdown sends SIGSTOP, and nsenter would stop for good."""
+        try:
+            self.init()
+        except ProcessLookupError:
+            return True
+        return False
+
+    def tried(
+        self, *argv: str, data: bytes = b"", timeout_s: float = _LONGEST_S
+    ) -> tuple[int, str]:
+        """Exit status, and all that a command on the host wrote."""
+        try:
+            enter = ["nsenter", "--all", "--target", str(self.init()), "env", "-i", "--chdir=/"]
+        except ProcessLookupError:
+            return 255, f"the host is off\n{self._console()}"
+        enter += [f"PATH={_PATH}", "HOME=/root", "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C.UTF-8"]
+        done = subprocess.run(
+            [*enter, *argv],
+            input=data,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            timeout=timeout_s,
+            check=False,
+        )
+        return done.returncode, done.stdout.decode(errors="replace")
+
+    def run(self, *argv: str, data: bytes = b"", timeout_s: float = _LONGEST_S) -> str:
+        """What a command on the host wrote.  Raises FailedError."""
+        status, said = self.tried(*argv, data=data, timeout_s=timeout_s)
+        if status:
+            raise FailedError(f"{' '.join(argv)}: status {status}\n{said}")
+        return said
+
+    def eventually(
+        self, what: str, check: Callable[[], object], timeout_s: float = _LONGEST_S
+    ) -> None:
+        """Returns when `check()` is true.  Raises FailedError."""
+        if not any(check() for _ in attempts(timeout_s)):
+            raise FailedError(f"not so within {timeout_s:g} s: {what}\n{self._console()}")
+
+    def _console(self) -> str:
+        return (self._folder / "console").read_text(errors="replace")[-2000:]
+
+
+class Booted(Host):
+    """A host that is made of this machine's files; `booted` makes it."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder)
         #: what is put here the host sees in /given
         self.given = folder / "given"
         for name in ("upper", "work", "root", "docker", "containerd", "given"):
@@ -71,7 +163,7 @@ class Booted:
         for unit in _ENABLED:
             (units / "multi-user.target.wants" / unit).symlink_to(f"/lib/systemd/system/{unit}")
         (units / "docker.service.d").mkdir()
-        (units / "docker.service.d/cgroups.conf").write_text(_FREE_CGROUPS)
+        (units / "docker.service.d/cgroups.conf").write_text(FREE_CGROUPS)
         # Whom this machine's docker command asks is nothing to the host's.
         (upper / "root/.docker").mkdir(parents=True)
         os.setxattr(upper / "root/.docker", "trusted.overlay.opaque", b"y")
@@ -92,14 +184,7 @@ class Booted:
 
     def boot(self) -> None:
         """Returns when the engine answers."""
-        with (self._folder / "console").open("ab") as console:
-            start = ["sh", "-c", _START, str(self._folder), self._cgroup, sys.prefix]
-            self._process = subprocess.Popen(
-                ["setpriv", "--pdeathsig", "KILL", "unshare", "--mount", *start],
-                stdin=subprocess.DEVNULL,
-                stdout=console,
-                stderr=console,
-            )
+        self._start("sh", "-c", _START, str(self._folder), self._cgroup, sys.prefix)
         self.eventually("the engine answers", lambda: self.tried("docker", "version")[0] == 0)
         self.run("ip", "link", "add", "up0", "type", "veth", "peer", "name", "nowhere")
         for link in ("up0", "nowhere"):
@@ -126,15 +211,6 @@ class Booted:
         subprocess.run([*enter, *cable.split()], check=True)
         self.run("sh", "-ec", f"ip addr add {address}/24 dev up0; ip link set up0 up")
 
-    def fail(self) -> None:
-        """As without power; it may boot again."""
-        if self._process is not None:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(self.init(), signal.SIGKILL)
-            self._process.kill()
-            self._process.wait()
-        cgroups.remove(self._cgroup)
-
     def power_off(self) -> None:
         """In order; it may boot again."""
         assert self._process is not None
@@ -142,64 +218,10 @@ class Booted:
         self._process.wait(120)
         self.fail()
 
-    def end(self) -> None:
-        """Nothing is left on this machine."""
-        self.fail()
-        shutil.rmtree(self._folder)
-
-    def init(self) -> int:
-        """Its process 1, as seen from this machine.  Raises ProcessLookupError."""
-        assert self._process is not None
-        pid = self._process.pid
-        try:
-            return int(Path(f"/proc/{pid}/task/{pid}/children").read_text().split()[0])
-        except (FileNotFoundError, IndexError) as error:
-            raise ProcessLookupError(pid) from error
-
-    def is_off(self) -> bool:
-        """It runs nothing on the host: a shutdown sends SIGSTOP, and nsenter would stop for good."""
-        try:
-            self.init()
-        except ProcessLookupError:
-            return True
-        return False
-
-    def tried(self, *argv: str, data: bytes = b"") -> tuple[int, str]:
-        """Exit status, and all that a command on the host wrote."""
-        try:
-            enter = ["nsenter", "--all", "--target", str(self.init()), "env", "-i", "--chdir=/"]
-        except ProcessLookupError:
-            return 255, f"the host is off\n{self._console()}"
-        enter += [f"PATH={_PATH}", "HOME=/root", "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C.UTF-8"]
-        done = subprocess.run(
-            [*enter, *argv],
-            input=data,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            timeout=_LONGEST_S,
-            check=False,
-        )
-        return done.returncode, done.stdout.decode(errors="replace")
-
     def changed(self, word: str) -> set[str]:
         """Files and folders with this word in their names that this machine has not."""
         upper = self._folder / "upper"
         return {str(path.relative_to(upper)) for path in upper.rglob(f"*{word}*")}
-
-    def run(self, *argv: str, data: bytes = b"") -> str:
-        """What a command on the host wrote.  Raises FailedError."""
-        status, said = self.tried(*argv, data=data)
-        if status:
-            raise FailedError(f"{' '.join(argv)}: status {status}\n{said}")
-        return said
-
-    def eventually(self, what: str, check: Callable[[], bool]) -> None:
-        """Returns when `check()` is true.  Raises FailedError."""
-        if not any(check() for _ in attempts(_LONGEST_S)):
-            raise FailedError(f"not so within {_LONGEST_S:g} s: {what}\n{self._console()}")
-
-    def _console(self) -> str:
-        return (self._folder / "console").read_text(errors="replace")[-2000:]
 
 
 @contextlib.contextmanager

@@ -113,7 +113,7 @@ class Lab:
             return self._start([name for name in names if self.init_pid(name) is None], longest_s)
 
     def poweroff(self, *hosts: str) -> None:
-        """Power failure: everything in these hosts ends at once."""
+        """Power failure: everything in these hosts ends at once, and no peer hears of it."""
         with self._locked():
             _each(self._halt, self.names(*hosts))
 
@@ -385,6 +385,7 @@ class Lab:
     def _halt(self, host: str) -> None:
         pid = self.init_pid(host)
         if pid is not None:
+            self._underlay().silence(host)  # dying processes still close their connections
             os.kill(pid, signal.SIGKILL)  # takes the whole PID namespace with it
             deadline = time.perf_counter() + _HALT_S
             while start_time(pid) is not None:

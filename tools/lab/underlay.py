@@ -102,6 +102,10 @@ class Underlay:
         sh("ip", "netns", "del", host, is_checked=False)
         ip_in(self.netns, "link", "del", "p" + host, is_checked=False)
 
+    def silence(self, host: str) -> None:
+        """Cut a host off without its noticing; no error if it has no cable."""
+        ip_in(self.netns, "link", "set", "p" + host, "nomaster", is_checked=False)
+
     # -- faults
 
     def pull(self, host: str, *, is_seen: bool) -> None:
