@@ -75,6 +75,8 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 GOODBYE_S = 3.0
+#: With `GOODBYE_S`, it fits into the `TimeoutStopSec` of swarmd's unit.
+_STANDBY_TIMEOUT_S = 10.0
 
 
 class Daemon:
@@ -198,8 +200,12 @@ class Daemon:
 
     async def prepare_stop(self) -> None:
         """Keep the swarm's names resolving on this node, and say goodbye if that is quick."""
-        if self.node is not None:
-            await self.node.planes.hand_over_names()
+        try:
+            async with asyncio.timeout(_STANDBY_TIMEOUT_S):
+                if self.node is not None:
+                    await self.node.planes.hand_over_names()
+        except TimeoutError:
+            log.warning("service names may not resolve here until swarmd is back")
         try:
             async with asyncio.timeout(GOODBYE_S):
                 await self.goodbye()

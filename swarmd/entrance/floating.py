@@ -6,6 +6,7 @@ The routers elect the holder without swarmd.  Until a leader has spoken, a node 
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -33,6 +34,10 @@ _CALL_TIMEOUT_S: Seconds = 3.0
 _ELECTION_TIMEOUT_S: Seconds = 4.0
 _FINISH_REQUESTS_S: Seconds = 8.0
 _POLL_INTERVAL_S: Seconds = 0.2
+#: After an update of keepalived the holder restarts last, when the others can take the address.
+_HOLDER_RESTART_DELAY_S: Seconds = 10.0
+#: So long it also waits for peers that cannot relay its connections, as in an upgrade of swarmd.
+_MAX_RESTART_DELAY_S: Seconds = 300.0
 _FORMER_PEER_S: Seconds = 2 * FITNESS_LIFETIME_S
 
 #: Calls a method of another node, without a payload.  Raises SwarmError or OSError.
@@ -64,8 +69,11 @@ class FloatingLoop:
         self._is_retaining = False
         #: when each peer that the plan no longer has is dropped
         self._former_peers: dict[str, Seconds] = {}
-        self._router_problem = self._claim_problem = ""
-        #: for `answer_check`; a start checks by itself
+        self._router_problem = self._claim_problem = self._restart_problem = ""
+        #: since when the router needs a restart, and when to try that next
+        self._outdated_since: Seconds | None = None
+        self._restart_at: Seconds = 0.0
+        #: for `answer_check` and before a restart; a start checks by itself
         self.check_config: CheckVrrpConfig | None = None
 
     @property
@@ -170,12 +178,15 @@ class FloatingLoop:
         was_holder = self.is_holder
         self._set_held(wanted if _has_address(links, wanted) else None)
         await self._vrrp.end_retention(wanted)  # swarmd may have been killed in a hand-over
+        if await self._is_restart_due(wanted):
+            await self._restart_router(wanted)
         fitness = self._judge_fitness()
         # The address may arrive just after the drain has begun.
         has_changed = fitness != self._fitness or not was_holder
         if fitness is Fitness.DRAINING and has_changed and self._held and wanted.peers:
             try:
-                await self._hand_over(wanted)
+                await self._request_relays(wanted)
+                await self._hand_over(wanted, partial(self._vrrp.set_fitness, Fitness.DRAINING))
             except OSError as error:  # the address must move all the same
                 log.warning("could not keep the open connections", extra={"reason": error})
         self._fitness = fitness
@@ -203,6 +214,48 @@ class FloatingLoop:
             await self._vrrp.start(config)
             await self._vrrp.set_fitness(self._judge_fitness())
 
+    async def _is_restart_due(self, config: VrrpConfig) -> bool:
+        if not await self._vrrp.is_outdated():
+            self._outdated_since, self._restart_problem = None, ""
+            return False
+        now = asyncio.get_running_loop().time()
+        if self._outdated_since is None:
+            self._outdated_since = now
+            self._restart_at = now + (_HOLDER_RESTART_DELAY_S if self.is_holder else 0)
+        if now < self._restart_at:
+            return False
+        self._restart_at = now + _RETRY_INTERVAL_S
+        problem = await self._prepare_restart(config, now - self._outdated_since)
+        if problem and problem != self._restart_problem:
+            log.warning(
+                "keepalived was updated, and the old one runs on", extra={"reason": problem}
+            )
+        self._restart_problem = problem
+        return not problem
+
+    async def _prepare_restart(self, config: VrrpConfig, waited_s: Seconds) -> str:
+        """Returns why a restart would do harm now; empty if it would not."""
+        try:
+            if self.check_config:
+                await self.check_config(config)
+        except (OSError, ProgramError) as error:
+            return str(error)
+        if not (self.is_holder and config.peers):
+            return ""
+        if config.is_routed:
+            return "a move of the address would break open connections: drain this node once"
+        if await self._request_relays(config) or waited_s >= _MAX_RESTART_DELAY_S:
+            return ""
+        return "another node cannot relay the open connections yet"
+
+    async def _restart_router(self, config: VrrpConfig) -> None:
+        async def restart() -> None:
+            await self._vrrp.restart(config)
+            await self._vrrp.set_fitness(self._judge_fitness())
+
+        log.info("restarting keepalived, because it was updated")
+        await (self._hand_over(config, restart) if self.is_holder else restart())
+
     def _judge_fitness(self) -> Fitness | None:
         """None while a swarmd that has just started does not know."""
         is_answering = self._proxy.is_answering
@@ -212,17 +265,21 @@ class FloatingLoop:
             return Fitness.DRAINING
         return Fitness.READY if is_answering else None
 
-    async def _hand_over(self, config: VrrpConfig) -> None:
-        """Let a fitter node take the new connections, while the open ones end here."""
-        if self._plan and not config.is_routed:  # a relay needs a shared link
-            peers = (node_id for node_id in self._plan.candidates if node_id != self._node_id)
-            async with asyncio.TaskGroup() as group:
-                for node_id in peers:
-                    group.create_task(self._request_relay(node_id))
+    async def _request_relays(self, config: VrrpConfig) -> bool:
+        """Returns whether each peer would pass the open connections on to this host."""
+        if self._plan is None or config.is_routed:  # a relay needs a shared link
+            return False
+        peers = (node_id for node_id in self._plan.candidates if node_id != self._node_id)
+        async with asyncio.TaskGroup() as group:
+            requests = [group.create_task(self._request_relay(node_id)) for node_id in peers]
+        return all(request.result() for request in requests)
+
+    async def _hand_over(self, config: VrrpConfig, give_up: Callable[[], Awaitable[None]]) -> None:
+        """Let another node take the new connections, while the open ones end here."""
         self._is_retaining = True
         try:
             await self._vrrp.retain_address(config)
-            await self._vrrp.set_fitness(Fitness.DRAINING)
+            await give_up()
             if await self._wait_for_move(config, _ELECTION_TIMEOUT_S):
                 self._proxy.close_kept_connections()
                 has_returned = await self._wait_for_move(config, _FINISH_REQUESTS_S)
@@ -232,7 +289,7 @@ class FloatingLoop:
             self._is_retaining = False
             await self._vrrp.end_retention(config)
 
-    async def _request_relay(self, node_id: NodeID) -> None:
+    async def _request_relay(self, node_id: NodeID) -> bool:
         try:
             async with asyncio.timeout(_CALL_TIMEOUT_S):
                 await self._call_node(node_id, methods.RELAY_FLOATING)
@@ -241,6 +298,8 @@ class FloatingLoop:
                 "open connections may break if this node takes the floating address",
                 extra={"node": node_id, "reason": str(error) or "it did not answer in time"},
             )
+            return False
+        return True
 
     async def _wait_for_move(self, config: VrrpConfig, timeout_s: Seconds) -> bool:
         """Whether the address leaves this host, or comes to it, within that time."""

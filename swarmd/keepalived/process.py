@@ -5,7 +5,7 @@ import contextlib
 import os
 import shutil
 import signal
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -16,7 +16,7 @@ from swarmd.errors import ProgramError
 from swarmd.keepalived import connections
 from swarmd.keepalived.config import CONFIG, FITNESS, RENEWED_AT, build_config, build_files
 from swarmd.linux import arp, programs
-from swarmd.linux.background import STOPS_LAST, apart
+from swarmd.linux.background import STOPS_LAST, apart, runs_replaced_code
 from swarmd.linux.memory_files import MountedFiles
 from swarmd.ports import Kernel, MemoryFile, Seconds
 from swarmd.ports.vrrp import Fitness, VrrpConfig
@@ -24,6 +24,8 @@ from swarmd.ports.vrrp import Fitness, VrrpConfig
 _FOLDER, _SAVED_CONFIG = "keepalived", "config.json"
 #: It exists while the address is retained, so that the next swarmd can undo that.
 _SAVED_ARP = "arp.json"
+#: Missing if 0.4.0 has started it, in a unit with a random name, which needrestart would restart.
+_HAS_NAMED_UNIT = "has-named-unit"
 #: The parent starts the child again if that crashes.
 _PARENT_PID, _CHILD_PID = "parent.pid", "child.pid"
 _POLL_INTERVAL_S: Seconds = 0.05
@@ -61,23 +63,43 @@ class Keepalived:
         """See `Vrrp`."""
         return await self._files.run(self._is_running)
 
+    async def is_outdated(self) -> bool:
+        """See `Vrrp`."""
+        return await self._files.run(self._is_outdated)
+
     async def start(self, config: VrrpConfig) -> None:
         """See `Vrrp`."""
-        folder = self._folder
-        argv = [_find_program(), "--vrrp", f"--use-file={folder}/{CONFIG}"]
-        argv += [f"--pid={folder}/{_PARENT_PID}", f"--vrrp_pid={folder}/{_CHILD_PID}"]
-        texts = build_files(config, folder, await self._files.run(_read_uptime_s))
-        texts[_SAVED_CONFIG] = msgspec.json.encode(config).decode()
+        command, texts = self._build_command(), await self._build_files(config)
         files = [MemoryFile(name=name, data=text.encode()) for name, text in texts.items()]
         await self._files.write(_FOLDER, files)
+        await self._launch(command)
+
+    async def restart(self, config: VrrpConfig) -> None:
+        """See `Vrrp`."""
+        command = self._build_command()
+        await self._end_processes()
+        for name, text in (await self._build_files(config)).items():
+            await self._files.run(partial(self._replace, name, text))
+        await self._launch(command)
+
+    def _build_command(self) -> list[str]:
+        folder = self._folder
+        pid_files = (f"--pid={folder}/{_PARENT_PID}", f"--vrrp_pid={folder}/{_CHILD_PID}")
+        return [_find_program(), "--vrrp", f"--use-file={folder}/{CONFIG}", *pid_files]
+
+    async def _build_files(self, config: VrrpConfig) -> dict[str, str]:
+        texts = build_files(config, self._folder, await self._files.run(_read_uptime_s))
+        return texts | {_SAVED_CONFIG: msgspec.json.encode(config).decode(), _HAS_NAMED_UNIT: ""}
+
+    async def _launch(self, command: Sequence[str]) -> None:
         try:  # it would skip the lines that it does not understand
-            await self._kernel.output(*argv, "--config-test")
+            await self._kernel.output(*command, "--config-test")
         except OSError as error:
             raise ProgramError(
                 f"keepalived refuses its configuration, which needs version 2.2: {error}"
             ) from error
-        unit = await apart(self._kernel, "Floating address of the swarm", STOPS_LAST)
-        await self._kernel.launch(*unit, *argv, timeout_s=_START_TIMEOUT_S)
+        unit = await apart(self._kernel, "Floating address of the swarm", STOPS_LAST, "keepalived")
+        await self._kernel.launch(*unit, *command, timeout_s=_START_TIMEOUT_S)
         for _ in range(round(_START_TIMEOUT_S / _POLL_INTERVAL_S)):
             if await self.is_running():
                 return
@@ -166,6 +188,11 @@ class Keepalived:
                 for pid in map(self._find_pid, (_PARENT_PID, _CHILD_PID))
             )
         return False
+
+    def _is_outdated(self) -> bool:
+        pid = self._find_pid(_PARENT_PID)
+        is_named = Path(self._folder, _HAS_NAMED_UNIT).exists()
+        return pid is not None and (not is_named or runs_replaced_code(pid))
 
     def _signal(self, pid_files: Collection[str], number: signal.Signals) -> bool:
         """Returns whether any of the processes exists."""

@@ -1,9 +1,11 @@
-"""Helper processes that outlive the daemon: how it starts them, and how they give up their rights."""
+"""Helper processes that outlive the daemon: how they start, give up their rights, and age."""
 
+import itertools
 import os
 import resource
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 
 from swarmd.ports import Kernel
 
@@ -11,6 +13,7 @@ from swarmd.ports import Kernel
 _NOBODY = 65534
 #: Where systemd runs, it would end what swarmd has started when that is restarted.
 _APART = ("systemd-run", "--quiet", "--collect", "--service-type=forking")
+_LIST_UNITS = ("systemctl", "list-units", "--all", "--full", "--plain", "--no-legend")
 _IS_SHUTTING_DOWN = ("sh", "-c", '[ "$(systemctl is-system-running)" = stopping ]')
 #: As for swarmd itself.  Swapped memory would put keys on the disk.
 _LIMITS = ("LimitNOFILE=1048576", "OOMScoreAdjust=-500", "MemorySwapMax=0")
@@ -26,22 +29,62 @@ def own_command(*words: str) -> tuple[str, ...]:
 
 
 async def start_apart(
-    kernel: Kernel, *words: str, description: str, settings: Sequence[str] = ()
+    kernel: Kernel, *words: str, description: str, settings: Sequence[str] = (), name: str = ""
 ) -> None:
     """Run a command that calls `detach`, as a unit of its own under systemd.  Raises OSError."""
-    await kernel.output(*await apart(kernel, description, settings), *own_command(*words))
+    await kernel.output(*await apart(kernel, description, settings, name), *own_command(*words))
 
 
-async def apart(kernel: Kernel, description: str, settings: Sequence[str]) -> tuple[str, ...]:
+async def apart(
+    kernel: Kernel, description: str, settings: Sequence[str], name: str = ""
+) -> tuple[str, ...]:
     """The words before a command that forks, which give it a unit of its own under systemd.
 
-    During a shutdown systemd refuses new units.  The command then ends with swarmd's own.
+    The unit is `swarmd-NAME`, with a number while a predecessor still has that name.
+    `packaging/deb/needrestart.conf` lists the names.  During a shutdown systemd refuses new
+    units.  The command then ends with swarmd's own.
     """
-    is_systemd = not await kernel.run("test", "-d", "/run/systemd/system")
-    if not is_systemd or await kernel.run(*_IS_SHUTTING_DOWN) == 0:
+    if not await _has_systemd(kernel) or await is_shutting_down(kernel):
         return ()
-    properties = (f"--property={one}" for one in (*_LIMITS, *settings))
-    return (*_APART, "--description", description, *properties, "--")
+    unit = [f"--unit={await _choose_unit(kernel, f'swarmd-{name}')}"] if name else []
+    properties = (f"--property={setting}" for setting in (*_LIMITS, *settings))
+    return (*_APART, *unit, "--description", description, *properties, "--")
+
+
+async def _has_systemd(kernel: Kernel) -> bool:
+    return not await kernel.run("test", "-d", "/run/systemd/system")
+
+
+async def is_shutting_down(kernel: Kernel) -> bool:
+    """Whether systemd is stopping the host."""
+    return await _has_systemd(kernel) and await kernel.run(*_IS_SHUTTING_DOWN) == 0
+
+
+async def _choose_unit(kernel: Kernel, stem: str) -> str:
+    loaded = (await kernel.output(*_LIST_UNITS, f"{stem}*")).split()
+    units = (f"{stem}-{n}.service" if n > 1 else f"{stem}.service" for n in itertools.count(1))
+    return next(unit for unit in units if unit not in loaded)
+
+
+def runs_replaced_code(pid: int) -> bool:
+    """Whether an update has replaced the process's program, or one of its libraries.  Blocks."""
+    try:
+        maps = Path(f"/proc/{pid}/maps").read_text(errors="surrogateescape")
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+    rows = (line.split(maxsplit=5) for line in maps.splitlines() if line.endswith(" (deleted)"))
+    deleted = {Path(row[5].removesuffix(" (deleted)")) for row in rows if row[1] == "r-xp"}
+    # A library's successor may have another version in its name.  Generated code has no successor.
+    return any(".so." in file.name or file.is_file() for file in deleted)
+
+
+def is_journal(descriptor: int) -> bool:
+    """Whether systemd has connected it to the journal.  Children inherit the variable alone."""
+    try:
+        status = os.fstat(descriptor)
+    except OSError:
+        return False
+    return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
 
 
 def detach() -> None:
@@ -51,8 +94,8 @@ def detach() -> None:
     os.setsid()
     os.chdir("/")
     nothing = os.open(os.devnull, os.O_RDWR)
-    # Errors go into systemd's journal, if it has started us.
-    for number in (0, 1) if "JOURNAL_STREAM" in os.environ else (0, 1, 2):
+    # Errors may go into the journal.  Whoever has given us a pipe instead waits for its end.
+    for number in (0, 1) if is_journal(2) else (0, 1, 2):
         os.dup2(nothing, number)
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))

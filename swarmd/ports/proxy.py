@@ -227,7 +227,10 @@ class Proxy(Protocol):
         ...
 
     async def serving(self) -> Serving | None:
-        """What it serves, also if an earlier swarmd started it; None if it does not run."""
+        """What it serves, also if an earlier swarmd started it; None if it does not run.
+
+        Once an update has replaced its program or a library, the digest is empty, and so unwanted.
+        """
         ...
 
     async def kill_if_hung(self) -> bool:

@@ -61,6 +61,14 @@ class Vrrp(Protocol):
         """Start it as `FAILING`."""
         ...
 
+    async def is_outdated(self) -> bool:
+        """Whether it needs a restart, as after an update of its program or a library."""
+        ...
+
+    async def restart(self, config: VrrpConfig) -> None:
+        """Give up the address, and start anew as `FAILING`.  A relay and a retention go on."""
+        ...
+
     async def reload(self, config: VrrpConfig) -> None:
         """Change the peers.  The address stays where it is."""
         ...

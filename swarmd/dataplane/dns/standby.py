@@ -18,7 +18,7 @@ import uvloop
 
 from swarmd.dataplane.dns.server import Known, Resolver, own_addresses
 from swarmd.dataplane.dns.sockets import Pair, bound_pair, serve
-from swarmd.linux.background import detach, start_apart
+from swarmd.linux.background import detach, is_shutting_down, start_apart
 from swarmd.model.networking.devices import BRIDGE_PREFIX, GOSSIP_PORT, RESOLVER_PORT
 from swarmd.ports import Kernel
 from swarmd.ports.resolver import Answer, Listening
@@ -36,12 +36,16 @@ class Standby:
 
     async def start(self, known: bytes) -> None:
         """As `StandbyResolver.start`."""
+        if await is_shutting_down(self._kernel):  # it would end with the daemon
+            return
         self._path.unlink(missing_ok=True)
         made = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with os.fdopen(made, "wb") as file:
             file.write(known)
         description = "Names of the swarm's services while swarmd is stopped"
-        await start_apart(self._kernel, "resolver", str(self._path), description=description)
+        await start_apart(
+            self._kernel, "resolver", str(self._path), description=description, name="resolver"
+        )
 
     def take(self) -> bytes:
         """As `StandbyResolver.take`."""

@@ -176,7 +176,7 @@ class Tunnel:
     async def _make(self) -> None:
         if not await self._kernel.run("ip", "link", "add", TUNNEL, "type", "wireguard"):
             return
-        unit = await apart(self._kernel, "Encrypted networks of the swarm", STOPS_LAST)
+        unit = await apart(self._kernel, "Encrypted networks of the swarm", STOPS_LAST, "wireguard")
         await self._kernel.output(*unit, *_IN_BACKGROUND)
 
     async def remove(self) -> bool:

@@ -120,7 +120,9 @@ class RelayLoop:
             return
         description = "Published ports of the swarm for IPv6 clients"
         settings = ("Restart=on-failure", *STOPS_LAST)
-        await start_apart(self._kernel, "relay", description=description, settings=settings)
+        await start_apart(
+            self._kernel, "relay", description=description, settings=settings, name="ipv6-relay"
+        )
         self._has_started = True
 
     async def _is_listening(self) -> bool:

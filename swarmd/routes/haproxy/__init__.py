@@ -15,6 +15,7 @@ traffic  reads that log and its counters
 rates    hands the clients' rates to a new process
 streams  which tasks have open requests
 program  finds it, and reads its errors
-process  starts it, and talks to it
+process  starts it, and replaces it
+_generation  talks to one master and its worker
 watchdog tells a hung process from a busy one
 """

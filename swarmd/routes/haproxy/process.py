@@ -1,4 +1,4 @@
-"""Starts HAProxy, and talks to it.
+"""Starts HAProxy, and replaces it.
 
 Each table gets a *generation*: a folder in memory, a master process, and a worker without rights.
 A new worker takes over the listening sockets of the last one, which then finishes its connections.
@@ -8,8 +8,6 @@ its frontend is shut down.
 
 import asyncio
 import contextlib
-import os
-import re
 import signal
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
@@ -17,7 +15,6 @@ from pathlib import Path
 import msgspec
 
 from swarmd.errors import ProgramError
-from swarmd.lib.printable import one_line
 from swarmd.linux import programs
 from swarmd.linux.background import STOPS_LAST, apart
 from swarmd.linux.memory_files import MountedFiles
@@ -34,6 +31,13 @@ from swarmd.ports.proxy import (
 )
 from swarmd.ports.traffic import Traffic
 from swarmd.routes.haproxy import config, health, rates, streams
+from swarmd.routes.haproxy._generation import (
+    ANSWER_TIMEOUT_S,
+    BATCH,
+    MASTER_SOCKET,
+    RETRY_INTERVAL_S,
+    Generation,
+)
 from swarmd.routes.haproxy.build import (
     WARNINGS,
     Lua,
@@ -43,181 +47,15 @@ from swarmd.routes.haproxy.build import (
 )
 from swarmd.routes.haproxy.clients import TRUSTED_FILE
 from swarmd.routes.haproxy.program import find_program, parse_alert
-from swarmd.routes.haproxy.slots import Slots, counts_in
-from swarmd.routes.haproxy.traffic import TrafficReader, count_silent_drops
-from swarmd.routes.haproxy.watchdog import Silence, kill_processes, read_activity
+from swarmd.routes.haproxy.slots import counts_in
+from swarmd.routes.haproxy.traffic import count_silent_drops
 
-_MASTER_SOCKET, _SERVING, _TRIAL = "master.sock", "serving.json", "trial"
-_ANSWER_S: Seconds = 5.0
-_AGAIN_S: Seconds = 0.02
-_CHECK_TIMEOUT_S: Seconds = 0.5
+_SERVING, _TRIAL = "serving.json", "trial"
 #: Five times what `routes.start_budget` allows, for a slow or busy host.
 _START_TIMEOUT_S: Seconds = 300.0
-#: Commands in one line, which must fit into HAProxy's buffer.
-_BATCH = 50
 #: Long connections keep old generations alive.  Beyond this number, the oldest is ended.
 _MOST_GENERATIONS = 16
 _LEAVING_S: Seconds = 3600.0
-_OPEN = re.compile(rf"(?m)^{config.FRONTEND},FRONTEND,.*,(OPEN|FULL),")
-#: What `set server` answers if it succeeds.
-_SUCCESS = re.compile(r"|(IP|port) changed from .*|no need to change .*|nothing changed.*")
-
-
-class _Generation:
-    def __init__(self, folder: str, serving: Serving) -> None:
-        self.folder, self.serving = folder, serving
-        #: None until they have been read
-        self.slots: Slots | None = None
-        #: as last read, by backend
-        self.counts: dict[str, Counts] = {}
-        self.traffic = TrafficReader(self.ask)
-        #: since when it accepts no connections
-        self.left_at: Seconds | None = None
-        #: it was told to end, so it takes no commands
-        self.is_ending = False
-        #: it still reads its files, so it takes no commands
-        self.is_starting = False
-        self.has_health_checks = False
-        #: what its health path was last told
-        self._is_draining: bool | None = None
-        self._pid = ""
-        #: the networks that it was last given
-        self._trusted: tuple[str, ...] | None = None
-        #: None while it answers
-        self._silence: Silence | None = None
-
-    async def ask(self, commands: Sequence[str]) -> str:
-        """The worker's answers.  Raises OSError; ConnectionRefusedError if it has ended.
-
-        The master is the last resort.  It leaks one of its ten connections if an answer is large
-        or late (HAProxy's issues 3070 and 3351), and then is silent beside a healthy worker.
-        """
-        async with asyncio.timeout(_ANSWER_S):
-            try:
-                return await self._send(config.WORKER_SOCKET, commands)
-            except ConnectionRefusedError:  # a worker closes its socket when it is told to end
-                return await self._send(_MASTER_SOCKET, [f"@1 {command}" for command in commands])
-
-    async def _send(self, socket_name: str, commands: Sequence[str]) -> str:
-        try:
-            reader, writer = await asyncio.open_unix_connection(f"{self.folder}/{socket_name}")
-        except FileNotFoundError as error:
-            raise ConnectionRefusedError("HAProxy does not run") from error
-        with contextlib.closing(writer):
-            writer.write("; ".join(commands).encode() + b"\n")
-            if socket_name == _MASTER_SOCKET:  # the worker closes after one line
-                writer.write_eof()
-            return (await reader.read()).decode(errors="replace")
-
-    async def about(self) -> Mapping[str, str] | None:
-        """The worker's `show info`; None if it has ended.  Raises OSError."""
-        async with asyncio.timeout(_ANSWER_S):
-            while True:
-                try:
-                    answer = await self.ask(
-                        [f"show stat {config.FRONTEND} 1 -1", "show info", health.STATS_COMMAND]
-                    )
-                except ConnectionRefusedError:
-                    return None
-                except ConnectionError:
-                    answer = ""
-                found = dict(re.findall(r"(?m)^(\w+): (.*)$", answer))
-                if "Pid" in found:
-                    self._silence = None
-                    if self._pid != found["Pid"]:  # needrestart starts it again from its old files
-                        self.traffic = TrafficReader(self.ask) if self._pid else self.traffic
-                        self._pid, self.slots, self.counts = found["Pid"], None, {}
-                        self._is_draining = self._trusted = None
-                    self.has_health_checks = health.has_checks(answer)
-                    if self.left_at is None and not _OPEN.search(answer):
-                        self.left_at = asyncio.get_running_loop().time()
-                    self.is_ending = self.is_ending or found.get("Stopping") == "1"
-                    return found
-                await asyncio.sleep(_AGAIN_S)  # the master is starting, or ending
-
-    async def kill_if_hung(self) -> bool:
-        """As `Proxy.kill_if_hung`."""
-        path, silence = f"{self.folder}/{config.CONFIG}", self._silence
-        if silence:  # before the question, which may wake the master
-            silence.record(await asyncio.to_thread(read_activity, path))
-        with contextlib.suppress(OSError):
-            async with asyncio.timeout(_CHECK_TIMEOUT_S):
-                await self.about()
-            return False
-        self._silence = self._silence or Silence()
-        if not self._silence.is_hung:
-            return False
-        self._silence = None
-        return await asyncio.to_thread(kill_processes, path)
-
-    @property
-    def is_stalled(self) -> bool:
-        """As `Proxy.is_stalled`."""
-        return self._silence is not None and self._silence.is_stalled
-
-    async def update_health(self, *, is_draining: bool | None) -> None:
-        """Set the answer of the health path; None leaves it."""
-        if is_draining is not None and is_draining != self._is_draining:
-            entry = health.build_entry(is_draining=is_draining)
-            await self.ask([f"set map {self.folder}/{health.STATE_MAP} {entry}"])
-            self._is_draining = is_draining
-
-    async def leave(self) -> None:
-        """Have the worker accept no more connections, and close each after its next answer."""
-        if self.left_at is None:
-            with contextlib.suppress(ConnectionError):
-                await self.ask([f"shutdown frontend {config.FRONTEND}"])
-            await self.about()
-
-    def end(self, how: signal.Signals) -> None:
-        """SIGUSR1 waits for the last connection.  Call `about` just before."""
-        self.is_ending = True
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(int(self._pid), how)
-
-    async def trust(self, networks: tuple[str, ...] | None) -> None:
-        """Replace the trusted networks in one step."""
-        if networks is None or networks == self._trusted:
-            return
-        file, self._trusted = f"{self.folder}/{TRUSTED_FILE}", None
-        answer = await self.ask([f"prepare acl {file}"])
-        if match := re.match(r"New version created: (\d+)", answer):
-            commands = [f"add acl @{match[1]} {file} {network}" for network in networks]
-            await self._change([*commands, f"commit acl @{match[1]} {file}"], "its trusted proxies")
-        elif not answer.startswith("Unknown ACL"):  # then its table trusts nobody
-            raise ProgramError(f"HAProxy did not change its trusted proxies: {one_line(answer)}")
-        self._trusted = networks
-
-    async def _change(self, commands: Sequence[str], what: str) -> None:
-        for first in range(0, len(commands), _BATCH):
-            for line in (await self.ask(commands[first : first + _BATCH])).splitlines():
-                if not _SUCCESS.fullmatch(line):
-                    raise ProgramError(f"HAProxy did not change {what}: {one_line(line)}")
-
-    async def follow(self, servers: Servers, targets: Mapping[str, Targets]) -> bool:
-        """As `Proxy.set_servers`."""
-        slots, self.slots = self.slots, None
-        may_be_new = slots is None
-        if slots is None:
-            state = await self.ask(["show servers state"])
-            if not state.startswith("1\n"):
-                raise ProgramError(f"HAProxy did not list its servers: {one_line(state[:200])}")
-            slots = Slots(state, self.folder)
-        await self._change(slots.follow(servers, targets), "a server")
-        if may_be_new:
-            await self.ask([config.BEGIN_COMMAND])  # one that 0.3.0 started answers with its help
-        self.slots = slots
-        return slots.has_room
-
-    async def samples(self, services: Collection[str]) -> list[Sample]:
-        """As `Proxy.samples`; none while its slots change."""
-        found: list[Sample] = []
-        if (slots := self.slots) is None:
-            return found
-        for name in slots.timed(services):
-            answer = await self.ask([f"show stat {name} 4 -1", f"show table {name}"])
-            found += slots.samples(name, answer)
-        return found
 
 
 class HAProxy:
@@ -226,7 +64,7 @@ class HAProxy:
     def __init__(self, kernel: Kernel, root: Path) -> None:
         self._kernel, self._root, self._files = kernel, root, MountedFiles(root)
         #: oldest first, by the name of the folder; None before the first look
-        self._known: dict[str, _Generation] | None = None
+        self._known: dict[str, Generation] | None = None
         self._totals: dict[str, Counts] = {}
         #: read and not yet returned, with its backend
         self._traffic: list[tuple[str, Traffic]] = []
@@ -269,6 +107,8 @@ class HAProxy:
                 one.end(signal.SIGTERM)
             elif about.get("CurrConns") == "0":
                 one.end(signal.SIGUSR1)
+        if newest and await newest.is_outdated():
+            return msgspec.structs.replace(newest.serving, digest="")
         return newest.serving if newest else None
 
     async def kill_if_hung(self) -> bool:
@@ -300,11 +140,11 @@ class HAProxy:
         about = MemoryFile(name=_SERVING, data=msgspec.json.encode(serving))
         folder = await self._write(name, table, servers, serving.ports, about)
         argv = [*command, "-W", "-D", "-f", f"{folder}/{config.CONFIG}"]
-        argv += ["-S", f"{folder}/{_MASTER_SOCKET},mode,600"]
+        argv += ["-S", f"{folder}/{MASTER_SOCKET},mode,600"]
         if last := self._newest():
             argv += ["-x", f"{last.folder}/{config.WORKER_SOCKET}"]
         # From here on a look finds it, even if this call is cancelled.
-        known[name] = new = _Generation(folder, serving)
+        known[name] = new = Generation(folder, serving)
         new.is_starting, new.traffic.is_adopted = True, False
         try:
             await self._launch(name, argv)
@@ -321,16 +161,18 @@ class HAProxy:
         new = known[name]
         try:
             settings = (*STOPS_LAST, f"TimeoutStartSec={_START_TIMEOUT_S:g}")
-            unit = await apart(self._kernel, "Routes of the swarm", settings)
+            unit = await apart(self._kernel, "Routes of the swarm", settings, "proxy")
             await self._kernel.launch(*unit, *argv, timeout_s=_START_TIMEOUT_S)
         except OSError as error:
             del known[name]
             await self._files.remove(name)
             raise ProgramError(f"HAProxy did not start: {parse_alert(str(error))}") from error
-        for _ in range(round(_ANSWER_S / _AGAIN_S)):
+        for _ in range(round(ANSWER_TIMEOUT_S / RETRY_INTERVAL_S)):
             if await new.about():
                 break
-            await asyncio.sleep(_AGAIN_S)  # the master opens its socket after it has detached
+            await asyncio.sleep(
+                RETRY_INTERVAL_S
+            )  # the master opens its socket after it has detached
         else:
             raise ProgramError("HAProxy ended at once: see the system's log")
 
@@ -404,7 +246,7 @@ class HAProxy:
         names = {
             name: route.key for route in routes for name in config.list_counted_backends(route)
         }
-        asked = ["-1"] if len(routes) > _BATCH else names
+        asked = ["-1"] if len(routes) > BATCH else names
         async with self._counting:
             for one in list((self._known or {}).values()) if names else ():
                 with contextlib.suppress(ConnectionError):
@@ -451,18 +293,18 @@ class HAProxy:
         self._known, self._totals = {}, {}
         await self._files.clear()
 
-    def _newest(self) -> _Generation | None:
+    def _newest(self) -> Generation | None:
         known = reversed((self._known or {}).values())
         return next((one for one in known if one.left_at is None), None)
 
-    async def _generations(self) -> dict[str, _Generation]:
+    async def _generations(self) -> dict[str, Generation]:
         if self._known is None:
             known = {}
             for name in sorted(filter(str.isdecimal, await self._files.list()), key=int):
                 if await self._files.has(name):
                     text = await self._files.read(name, _SERVING)
                     serving = msgspec.json.decode(text, type=Serving)
-                    known[name] = _Generation(self._files.path(name), serving)
+                    known[name] = Generation(self._files.path(name), serving)
             self._known = known
         return self._known
 

@@ -25,6 +25,8 @@ class Router:
         #: the peer to which it was last told to relay connections
         self.relays_to = ""
         self.is_retaining = False
+        #: an update has replaced its program
+        self.is_outdated = False
         #: faults: it is not installed; a firewall drops its adverts; the operator's program fails
         self.is_missing = self.is_blocked = self.program_fails = False
         #: a fault: why it refuses every configuration
@@ -132,9 +134,20 @@ class SimVrrp:
         """See `Vrrp`."""
         if self._is_alive():
             router = self._router
-            router.config, router.is_running = config, True
+            router.config, router.is_running, router.is_outdated = config, True, False
             router.fitness, router.missed_adverts = Fitness.FAILING, 0
             self._segment.keep_electing()
+
+    async def is_outdated(self) -> bool:
+        """See `Vrrp`."""
+        return self._router.is_outdated
+
+    async def restart(self, config: VrrpConfig) -> None:
+        """See `Vrrp`."""
+        if self._is_alive():
+            self._router.set_holder(is_holder=False)
+        await self.start(config)
+        self._router.missed_adverts = -_MISSED_ADVERTS  # the peers were told, and take over first
 
     async def reload(self, config: VrrpConfig) -> None:
         """See `Vrrp`."""

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, Target
 from swarmd.routes.haproxy import config
+from swarmd.routes.haproxy._generation import _SUCCESS
 from swarmd.routes.haproxy.build import Lua
-from swarmd.routes.haproxy.process import _SUCCESS
 from swarmd.routes.haproxy.slots import Slots, counts_in
 from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
 from tests.real.routes.loopback import run_haproxy, send_command

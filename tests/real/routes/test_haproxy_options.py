@@ -16,8 +16,9 @@ from swarmd.model.route_options import COMPRESSED_TYPES
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute, ProxyTable, RateLimit, Serving, Target
 from swarmd.ports.traffic import Ending, Traffic
 from swarmd.routes.haproxy import config, forward_auth, limits, request_log
+from swarmd.routes.haproxy._generation import Generation
 from swarmd.routes.haproxy.build import Lua
-from swarmd.routes.haproxy.process import HAProxy, _Generation
+from swarmd.routes.haproxy.process import HAProxy
 from swarmd.routes.haproxy.slots import counts_in
 from tests.real.routes import loopback
 from tests.real.routes.loopback import (
@@ -86,8 +87,8 @@ def begin_http2_upload(chunk_count: int) -> int:
         return int(frames.read(5)[2:])
 
 
-def attach(folder) -> _Generation:
-    return _Generation(str(folder), Serving("", ()))
+def attach(folder) -> Generation:
+    return Generation(str(folder), Serving("", ()))
 
 
 def read_traffic(folder) -> Traffic:

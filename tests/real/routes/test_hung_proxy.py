@@ -102,7 +102,7 @@ def test_one_that_serves_clients_and_has_no_time_for_commands_stays(
     async def story() -> None:
         async with run_loop(root):
             old = find_processes(root)
-            monkeypatch.setattr(process._Generation, "ask", lambda *_: asyncio.Future())
+            monkeypatch.setattr(process.Generation, "ask", lambda *_: asyncio.Future())
             for _ in range(40):
                 await is_answered()
                 await asyncio.sleep(0.2)

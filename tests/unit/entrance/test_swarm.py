@@ -238,3 +238,48 @@ def test_a_stop_waits_for_open_requests_within_a_limit(shop, world, is_local, re
     assert shop.view.tasks_of(task.service_id)[task.id].is_running
     shop.wait(3)
     assert shop.view.tasks_of(task.service_id)[task.id].is_terminal
+
+
+def update_keepalived(world):
+    for router in world.segment.routers.values():
+        router.is_outdated = True
+
+
+def list_outdated(world):
+    return [name for name, router in world.segment.routers.items() if router.is_outdated]
+
+
+def test_an_updated_keepalived_restarts_last_on_the_holder_which_hands_over(shop, world):
+    do(shop, f"{SET} {ADDRESS}", wait_s=20)
+    old = world.segment.routers[holder(world).name]
+    update_keepalived(world)
+    shop.wait(5)
+    assert (list_outdated(world), old.is_holder) == ([old.host.name], True)
+    shop.wait(10)
+    assert (list_outdated(world), old.is_retaining) == ([], True)
+    assert world.segment.routers[holder(world).name].relays_to == old.config.source
+    shop.wait(20)
+    assert (old.is_retaining, "floating" in shop("status").out) == (False, False)
+
+
+def test_the_old_keepalived_runs_on_while_the_new_one_refuses_to_start(shop, world, caplog):
+    do(shop, f"{SET} {ADDRESS}", wait_s=20)
+    old = world.segment.routers[holder(world).name]
+    old.is_outdated, old.refusal = True, "a library is missing"
+    shop.wait(60)
+    assert (old.is_outdated, old.is_holder) == (True, True)
+    assert caplog.text.count("the old one runs on") == 1
+    old.refusal = ""
+    shop.wait(10)
+    assert not old.is_outdated
+
+
+def test_a_holder_delays_its_restart_for_a_peer_without_swarmd_but_not_for_ever(shop, world):
+    do(shop, f"{SET} {ADDRESS}", wait_s=20)
+    old = holder(world)
+    world.kill(next(machine for machine in world.machines if machine is not old), power=False)
+    world.segment.routers[old.name].is_outdated = True
+    shop.wait(12)
+    assert list_outdated(world) == [old.name]
+    shop.wait(320)
+    assert list_outdated(world) == []
