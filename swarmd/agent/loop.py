@@ -23,7 +23,7 @@ from swarmd.agent.folders.downloads import Downloads
 from swarmd.agent.folders.local import LocalFolders
 from swarmd.agent.homes import HomeMemory
 from swarmd.agent.leases import LeaseKeeper
-from swarmd.agent.local import Local
+from swarmd.agent.local import Local, container_spec
 from swarmd.agent.logs import LogServer
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.observe import EngineWatch
@@ -33,15 +33,17 @@ from swarmd.agent.pulls import Pulls
 from swarmd.agent.records import Saved
 from swarmd.agent.session import NodeView, SessionLoop
 from swarmd.agent.state import Writer, erase, load
-from swarmd.agent.task import Rules, vacated
+from swarmd.agent.task import Rules, is_working, vacated
 from swarmd.agent.waiting import SteadyClock
 from swarmd.agent.wiring import AgentHooks, AgentPorts
 from swarmd.agent.worker import Worker
 from swarmd.config import AgentConfig
+from swarmd.defaults import STOP_GRACE
 from swarmd.engine.version import parse_version
 from swarmd.errors import EngineError, UnavailableError
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.model.assignment import PayloadData, SessionMessage, StatusUpdate
+from swarmd.model.container_options import pre_stop_limit
 from swarmd.model.faults import NodeHealth
 from swarmd.model.ids import ClusterID, NodeID, TaskID
 from swarmd.model.node import NodeDescription
@@ -57,9 +59,10 @@ _NS_PER_SECOND = 1_000_000_000
 _SWEEP_RETRY_INTERVAL_S = 30.0
 #: The pause after a failed write.
 _SAVE_RETRY_INTERVAL_S = 1.0
-#: The longest waits of `vacate`, for the tasks and then for the leader.  Together they fit into the
-#: `TimeoutStopSec` of swarmd's unit.
+#: The longest waits of `vacate`, for the tasks and then for the leader.  The command calls it again.
 _VACATE_TIMEOUT_S, _REPORT_TIMEOUT_S = 15.0, 2.0
+#: Covers the waits for a task's withdrawal, for its open requests, and for the engine.
+_STOP_SLACK_S = 60
 #: A vacated node takes tasks again after this time, if its engine has not restarted.
 _VACANCY_TIMEOUT_S = 60.0
 #: Within an update's default monitor period, so that a dropped event hides no crash at the start.
@@ -103,6 +106,8 @@ class Agent:
         self._engine_connects = 0
         #: set by `vacate`: `EngineWatch.finds` then, and when it expires as a false alarm
         self._vacancy = 0, 0
+        #: a task that outlives this after `vacate` cannot be killed
+        self._stop_deadline: Timestamp = 0
         #: from the leader's latest session message
         self._rotates_logs = False
         #: set while `run` is active
@@ -196,6 +201,9 @@ class Agent:
         if not (self._running and self._session and self._watch.is_reachable):
             return "swarmd is not connected to the engine; `swarmd doctor` says why"
         worker, rules, clock = self._running
+        if self._accepts_tasks():  # else the command only asks again
+            specs = (local.spec for local in filter(is_working, worker.tasks()))
+            self._stop_deadline = clock.now() + max(map(_longest_stop, specs), default=0)
         self._vacancy = self._watch.finds, clock.now() + int(_VACANCY_TIMEOUT_S * _NS_PER_SECOND)
         self._session.health.ring()
         stopping, now = set(worker.working()), clock.now()
@@ -210,6 +218,10 @@ class Agent:
                 while worker.outbox.due_at is not None:  # noqa: ASYNC110 - nothing announces it
                     await asyncio.sleep(_REPORT_TIMEOUT_S / 20)
         return len(stopping), len(stopping.intersection(worker.working()))
+
+    def is_stop_pending(self) -> bool:
+        """Whether the tasks that `vacate` stops have not yet used up their time."""
+        return self._running is not None and self._running[2].now() < self._stop_deadline
 
     def _accepts_tasks(self) -> bool:
         """Whether the engine is reachable and the node not vacated; reported as engine health."""
@@ -415,6 +427,12 @@ class Agent:
             api_folder=self._config.api_folder,
             rotates_logs=self._rotates_logs and info.has_endless_logs,
         )
+
+
+def _longest_stop(spec: ServiceSpec) -> int:
+    """Nanoseconds until a task that is asked to stop has been killed."""
+    grace = container_spec(spec).stop_grace_period or STOP_GRACE
+    return _STOP_SLACK_S * _NS_PER_SECOND + pre_stop_limit(spec) + grace
 
 
 def _log_state(update: StatusUpdate) -> None:

@@ -303,7 +303,7 @@ async def _serve(
         attaching.handlers(),
         MergedEvents(upstream, daemon.events, known, SystemClock().wall).handlers(),
         node_logs.handlers(),
-        vacating(daemon.vacate),
+        vacating(daemon.vacate, lambda: bool(daemon.node and daemon.node.agent.is_stop_pending())),
     )
     front = deferred.make_router()
     elsewhere = RemoteContainers(upstream, daemon, visits.socket_of)

@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 
 #: A load balancer gets this long to notice, and then its connections this long to end.
 _NOTICE_S, _CLOSE_S = 10.0, 2.0
-#: Fits into the `TimeoutStopSec` of swarmd's unit.
+#: As the agent's wait for its tasks, which runs meanwhile.
 _VACATE_TIMEOUT_S: Seconds = 15.0
 #: If the host has not stopped by then, it was a false alarm.
 _VACANT_S: Seconds = 60.0

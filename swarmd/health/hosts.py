@@ -4,13 +4,14 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from swarmd.dispatcher.nodes import ENGINE_AWAY
+from swarmd.dispatcher.nodes import ENGINE_AWAY, ENGINE_GRACE
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
 from swarmd.health.problem import CERTAIN, PLANNED, Facts, Finding, Problem, Topic, Undecided
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import quote_word
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.receiver import Severity
+from swarmd.model.task import VACATED
 from swarmd.ports import Timestamp
 from swarmd.store.losses import list_stranded_slots
 from swarmd.store.view import View
@@ -69,6 +70,9 @@ def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iter
     # It has had its engine's grace time, and nobody has stopped these tasks in order.
     if lacks_engine and any(task.is_running for task in view.tasks_on(node.id).values()):
         problem = replace(problem, grace=CERTAIN)
+    if is_down and _was_vacated(view, node):
+        cause = "its host or engine was stopped in order, and is not back yet"
+        problem = replace(problem, cause=cause, command="swarmd doctor")
     if _is_drained(node):
         problem = replace(problem, severity=Severity.WARNING, cause="it is drained", grace=None)
     if has_expired(node, now):
@@ -83,6 +87,13 @@ def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iter
     if advice := advise_if_lost(view, slots, now, hides_names=True):
         problem = replace(problem, cause=". ".join(filter(None, (problem.cause, advice))))
     yield problem
+
+
+def _was_vacated(view: View, node: Node) -> bool:
+    """Whether the node stopped its tasks for a shutdown, shortly before it was marked down."""
+    earliest = node.status.since - 2 * ENGINE_GRACE
+    statuses = (task.status for task in view.tasks_on(node.id).values())
+    return any(status.err == VACATED and status.timestamp >= earliest for status in statuses)
 
 
 def _managers(voters: list[Node], facts: Facts) -> Iterator[Finding]:

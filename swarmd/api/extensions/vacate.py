@@ -10,14 +10,15 @@ from swarmd.api.message import Handler, Request, Response
 Vacate = Callable[[bool], Awaitable[tuple[int, int] | str]]
 
 
-def vacating(vacate: Vacate) -> Mapping[str, Handler]:
-    """The handler by its route's name."""
+def vacating(vacate: Vacate, is_stop_pending: Callable[[], bool] = bool) -> Mapping[str, Handler]:
+    """The handler by its route's name.  `is_stop_pending` says whether to wait longer."""
 
     async def handle(request: Request) -> Response:
         outcome = await vacate(request.flag("engine"))
         if isinstance(outcome, str):
             return respond.json({"Stopped": 0, "Stopping": 0, "Skipped": outcome})
         asked, left = outcome
-        return respond.json({"Stopped": asked - left, "Stopping": left})
+        counts = {"Stopped": asked - left, "Stopping": left}
+        return respond.json(counts | {"IsPending": bool(left) and is_stop_pending()})
 
     return {"node_vacate": handle}

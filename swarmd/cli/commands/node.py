@@ -1,5 +1,6 @@
 """`swarmd node`: the machines of the swarm, and what they may do."""
 
+import contextlib
 import json
 from collections.abc import Sequence
 
@@ -29,6 +30,8 @@ from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 from swarmd.model.settings import STANDBY, wanted_managers
 
+#: A daemon that needs longer for one call of `vacate` hangs.
+_VACATE_CALL_TIMEOUT_S = 60
 _COLUMNS = (
     "{{.ID}} {{if .Self}}*{{else}} {{ end }}\t{{.Hostname}}\t{{.Status}}\t{{.Availability}}"
     "\t{{.ManagerStatus}}\t{{.EngineVersion}}"
@@ -272,15 +275,30 @@ def _fetch_losses(session: Session) -> dict[tuple[str, str], str]:
 @switch("--engine", text="Only the engine stops: do nothing if it has live-restore")
 def vacate(session: Session, args: list[str], *, engine: bool) -> None:
     """Stop this node's tasks in order, before its engine or host stops."""
+    from swarmd.daemon import systemd  # noqa: PLC0415 - asyncio is slow to import
+
     del args
     session.pin_host()
     query = {"engine": "1"} if engine else {}
-    found = json.loads(session.client.call("POST", "/swarmd/node/vacate", query).read())
+
+    def call() -> Json:
+        # systemd would kill the unit that this command stops, and the engine signal the tasks again.
+        with contextlib.suppress(OSError):
+            systemd.tell(f"EXTEND_TIMEOUT_USEC={_VACATE_CALL_TIMEOUT_S * 1_000_000}")
+        return dict(json.loads(session.client.call("POST", "/swarmd/node/vacate", query).read()))
+
+    found = call()
     if reason := found.get("Skipped"):
         click.echo(f"No task was stopped: {reason}.")
         return
-    rest = f", and {found['Stopping']} still stopping" if found["Stopping"] else ""
-    click.echo(f"Tasks of this node: {found['Stopped']} stopped{rest}.")
+    asked, left = found["Stopped"] + found["Stopping"], found["Stopping"]
+    if found.get("IsPending"):
+        click.echo(f"Waiting for {left} of {asked} tasks, at most for their grace periods.")
+    while found.get("IsPending"):
+        found = call()
+        left = left if found.get("Skipped") else found["Stopping"]
+    rest = f", and {left} still stopping" if left else ""
+    click.echo(f"Tasks of this node: {asked - left} stopped{rest}.")
     click.echo("It takes tasks again when its engine has restarted, or after a minute.")
 
 

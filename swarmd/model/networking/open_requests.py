@@ -6,7 +6,7 @@ from swarmd.model.spec import SECOND, ServiceSpec
 
 #: A long poll uses the whole wait, during which the task takes no new requests.
 _MAX_WAIT = 30 * SECOND
-#: `node vacate` has 15 seconds for the whole stop.
+#: After `node vacate`, the task's replacement and the host's reboot wait too.
 _MAX_HURRIED_WAIT = 4 * SECOND
 
 

@@ -3,7 +3,8 @@
 import asyncio
 
 from swarmd.agent.task import VACATED
-from tests.unit.agent.scene import task
+from swarmd.model.spec import SECOND
+from tests.unit.agent.scene import spec, task
 from tests.unit.agent.whole import World
 from tests.virtual import in_virtual_time, until
 
@@ -68,3 +69,26 @@ async def test_live_restore_spares_tasks_an_engines_stop_but_not_a_reboot() -> N
         assert "has live-restore" in str(await world.agent.vacate(is_engine_only=True))
         assert world.machine.signals == []
         assert await world.agent.vacate(is_engine_only=False) == (1, 0)
+
+
+@in_virtual_time
+async def test_a_vacated_task_gets_one_signal_and_its_whole_grace_period() -> None:
+    world = World()
+    world.machine.is_stubborn = True
+    world.manager.spec = spec(stop_grace_period=120 * SECOND)
+    async with world.running(task(1)):
+        began = asyncio.get_running_loop().time()
+        while await world.agent.vacate(is_engine_only=True) == (1, 1):
+            assert world.agent.is_stop_pending()
+            assert not world.manager.beats[-1].engine_reachable
+        assert 120 <= asyncio.get_running_loop().time() - began < 125
+        assert world.machine.signals == [("c1", "SIGTERM"), ("c1", "SIGKILL")]
+
+
+@in_virtual_time
+async def test_a_task_that_survives_its_kill_holds_up_no_shutdown_for_ever(monkeypatch) -> None:
+    world = World()
+    monkeypatch.setattr(world.machine, "kill", lambda *_: None)
+    async with world.running(task(1)):
+        assert await world.agent.vacate(is_engine_only=False) == (1, 1)
+        await until(lambda: not world.agent.is_stop_pending(), within_s=120)

@@ -74,6 +74,18 @@ def test_a_manager_without_its_engine_still_votes_and_is_examined_there(shop: Sh
     assert (problem["Title"], problem["Command"]) == ("h3 is down", "swarmd doctor    # on h3")
 
 
+def test_a_host_that_was_shut_down_is_not_examined_there(shop: Shop) -> None:
+    shop.ok(f"{CREATE} web --mode global busybox")
+    shop.wait(10)
+    machine = shop.swarm.third
+    shop.swarm.loop.run_until_complete(machine.daemon.vacate(is_engine_only=False))
+    shop.swarm.loop.run_until_complete(machine.daemon.prepare_stop())
+    shop.swarm.world.kill(machine, power=True)
+    shop.wait(90)
+    (problem,) = [row for row in json.loads(shop("status --json").out) if "down" in row["Title"]]
+    assert ("stopped in order" in problem["Cause"], problem["Command"]) == (True, "swarmd doctor")
+
+
 def test_a_service_without_room_says_what_it_lacks(shop: Shop) -> None:
     shop.ok(f"{CREATE} big --replicas 2 --reserve-memory 900G busybox")
     shop.wait(3)

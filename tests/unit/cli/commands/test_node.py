@@ -1,6 +1,7 @@
 """`swarmd node`: what it prints, what it posts, how it exits."""
 
 import json
+import socket
 
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
@@ -137,6 +138,22 @@ def test_vacating_says_what_follows_or_why_nothing_was_done(cli: Cli) -> None:
     )
     cli.answers({"POST /swarmd/node/vacate": {"Stopped": 0, "Stopping": 0, "Skipped": "locked"}})
     assert cli("node", "vacate").out == "No task was stopped: locked.\n"
+
+
+def test_vacating_waits_for_slow_tasks_and_has_systemd_wait_too(cli, monkeypatch):
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind("")
+        monkeypatch.setenv("NOTIFY_SOCKET", f"@{systemd.getsockname()[1:].decode()}")
+        counts = [(2, 1, True), (0, 1, True), (1, 0, False)]
+        keys = ("Stopped", "Stopping", "IsPending")
+        answers = [Answer(dict(zip(keys, row, strict=True))) for row in counts]
+        cli.answers({"POST /swarmd/node/vacate": answers})
+        assert cli("node", "vacate").out.splitlines()[:2] == [
+            "Waiting for 1 of 3 tasks, at most for their grace periods.",
+            "Tasks of this node: 3 stopped.",
+        ]
+        notices = [systemd.recv(100, socket.MSG_DONTWAIT) for _ in counts]
+    assert set(notices) == {b"EXTEND_TIMEOUT_USEC=60000000"}
 
 
 def test_a_node_is_read_again_if_another_write_came_first(cli: Cli) -> None:
