@@ -3,7 +3,9 @@
 import contextlib
 import logging
 import sys
+import syslog
 from collections.abc import Iterator
+from typing import TextIO
 
 import msgspec
 
@@ -12,11 +14,17 @@ from swarmd.errors import SwarmError
 from swarmd.health.doctor.log_files import Entry, LogWriter
 from swarmd.lib.printable import one_line
 from swarmd.lib.tasks import leaves
+from swarmd.linux.background import is_journal
 
 #: Attributes of every record; all others were given as `extra`.
 _PLAIN = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 #: The copy on disk has so much of each text, and of a traceback.
 _TEXT_CHARS, _TRACEBACK_CHARS = 2_000, 20_000
+_PRIORITIES = (
+    (logging.ERROR, syslog.LOG_ERR),
+    (logging.WARNING, syslog.LOG_WARNING),
+    (logging.INFO, syslog.LOG_INFO),
+)
 
 
 def _extras(record: logging.LogRecord) -> dict[str, str]:
@@ -57,9 +65,19 @@ class JsonFormatter(logging.Formatter):
         return msgspec.json.encode(line).decode()
 
 
+class _JournalHandler(logging.StreamHandler[TextIO]):
+    """Begins each line with its priority, which the journal takes off (sd-daemon(3))."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        priority = next(
+            (p for level, p in _PRIORITIES if record.levelno >= level), syslog.LOG_DEBUG
+        )
+        return "\n".join(f"<{priority}>{line}" for line in super().format(record).split("\n"))
+
+
 def set_up(level: str, layout: str) -> None:
     """Log to standard error, where the service manager collects it."""
-    handler = logging.StreamHandler(sys.stderr)
+    handler = (_JournalHandler if is_journal(2) else logging.StreamHandler)(sys.stderr)
     handler.setFormatter(JsonFormatter() if layout == "json" else TextFormatter())
     root = logging.getLogger()
     root.handlers[:] = [handler]

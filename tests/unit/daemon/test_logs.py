@@ -1,6 +1,10 @@
 """The daemon's log, for people."""
 
 import logging
+import os
+import re
+import subprocess
+import sys
 
 from swarmd.daemon.logs import TextFormatter
 
@@ -22,3 +26,19 @@ def test_a_traceback_keeps_its_lines() -> None:
 def test_seconds_are_logged_to_the_millisecond() -> None:
     record = logging.makeLogRecord({"msg": "waiting", "pause_s": 0.05669113447075917})
     assert TextFormatter().format(record).endswith("waiting pause_s=0.057")
+
+
+def test_the_journal_gets_the_priority_of_each_line(tmp_path) -> None:
+    code = (
+        "import logging; from swarmd.daemon.logs import set_up; set_up('debug', 'text'); "
+        "logging.debug('a'); logging.info('b'); logging.warning('c'); "
+        "logging.error('d', exc_info=ValueError())"
+    )
+    for is_journal in (True, False):
+        with (tmp_path / "log").open("w+") as log:
+            status = os.fstat(log.fileno())
+            stream = f"{status.st_dev}:{status.st_ino + (not is_journal)}"
+            environment = os.environ | {"JOURNAL_STREAM": stream}
+            subprocess.run([sys.executable, "-c", code], stderr=log, env=environment, check=True)
+        priorities = re.findall(r"(?m)^<(\d)>", (tmp_path / "log").read_text())
+        assert priorities == (["7", "6", "4", "3", "3"] if is_journal else [])
