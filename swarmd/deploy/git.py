@@ -4,6 +4,7 @@ import contextlib
 import os
 import re
 import signal
+import socket
 import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -142,7 +143,7 @@ def _run(args: Sequence[str], environ: Mapping[str, str], source: str, timeout_s
             umask=0o022,
         )
     except FileNotFoundError:
-        raise ProgramError(f"{failure}: install git") from None
+        raise ProgramError(f"{failure}: install git on {socket.gethostname()}") from None
     with process:
         try:
             output, errors = process.communicate(timeout=timeout_s)

@@ -179,6 +179,7 @@ def _addresses(
 def _prepare(host: Facts, package: Package | None) -> None:
     if not host.engine:
         remote.install_engine(host.name)
+    remote.install_optional(host.name)
     if package is not None and package.version != host.version:
         remote.build(host.name, package)
         remote.install(host.name, package)

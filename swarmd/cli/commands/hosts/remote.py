@@ -41,6 +41,17 @@ add() { dpkg --force-confold --configure -a || true; get install "$@" || { get u
 #: Debian 13 only recommends the docker command, which `SURVEY` needs.
 _ENGINE = """command -v dockerd || add docker.io; command -v docker || add docker-cli
 systemctl enable --now docker"""
+#: The packages that some features need, each with its program and its feature.
+_OPTIONAL = {
+    "btrfs-progs": ("btrfs", "mirrors"),
+    "git": ("git", "following a branch"),
+    "keepalived": ("keepalived", "the floating address"),
+}
+#: One at a time, so that a package that apt lacks keeps out no other.
+_ADD_OPTIONAL = """command -v apt-get >/dev/null || exit 0
+command -v {program} >/dev/null || add --no-install-recommends {package} ||
+  echo swarmd-lacks-{package}
+"""
 #: HAProxy is only recommended, and some clouds' images leave such packages out.
 _INSTALL = "add --reinstall --install-recommends"
 _PACKAGE = f"""folder=$(mktemp -d); trap 'rm -rf "$folder"' EXIT; chmod 755 "$folder"
@@ -193,6 +204,18 @@ def install_engine(name: str) -> None:
     """Install the distribution's engine if there is none, and start it."""
     say(f"{name}: installing the engine")
     run(name, _APT + _ENGINE)
+
+
+def install_optional(name: str) -> None:
+    """Install the programs that some features need, and say which of them apt cannot get."""
+    steps = (
+        _ADD_OPTIONAL.format(program=program, package=package)
+        for package, (program, _) in _OPTIONAL.items()
+    )
+    output = run(name, _APT + "".join(steps)).split()
+    for package, (_, feature) in _OPTIONAL.items():
+        if f"swarmd-lacks-{package}" in output:
+            say(f"{name}: apt cannot install {package}: install it there before you use {feature}")
 
 
 def build(name: str, package: Package) -> None:

@@ -78,6 +78,7 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
             remote.say(f"{host.name}: would get swarmd {package.version}")
             continue
         with _stopping_at(host):
+            remote.install_optional(host.name)
             remote.build(host.name, package)
             fleet.wait_to_spare(node)
             remote.install(host.name, package)
