@@ -95,7 +95,7 @@ seeds: setup
 	$(BIN)/python -m swarmd.sim --seeds 50
 
 # The package on a virtual machine with Debian 13, as a node of a swarm.
-booted: system setup package .engine/bin/docker-compose .machine/trixie/disk .machine/released/built
+booted: system setup package .engine/bin/docker-compose .machine/trixie/disk .hosts/released/built
 	@tools/system booted
 	$(BIN)/python -m pytest --exitfirst --verbose -rP tests/machine
 
@@ -103,12 +103,19 @@ booted: system setup package .engine/bin/docker-compose .machine/trixie/disk .ma
 	@tools/system booted
 	tools/get-machine $(@D)
 
-# The package of the latest release, which the machine is upgraded from.
-.machine/released/built: | package
+# The package of the latest release, which the machine and the hosts are upgraded from.
+test-tools: .hosts/released/built
+.hosts/released/built: tests/fixtures/$(RELEASED)/packaging.tar.xz | package
 	rm -rf $(@D) && mkdir -p $(@D)
-	git archive $(RELEASED) | tar -C $(@D) -x
+	for part in swarmd packaging; do tar -C $(@D) -xf $(<D)/$$part.tar.xz; done
 	cd $(@D) && PYTHONPATH=$$PWD tools/package $(abspath $(VENV)) dist
 	@touch $@
+
+# The files of hosts with Debian 12 and 13.
+test-tools: .hosts/bookworm/built .hosts/trixie/built
+.hosts/bookworm/built .hosts/trixie/built: tools/get-hosts
+	@tools/system hosts
+	tools/get-hosts $(notdir $(@D)) $(@D)
 
 # A current engine beside the system's, for the real tests.
 .engine/bin/docker-compose: | system
@@ -181,4 +188,4 @@ system:
 	@tools/system
 
 clean:
-	rm -rf $(VENV) .venv-3.13 .actionlint .engine .cli .traefik .haproxy .keepalived .rclone .rsync .firewalls .sshd .mirrors .buildx .images .machine dist
+	rm -rf $(VENV) .venv-3.13 .actionlint .engine .cli .traefik .haproxy .keepalived .rclone .rsync .firewalls .sshd .mirrors .buildx .images .hosts .machine dist

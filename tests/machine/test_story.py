@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.agent.task import VACATED
-from tests.real.packages import newest
+from tests.real.packages import newest, released
 from tests.real.swarm import SLEEP, RealSwarm, Running
 from tools.lab.busybox import busybox_tar
 from tools.lab.machine import Machine
@@ -24,7 +24,6 @@ SLOWLY_S = 600.0
 #: Long, because an emulated daemon is slow.  A node is down after three of them.
 HEARTBEAT_S = 30
 HELD_BYTES = 20 << 20
-RELEASED = Path(__file__).parents[2] / ".machine/released/dist"
 PORT = 8080
 #: A page with the host's name.  At SIGTERM it stops listening, and finishes its answers.
 SERVER = (
@@ -168,8 +167,7 @@ def test_it_boots_with_systemd_and_cgroup_v2(swarm: RealSwarm, machine: Machine)
 
 
 def test_the_released_package_starts_and_joins(swarm: RealSwarm, machine: Machine) -> None:
-    (released,) = RELEASED.glob("*.deb")
-    install(machine, released)
+    install(machine, released())
     join(swarm, machine)
 
 

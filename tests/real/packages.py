@@ -1,17 +1,26 @@
-"""The package that `make package` left in dist."""
+"""The packages that `make test-tools` has built."""
 
 import subprocess
 from pathlib import Path
 
 import pytest
 
-_DIST = Path(__file__).parents[2] / "dist"
+_ROOT = Path(__file__).parents[2]
 
 
 def newest() -> Path:
     """The .deb for this machine's architecture; without one the test fails."""
+    return _find(_ROOT / "dist", "package")
+
+
+def released() -> Path:
+    """The same of the latest release."""
+    return _find(_ROOT / ".hosts/released/dist", ".hosts/released/built")
+
+
+def _find(folder: Path, target: str) -> Path:
     own = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()
-    found = sorted(_DIST.glob(f"swarmd_*_{own}.deb"), key=lambda path: path.stat().st_mtime)
+    found = sorted(folder.glob(f"swarmd_*_{own}.deb"), key=lambda path: path.stat().st_mtime)
     if not found:
-        pytest.fail(f"no package in {_DIST}: run `make package`")
+        pytest.fail(f"no package in {folder}: run `make {target}`")
     return found[-1]

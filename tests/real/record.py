@@ -1,6 +1,7 @@
 """Records a version of swarmd: `python -m tests.real.record COMMIT` writes `tests/fixtures/COMMIT`.
 
     swarmd.tar.xz   the package, to run nodes of that version where the history is not at hand
+    packaging.tar.xz  what else its .deb is built from, since 0.4.0
     state.tar.xz    the state directories of a manager and a worker, killed while services ran
     said.json       what that manager's API said of the swarm at the end
     stack/          the last two for a second swarm (`record_stack`), if the version has secrets
@@ -33,6 +34,8 @@ from tests.real.swarm import RealSwarm
 from tests.real.versions import FIXTURES, SAID, SOURCE, STATE, WITH_STACK, unpacked
 from tools.lab.lab import EngineOptions, Lab
 
+#: The Makefile builds the release's package from both, without git's history.
+_ARCHIVES = {SOURCE: ("swarmd",), "packaging.tar.xz": ("LICENSE", "packaging", "tools/package")}
 _ROOT = Path(__file__).parents[2]
 _ENGINE = Path(os.environ.get("SWARMD_TEST_ENGINE", _ROOT / ".engine")) / "bin"
 #: What is asked of the manager.
@@ -46,11 +49,12 @@ def main() -> None:
     (commit,) = sys.argv[1:]
     folder = FIXTURES / commit
     folder.mkdir(parents=True, exist_ok=True)
-    if not (folder / SOURCE).exists():
-        command = ("git", "-C", str(_ROOT), "archive", "--format=tar", commit, "swarmd")
-        source = subprocess.run(command, capture_output=True, check=True).stdout
-        with tarfile.open(folder / SOURCE, "w:xz", preset=9) as packed:
-            _copy(source, packed)
+    for name, paths in _ARCHIVES.items():
+        if not (folder / name).exists():
+            command = ("git", "-C", str(_ROOT), "archive", "--format=tar", commit, *paths)
+            source = subprocess.run(command, capture_output=True, check=True).stdout
+            with tarfile.open(folder / name, "w:xz", preset=9) as packed:
+                _copy(source, packed)
     with tempfile.TemporaryDirectory() as scratch:
         code = unpacked(folder / SOURCE, Path(scratch, "code"))
         if not (folder / SAID).exists():

@@ -100,7 +100,7 @@ class Load:
     """Orders from each host in turn: half by the published port, and half by HTTPS."""
 
     def __init__(self, street: Street) -> None:
-        self._street = street
+        self.street = street
         self._trust: ssl.SSLContext | None = None
         self._orders: list[Future[Seen]] = []
 
@@ -108,9 +108,9 @@ class Load:
     def running(self) -> Iterator[None]:
         """Order until the block ends.  It may run again; the orders add up."""
         stop = threading.Event()
-        self._trust = ssl.create_default_context(cadata=self._street.authority())
+        self._trust = ssl.create_default_context(cadata=self.street.authority())
         threads = int(_PATIENCE_S / _PAUSE_S)
-        with self._street.threads(threads) as customers, ThreadPoolExecutor(1) as clock:
+        with self.street.threads(threads) as customers, ThreadPoolExecutor(1) as clock:
             ticking = clock.submit(self._tick, customers, stop)
             try:
                 yield
@@ -144,7 +144,7 @@ class Load:
         for turn in itertools.count():
             if stop.wait(_PAUSE_S):
                 return
-            places = list(self._street.hosts().items())
+            places = list(self.street.hosts().items())
             order = customers.submit(self._order, self.mark(), *places[turn % len(places)])
             self._orders.append(order)
 
