@@ -103,7 +103,7 @@ IO = {
     "ports": "bundle",
     "raft": "links member pinned snapshotter waiting",
     "routes": "feed loop meter monitor ordering shared_reading acme acme_calls dns_provider dns_zones",
-    "routes.haproxy": "watchdog process rates",
+    "routes.haproxy": "watchdog process _generation rates",
     "sim": "faults host loop many run world",
     "sim.fakes": "chance disk dns_zones engine engine_state kernel memory_files net notifier probes proxy signers task_probes volumes vrrp",
     "sim.managers": "council members sitting writers",
