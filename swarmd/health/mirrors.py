@@ -150,6 +150,10 @@ def _explain_delay(view: View, mirror: Mirror, home: Node, target: Node | None) 
     if mirror.needs_move:
         return _explain_move(view, mirror, home)
     name = name_of(target)
+    if mirror.problem and not mirror.is_refused:
+        return (
+            f"on {name}: {mirror.problem}. If that goes on, any other node with a pool takes over"
+        )
     return f"on {name}: {mirror.problem}" if mirror.problem else f"{name} is copying it"
 
 

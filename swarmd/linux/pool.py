@@ -229,11 +229,13 @@ class BtrfsPool:
             _check(ended)
             await _verify(partial, volumes)
             await asyncio.to_thread(_note_volumes, partial / RECEIVED, volumes)
+            # Any commit would make the final name durable, but not the files' data.
+            await _btrfs("filesystem", "sync", partial)
             await asyncio.to_thread(partial.rename, snapshot)
         except (ProgramError, OSError):
             await self.delete(str(partial))
             raise
-        await _btrfs("filesystem", "sync", snapshot)
+        await asyncio.to_thread(_sync_directory, partial.parent)
 
     async def delete(self, path: str) -> None:
         """See `Pool`."""
@@ -267,7 +269,7 @@ async def _create_subvolume(path: Path) -> None:
     if not await asyncio.to_thread(path.exists):
         await asyncio.to_thread(_make_directories, path.parent)
         await _btrfs("subvolume", "create", path)
-        await asyncio.to_thread(path.chmod, _DIRECTORY_MODE)  # whatever the umask
+    await asyncio.to_thread(path.chmod, _DIRECTORY_MODE)  # whatever the umask
 
 
 async def _verify(partial: Path, volumes: Sequence[str]) -> None:
@@ -361,7 +363,11 @@ def _exchange_for_link(mountpoint: Path, path: Path, former: Path) -> None:
     former.symlink_to(text)
     if _libc.renameat2(_AT_FDCWD, bytes(former), _AT_FDCWD, bytes(mountpoint), _RENAME_EXCHANGE):
         raise _make_os_error(mountpoint)
-    descriptor = os.open(mountpoint.parent, os.O_RDONLY | os.O_DIRECTORY)
+    _sync_directory(mountpoint.parent)
+
+
+def _sync_directory(directory: Path) -> None:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
     finally:

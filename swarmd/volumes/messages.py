@@ -74,6 +74,8 @@ class Round(Record, frozen=True, kw_only=True):
     is_refused: bool = False
     needs_move: bool = False
     image_problem: str = ""
+    #: the rounds have failed for so long that another node should try
+    keeps_failing: bool = False
 
 
 class Departure(Record, frozen=True, kw_only=True):

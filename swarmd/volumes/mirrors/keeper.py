@@ -47,6 +47,8 @@ _SHORT_COPY_S: Seconds = 5.0
 _MAX_COPIES = 3
 #: After this many consecutive streams that could not be applied, a full one is requested.
 _MAX_FAILURES = 10
+#: After rounds have failed for this long, which includes a full stream, another node is asked for.
+_MAX_FAILING_S: Seconds = 90.0
 
 
 class MirrorKeeper:
@@ -213,10 +215,17 @@ class MirrorKeeper:
     async def _run_rounds(self, mirror_id: str, images: StandbyImages) -> None:
         """Fetch and report a snapshot at each interval, while this node is the target."""
         clock = self._ports.clock
+        failing_since: Seconds | None = None
         while mirror := next((m for m in self._list_incoming_mirrors() if m.id == mirror_id), None):
             started_at = clock.monotonic()
             report = await self._run_round(mirror)
             age = int((clock.monotonic() - started_at) * SECOND)
+            if not report.problem or report.is_refused:  # the home would refuse any node
+                failing_since = None
+            elif failing_since is None:
+                failing_since = clock.monotonic()
+            elif clock.monotonic() - failing_since > _MAX_FAILING_S:
+                report = replace(report, keeps_failing=True)
             report = replace(report, age=age, image_problem=images.problem)
             is_recorded = False
             with contextlib.suppress(SwarmError):  # the next round reports again

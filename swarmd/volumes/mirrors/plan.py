@@ -221,4 +221,16 @@ def accept_round(view: View, node_id: str, report: Round, now: Timestamp) -> Seq
         former = (*mirror.former_targets, *([mirror.copy.node_id] if mirror.copy else ()))
         former = tuple(dict.fromkeys(other for other in former if other != node_id))
         changed = replace(changed, copy=copy, former_targets=former[-_MAX_FORMER_TARGETS:])
+    elif report.keeps_failing and (successor := _choose_next_target(view, mirror)):
+        changed = replace(_clear_problems(changed), target=successor)
     return () if changed == mirror else [PutMirror(record=changed)]
+
+
+def _choose_next_target(view: View, mirror: Mirror) -> NodeID:
+    """The node that takes over from a failing target, if any.  All that fit get their turn."""
+    service, home = view.service_named(mirror.service), view.node(mirror.source)
+    if service is None or home is None or absence(home):
+        return NO_NODE
+    candidates = list_new_homes(view, service, mirror.slot, home)
+    others = {node.id for node in candidates if node.pool is PoolState.READY} - {mirror.target}
+    return min(others, key=lambda node_id: (node_id < mirror.target, node_id), default=NO_NODE)

@@ -78,9 +78,16 @@ class LocalPool:
         return f"{self.path}/{SNAPSHOTS}/{subject}/{snapshot}"
 
     async def list_snapshots(self, subject: str) -> list[Snapshot]:
-        """List a slot's complete snapshots, oldest first."""
+        """List a slot's complete snapshots, oldest first.
+
+        An interrupted deletion leaves a snapshot's directory without its subvolume.
+        """
         names = await self.port.list_names(f"{self.path}/{SNAPSHOTS}/{subject}")
-        return sorted(filter(None, map(parse_snapshot, names)))
+        return [
+            snapshot
+            for snapshot in sorted(filter(None, map(parse_snapshot, names)))
+            if SUBVOLUME in await self.port.list_names(self.locate_snapshot(subject, snapshot))
+        ]
 
     async def find_tree(self, volumes: Sequence[Volume]) -> Tree:
         """Return the tree that holds all these volumes.  Raises OutsidePoolError if none does."""
