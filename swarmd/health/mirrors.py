@@ -150,11 +150,8 @@ def _explain_delay(view: View, mirror: Mirror, home: Node, target: Node | None) 
     if mirror.needs_move:
         return _explain_move(view, mirror, home)
     name = name_of(target)
-    if mirror.problem and not mirror.is_refused:
-        return (
-            f"on {name}: {mirror.problem}. If that goes on, any other node with a pool takes over"
-        )
-    return f"on {name}: {mirror.problem}" if mirror.problem else f"{name} is copying it"
+    outlook = "" if mirror.is_refused else ". If that goes on, another node with a pool takes over"
+    return f"on {name}: {mirror.problem}{outlook}" if mirror.problem else f"{name} is copying it"
 
 
 def _explain_move(view: View, mirror: Mirror, home: Node) -> str:

@@ -142,10 +142,10 @@ class Pair:
         try:
             killed = await is_killed(fetch, receiver)
         except SwarmError:
-            if not (any(await asyncio.gather(*sending)) or most < 1 << 60):
+            if not (any([await task for task in sending]) or most < 1 << 60):
                 raise
             return True
-        return any(await asyncio.gather(*sending)) or killed
+        return any([await task for task in sending]) or killed
 
     def check_row(self, directory: Path | str) -> None:
         assert Path(directory, "row").read_bytes() == (self.home.data / "row").read_bytes()
@@ -200,7 +200,7 @@ async def test_a_half_deleted_snapshot_is_no_copy(
     host = getattr(pair, side)
     name = host.list_snapshots()[-1] if is_newest else "000000000001-aaaaaaaa-aaaaaaaa"
     await POOL.delete(host.locate(name))
-    Path(host.locate(name), rest).mkdir(parents=True)
+    await asyncio.to_thread(Path(host.locate(name), rest).mkdir, parents=True)
     await pair.check_next_round()
 
 

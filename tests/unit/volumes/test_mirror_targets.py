@@ -1,0 +1,39 @@
+"""Another node takes over a mirror whose target keeps failing."""
+
+import pytest
+
+from swarmd.errors import ProgramError
+from swarmd.sim.fakes.pool import SimPool
+from tests.unit.volumes import test_mirrors
+from tests.unit.volumes.test_mirrors import MirrorStory, given
+
+pytestmark = pytest.mark.slow
+
+story = test_mirrors.story
+
+
+@given(spares=2)
+def test_a_target_that_keeps_failing_is_replaced(
+    story: MirrorStory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    story.user.wait(30)
+    others = sorted((story.other, *story.scene.spares), key=lambda machine: machine.node_id)
+    index = [machine.node_id for machine in others].index(story.mirror.target)
+    first, second, third = others[index:] + others[:index]
+    story.await_copy(first)
+    receive = SimPool.receive
+
+    async def fail(pool: SimPool, *args: object, **options: object) -> None:
+        if pool is not third.daemon._ports.pool:
+            raise ProgramError("btrfs failed: Input/output error")
+        await receive(pool, *args, **options)
+
+    monkeypatch.setattr(SimPool, "receive", fail)
+    story.user.wait(85)
+    assert story.mirror.target == first.node_id
+    assert "Input/output error. If that goes on" in story.read_problems()
+    story.user.wait(30)
+    assert (story.mirror.target, story.mirror.copy.node_id) == (second.node_id, first.node_id)
+    story.await_copy(third)
+    assert story.read_problems() == ""
+    assert not story.list_pool(first, "snapshots")
