@@ -48,8 +48,9 @@ class PublicPassword(NamedTuple):
             else "replace it and each repetition in the file of --override"
         )
         return (
-            f"{self.service} has a route, and {self.name} is public in the template: {remedy}. "
-            "Once the app has started with it, change it in the app too"
+            f"{self.service} has a route, and {self.name} is public in the template. "
+            f"Before the first start, {remedy}; later, the app's data may depend on it, so follow "
+            "the app's manual"
         )
 
 
