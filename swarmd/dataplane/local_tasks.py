@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from swarmd.agent.presence import LocalContainer
+from swarmd.model.ids import TaskID
 from swarmd.model.networking.dataplane import LocalTask, PlanePort
 from swarmd.model.project import is_compose, main_address
 from swarmd.model.routes import routes_of
@@ -14,6 +15,12 @@ def attached_tasks(containers: Iterable[LocalContainer]) -> list[LocalTask]:
     Other tasks need no rules, and tasks on the host network share the host's namespace.
     """
     return [_local_task(c) for c in containers if c.pid and c.task.attachments]
+
+
+def with_host_ports(containers: Iterable[LocalContainer]) -> set[TaskID]:
+    """The tasks in cluster networks whose ports the engine publishes, running or not."""
+    attached = (c for c in containers if c.task.attachments)
+    return {c.task.id for c in attached if not all(port.is_ingress for port in c.spec.ports)}
 
 
 def _local_task(container: LocalContainer) -> LocalTask:

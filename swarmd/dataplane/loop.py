@@ -18,7 +18,7 @@ from swarmd.autoscale.wake import Waker
 from swarmd.dataplane.backend_filter import BackendFilter
 from swarmd.dataplane.dns.server import Known, Resolver
 from swarmd.dataplane.dns.upstreams import Upstreams
-from swarmd.dataplane.local_tasks import attached_tasks
+from swarmd.dataplane.local_tasks import attached_tasks, with_host_ports
 from swarmd.dataplane.open_requests import OpenRequests
 from swarmd.dataplane.overlay.apply import leave as leave_overlay
 from swarmd.dataplane.overlay.loop import OverlayLoop
@@ -122,6 +122,7 @@ class DataPlanes:
         #: set once a leader has told what is to be
         self._is_told = asyncio.Event()
         self._tasks: Sequence[LocalTask] = ()
+        self._with_host_ports: set[TaskID] = set()
         self.local = LocalNetworks(ports.engine)
         #: tasks whose engine asks name servers of the user's
         self._with_own_servers: frozenset[TaskID] = frozenset()
@@ -131,7 +132,7 @@ class DataPlanes:
                 kernel=ports.kernel,
                 random=ports.random,
                 links=links,
-                attach=self._endpoints,
+                attach=self._attach_standalone,
                 local=self.local,
             ),
             on_tasks=self._follow_containers,
@@ -409,6 +410,7 @@ class DataPlanes:
         if self._backends.told is not None:
             self._withdrawals.announce(ended, self._backends.told)
         self._tasks = attached_tasks(containers)
+        self._with_host_ports = with_host_ports(containers)
         self.open_requests.retain([task.task_id for task in self._tasks])
         self._with_own_servers = frozenset(
             c.task.id for c in containers if _has_servers(c.spec.task_template.container_spec)
@@ -423,10 +425,20 @@ class DataPlanes:
         self._routes.follow_tasks(tasks)
         self._resolver.leave_to_users(self._with_own_servers | self.standalone.with_own_servers)
         self._overlay.follow_tasks(tasks)
+        self._route_directly()
         pids = frozenset(task.pid for task in tasks)
         if pids - self._pids:
             self._mesh.container_started()
         self._pids = pids
+
+    def _route_directly(self, *starting: TaskID) -> None:
+        standalone = (task.task_id for task in self.standalone.tasks)
+        self._mesh.route_directly({*self._with_host_ports, *standalone, *starting})
+
+    async def _attach_standalone(self, task_id: TaskID, ids: Sequence[NetworkID]) -> TaskNetworks:
+        networks = await self._endpoints(task_id, ids)
+        self._route_directly(task_id)
+        return networks
 
     def on_standalone(self) -> None:
         """Handle the creation, removal, start or exit of a standalone container."""

@@ -9,6 +9,8 @@ rules              the host's routing mesh as nftables tables (pure)
 node_sets          the sets of those tables that name the nodes (pure)
 guards             the rules that keep networks apart (pure)
 routes             the route changes that the mesh needs (pure)
+overlay_routes     keeps the overlays' subnets out of the host's main routing table (pure)
+overlay_router     writes those routes and their rules
 hairpin            lets a task reach itself through a published port (pure)
 udp_flows          moves UDP flows off a removed backend
 recent_clients     tracks for which services clients connected through this node (pure)

@@ -11,7 +11,7 @@ RETURN.  The engine keeps DOCKER-USER across restarts, and inserts its own chain
 import re
 from collections.abc import Iterator, Sequence
 
-from swarmd.ingress.marks import MARK, MARK_MASK, TABLE
+from swarmd.ingress.marks import MARK, MARK_MASK, ROUTING_TABLE_NAME, TABLE
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.model.networking.devices import ACCEPT_ROUTED, BRIDGE_PREFIX, RESOLVER_PORT, bridge_name
 
@@ -72,9 +72,8 @@ def is_ours(table: str, chain: str) -> bool:
 
     An empty `chain` means that the table was deleted.  An empty `table` means an unknown place.
     """
-    return (
-        not table or (not chain and table in (TABLE, _TABLE)) or (table, chain) in _WATCHED_CHAINS
-    )
+    is_deleted = not chain and table in (TABLE, ROUTING_TABLE_NAME, _TABLE)
+    return not table or is_deleted or (table, chain) in _WATCHED_CHAINS
 
 
 class _FilterTable:

@@ -10,7 +10,7 @@ refuse it and must still get the other.
 from collections.abc import Collection, Iterator
 
 from swarmd.ingress.balance import IPV4, IPV6, Family, ipv4
-from swarmd.ingress.marks import FROM_NODE, TABLE
+from swarmd.ingress.marks import FROM_NODE, TABLE, TO_OUTSIDE
 from swarmd.ingress.node_sets import NodeSets, node_sets
 from swarmd.linux.ruleset import Chain, Set, Table, hook
 from swarmd.model.network import VNIS
@@ -28,6 +28,8 @@ _OVERLAY = f'"{BRIDGE_PREFIX}*"'
 #: The bridges of containers, unless an administrator has named them.
 _CONTAINER_BRIDGES = (_OVERLAY, '"docker0"', '"docker_gwbridge"', '"br-*"')
 _DROP_LEAVING = tuple(f"iifname {bridge} oifname != {bridge} drop" for bridge in _CONTAINER_BRIDGES)
+#: A client of a published port may have an address of the network, and yet be outside.
+_NO_DNAT = "ct status & dnat == 0"
 #: The VXLAN id: 24 bits, after 8 bytes of UDP header and 4 of flags.
 _VNI = "@th,96,24"
 
@@ -87,9 +89,10 @@ def ipv6_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets | None 
 def from_nodes() -> Chain:
     """The bridge table's chain that marks what other nodes send to this host.
 
-    Later hooks see only the bridge, and a source address is no proof.
+    Later hooks see only the bridge, and a source address is no proof.  With br_netfilter, IP's
+    prerouting hook has run already, and its mark for answers to outside clients must stay.
     """
-    rule = f'iifname "{VXLAN_PREFIX}*" meta mark set {FROM_NODE:#x}'
+    rule = f'iifname "{VXLAN_PREFIX}*" meta mark != {TO_OUTSIDE:#x} meta mark set {FROM_NODE:#x}'
     return Chain("from_nodes", (rule,), hook("filter", "input", 0))
 
 
@@ -190,7 +193,7 @@ def _per_bridge_chains(plane: DataPlane, family: Family) -> Iterator[Chain | Set
             bridge = bridge_name(network.vni)
             subnets = () if network.is_ingress else family.among(network.subnets)
             forged = (
-                f"ct original {ip} saddr {subnet} ct reply {ip} saddr {subnet} drop"
+                f"ct original {ip} saddr {subnet} ct reply {ip} saddr {subnet} {_NO_DNAT} drop"
                 for subnet in subnets
             )
             yield Chain(f"into_{bridge}", (f'iifname "{bridge}" accept', *forged))

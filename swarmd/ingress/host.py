@@ -11,8 +11,10 @@ from collections.abc import Collection, Iterable
 import msgspec
 
 from swarmd.ingress import firewall
+from swarmd.ingress.balance import IPV4, IPV6
 from swarmd.ingress.hairpin import BridgePorts, read_ports
 from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
+from swarmd.ingress.overlay_router import OverlayRouter
 from swarmd.ingress.port_reservations import Reservations
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
 from swarmd.ingress.recent_clients import RecentClients
@@ -32,6 +34,7 @@ from swarmd.ingress.udp_flows import (
 from swarmd.lib.layered import changed_keys
 from swarmd.linux.ruleset import Table, read_table
 from swarmd.linux.table_writer import TableWriter, list_table
+from swarmd.model.ids import TaskID
 from swarmd.model.network import VNIS
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.model.networking.devices import BRIDGE_PREFIX, bridge_name
@@ -79,6 +82,10 @@ class HostMesh:
         self._lingering_udp = Outlasting()
         self._rules = _Rules()
         self._writer, self._ipv6_writer = TableWriter(kernel), TableWriter(kernel)
+        self._router, self._ipv6_router = OverlayRouter(kernel, IPV4), OverlayRouter(kernel, IPV6)
+        #: containers that the host's programs reach, and those of them that have no routes yet
+        self._direct: set[TaskID] = set()
+        self._unrouted: set[TaskID] = set()
         #: why the IPv6 guards are missing; empty if they are not
         self._ipv6_problem = ""
         #: VXLAN ids of the last plane's networks; None = there was none yet
@@ -123,12 +130,20 @@ class HostMesh:
         """Whether a published port that another program used is free now."""
         return self._reservations.can_have_more()
 
+    def route_directly(self, task_ids: Collection[TaskID]) -> bool:
+        """See `MeshLoop.route_directly`.  Return whether their routes need a full check."""
+        added = set(task_ids) - self._direct
+        self._direct, self._unrouted = set(task_ids), self._unrouted | added
+        return bool(added)
+
     def forget(self, *, rules_too: bool) -> None:
         """Make the next write read the routes from the kernel, and with `rules_too` the rules."""
         self._routed_plane = None
         if rules_too:
             self._writer.forget()
             self._ipv6_writer.forget()
+            self._router.forget()
+            self._ipv6_router.forget()
 
     async def write(self, plane: DataPlane, now: Seconds) -> bool:
         """Write the routes and rules for `plane`; False if the ingress bridge is not ready.
@@ -238,15 +253,29 @@ class HostMesh:
         ports = await self._ingress_ports(plane)
         if not ports.has_tunnel:
             await self._write_rules(rules)
+            await self._route_overlays(plane)
             return False
         work, placeholder = route_work(plane, observed), nobody_lines(plane)
         self.mended += ["the routes of published ports"] if work.before else []
         await self._kernel.ip([*placeholder.neighbours, *work.before])
         await self._kernel.bridge([*placeholder.forwarding, *ports.lines])
         await self._write_rules(rules)
+        await self._route_overlays(plane)
         await self._kernel.ip(work.after)
         self._routed_plane = plane
         return True
+
+    async def _route_overlays(self, plane: DataPlane) -> None:
+        """Keep the overlays out of the main routing table.  A failure for IPv6 becomes a warning."""
+        links = await self._kernel.list_links()
+        direct, self._unrouted = self._direct | self._unrouted, set()
+        is_repaired = await self._router.write(links, plane, direct)
+        try:
+            if self._kernel.has_ipv6():
+                is_repaired |= await self._ipv6_router.write(links, plane, direct)
+        except OSError as error:
+            self._ipv6_problem = str(error)
+        self.mended += ["the routes of overlay networks"] if is_repaired else []
 
     async def _write_rules(self, rules: _Rules) -> None:
         """Write the nftables tables, with the rules that move UDP flows.  Raises OSError."""

@@ -14,11 +14,12 @@ from swarmd.ingress.host import HostMesh
 from swarmd.ingress.ipv6_relay.loop import RelayLoop
 from swarmd.ingress.listing import listed_tables
 from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
+from swarmd.ingress.overlay_router import separate_unused_overlays
 from swarmd.ingress.published import sources
 from swarmd.lib.bell import Bell
 from swarmd.lib.repairs import Pace, Repairs
 from swarmd.lib.settled import Settled
-from swarmd.model.ids import NetworkID, ServiceID
+from swarmd.model.ids import NetworkID, ServiceID, TaskID
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.model.networking.dataplane_diff import changed_services
 from swarmd.ports import Kernel, Seconds
@@ -82,6 +83,14 @@ class MeshLoop:
         self._is_full_check_due = True
         self._bell.ring()
 
+    def route_directly(self, task_ids: Collection[TaskID]) -> None:
+        """Set the containers that the host's programs reach, such as the engine's `docker-proxy`.
+
+        A container keeps its route for as long as it has its address.
+        """
+        if self._host.route_directly(task_ids):
+            self.resync()
+
     def container_started(self) -> None:
         """Look for new ports on the ingress bridge in the next round, which adds their backends."""
         self._has_new_ports = True
@@ -139,6 +148,8 @@ class MeshLoop:
         loop = asyncio.get_running_loop()
         pause_s = None if self._plane is None else 0.0
         try:
+            if self._plane is None:
+                await self._prepare_host()
             while True:
                 await self._wait_for_work(pause_s)
                 if self._plane is not None:
@@ -157,6 +168,13 @@ class MeshLoop:
                         await asyncio.sleep(min(loop.time() - began, REST_S))
         finally:
             self._host.release_ports()
+
+    async def _prepare_host(self) -> None:
+        """The engine recreates its bridges at boot, and they may hide the way to the managers."""
+        try:
+            await separate_unused_overlays(self._kernel)
+        except OSError as error:
+            log.warning("could not move the routes of overlays", extra={"reason": str(error)})
 
     async def _wait_for_work(self, pause_s: Seconds | None) -> None:
         """Wait for a change, the end of the pause, or another program to free a published port."""

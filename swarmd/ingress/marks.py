@@ -9,6 +9,8 @@ import ipaddress
 
 #: Name of our nftables table in every family, here and in containers.
 TABLE = "swarmd"
+#: Name of the tables that mark packets for the overlays' routes (`overlay_routes`).
+ROUTING_TABLE_NAME = f"{TABLE}_routing"
 #: Followed by a service's id, it names the counter of new connections to its published ports
 #: or, in a container, to its virtual addresses.
 COUNTER_PREFIX = "connections_"
@@ -24,10 +26,20 @@ REFUSED = MARK | 0x00FF_FFFF
 LED_ON = 0x5E00_0000
 #: Marks what has come to the host from another node, through an overlay network (`guards`).
 FROM_NODE = 0x5B00_0000
+#: Bits in the mark of a connection whose client is outside the overlays, though its address is in
+#: one's subnet.  `MARK` has all of them, and `LED_ON` does not.
+FROM_OUTSIDE = 0x5100_0000
+#: Marks the tasks' answers to such a client.
+TO_OUTSIDE = 0x5900_0000
 
 #: `ip rule` preference and table of answers that go back to the node they came through.
 RULE_PREFERENCE = 520
 ROUTE_TABLE = 5200
+#: Routing tables: of the overlays' subnets and tasks, and of containers that all programs reach.
+OVERLAY_TABLE = 5201
+DIRECT_TABLE = 5202
+#: `protocol` of our routing rules.  systemd-networkd deletes those of any other when it restarts.
+RULE_PROTOCOL = "kernel"
 #: `proto` of our routes: a number that no routing daemon has (rtnetlink.h, rt_protos); 186 is BGP's.
 ROUTE_PROTOCOL = 93
 

@@ -2,6 +2,8 @@
 
 Forward: a task elsewhere is reached through its node's bridge, so that its host sees the connection
 and can mark it.  Back: marked answers take a table of their own, whatever the client's address.
+
+Local tasks have routes too: HAProxy uses only routes to single addresses (`overlay_routes`).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -14,9 +16,11 @@ from swarmd.ingress.marks import (
     BACK_MAC,
     MARK,
     MARK_MASK,
+    OVERLAY_TABLE,
     ROUTE_PROTOCOL,
     ROUTE_TABLE,
     RULE_PREFERENCE,
+    RULE_PROTOCOL,
 )
 from swarmd.model.networking.dataplane import NO_TASK, DataPlane
 from swarmd.model.networking.dataplane_diff import narrowed
@@ -27,7 +31,7 @@ _RULE = f"pref {RULE_PREFERENCE} fwmark {MARK:#x}/{MARK_MASK:#x} lookup {ROUTE_T
 
 
 class Way(msgspec.Struct, frozen=True):
-    """A route's next hop: gateway and device."""
+    """A route's next hop: gateway and device.  A local task has no gateway."""
 
     gateway: str
     device: str
@@ -83,13 +87,13 @@ def route_work(plane: DataPlane, observed: Routes) -> RouteWork:
     before = []
     for (table, destination), hop in wanted.items():
         if observed.ways.get((table, destination)) != hop:
-            onlink = "onlink " if table == ROUTE_TABLE else ""
+            via = hop.gateway and f"via {hop.gateway} "
             before.append(
-                f"route replace {destination} via {hop.gateway} dev {hop.device} "
-                f"{onlink}{_table_argument(table)}proto {ROUTE_PROTOCOL}"
+                f"route replace {destination} {via}dev {hop.device} {via and 'onlink '}"
+                f"{_table_argument(table)}proto {ROUTE_PROTOCOL}"
             )
     if wanted and not observed.has_rule:
-        before.append(f"rule add {_RULE}")
+        before.append(f"rule add {_RULE} protocol {RULE_PROTOCOL}")
     after = [
         f"route del {destination} {_table_argument(table)}proto {ROUTE_PROTOCOL}"
         for table, destination in observed.ways
@@ -119,19 +123,19 @@ def nobody_lines(plane: DataPlane) -> Nobody:
 
 
 def _wanted_next_hops(plane: DataPlane) -> Iterator[tuple[tuple[int, str], Way]]:
-    """Yield ((table, destination), next hop) for each remote task, and for the return path."""
+    """Yield ((table, destination), next hop) for each task, and for the return path."""
     ingress = plane.ingress
     if ingress is None or not ipv4(ingress.node_addresses(plane.node_id)):
         return
     bridge = bridge_name(ingress.vni)
-    gateways: dict[str, Sequence[str]] = {}
+    gateways: dict[str, Sequence[str]] = {plane.node_id: ("",)}
     for endpoint in ingress.endpoints:
         if endpoint.task_id == NO_TASK and endpoint.node_id != plane.node_id:
             gateways[endpoint.node_id] = ipv4(endpoint.addresses)
     for endpoint in ingress.endpoints:
         if endpoint.task_id != NO_TASK and gateways.get(endpoint.node_id):
             for address in ipv4(endpoint.addresses):
-                yield (MAIN_TABLE, address), Way(gateways[endpoint.node_id][0], bridge)
+                yield (OVERLAY_TABLE, address), Way(gateways[endpoint.node_id][0], bridge)
     yield (ROUTE_TABLE, "default"), Way(BACK_ADDRESS, bridge)
 
 

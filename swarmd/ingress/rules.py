@@ -51,6 +51,7 @@ from swarmd.model.networking.dataplane_diff import TasksHere, is_same_but_tasks,
 from swarmd.model.networking.devices import (
     BRIDGE_PREFIX,
     RESOLVER_PORT,
+    TO_OVERLAY,
     bridge_name,
     vxlan_name,
 )
@@ -318,7 +319,7 @@ def _return_path_chains(ingress: PlaneNetwork) -> Iterator[Chain]:
 def _bridge_output_parts(
     plane: DataPlane, ingress: PlaneNetwork, nodes: NodeSets
 ) -> Iterator[Chain | Set]:
-    """Yield the bridge table's map and chain that address marked replies to their entry node."""
+    """Yield the bridge table's map and chains that address marked replies to their entry node."""
     yield Set("nodes", "type mark : ether_addr", nodes.macs)
     ours = f'meta mark and {MARK_MASK:#x} == {MARK:#x} oifname "{vxlan_name(ingress.vni)}"'
     step = "ether daddr set meta mark map @nodes meta mark set 0"
@@ -326,4 +327,8 @@ def _bridge_output_parts(
     # containers believe them.  Here the rule is out of the way of the host's other packets.
     (own,) = ipv4(ingress.node_addresses(plane.node_id))
     redirects = f"ip protocol icmp ip saddr {own} icmp type redirect drop"
-    yield Chain("back", (redirects, f"{ours} {step}"), hook("filter", "output", 0))
+    # With a mark, VXLAN would look up the outer route for each packet.
+    unmark = f"meta mark {TO_OVERLAY:#x} meta mark set 0"
+    yield Chain("back", (redirects, unmark, f"{ours} {step}"), hook("filter", "output", 0))
+    # br_netfilter bridges a reply if NAT has restored its client's address (`overlay_routes`).
+    yield Chain("back_bridged", (f"{ours} {step}",), hook("filter", "forward", 0))

@@ -14,7 +14,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from swarmd.ingress.balance import IPV4, Family, family_of
-from swarmd.ingress.marks import LED_ON, MARK_MASK, TABLE
+from swarmd.ingress.marks import FROM_OUTSIDE, LED_ON, TABLE
 from swarmd.lib.layered import Members, changed_keys
 from swarmd.linux.ruleset import element_lines, hook, removal
 from swarmd.linux.table_writer import list_set
@@ -213,7 +213,7 @@ def _judge_chain_lines(frontend: str, family: Family) -> list[str]:
         f"flush chain {table} judge",
         f"add rule {table} judge {is_served} ct original zone != 0 update {element}",
         f"add rule {table} judge {is_served} return",
-        f"add rule {table} judge ct mark set ct mark and {MARK_MASK ^ 0xFFFFFFFF:#x} or {LED_ON:#x}",
+        f"add rule {table} judge ct mark set ct mark or {LED_ON:#x}",
         f"add rule {table} judge delete {element}",
         f"add rule {table} judge goto move",
     ]
@@ -243,7 +243,7 @@ async def move_idle_flows(
 ) -> None:
     """Move UDP flows that were idle since these backends left into `zone`.  Raises OSError."""
     for backend in backends:
-        unmoved = ("--reply-src", backend, "--mark", f"0/{MARK_MASK:#x}")
+        unmoved = ("--reply-src", backend, "--mark", f"0/{LED_ON & ~FROM_OUTSIDE:#x}")
         await _move_flows(
             kernel, await _list_flows(kernel, family_of(backend), unmoved, pid), zone, pid
         )

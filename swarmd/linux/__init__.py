@@ -29,6 +29,7 @@ Networking:
     rtnetlink     writes neighbours, forwarding entries and routes
     netlink       queries, and notifications of deleted links and changed firewall rules
     conntrack     deletes the closed connections of removed backends
+    overlay_sockets  sockets of the host that reach addresses in overlays
     patching      updates the copy of a large file in place
     port_users    the programs that listen at a port
     socket_tables whether a container has clients

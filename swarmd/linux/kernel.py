@@ -152,17 +152,17 @@ class LinuxKernel:
         """As `Kernel.list_links`."""
         return await self._listed(listings.links, pid)
 
-    async def list_routes(self, *, pid: int = 0) -> Sequence[Route]:
+    async def list_routes(self, *, pid: int = 0, is_ipv6: bool = False) -> Sequence[Route]:
         """As `Kernel.list_routes`."""
-        return await self._listed(listings.routes, pid)
+        return await self._listed(partial(listings.routes, is_ipv6=is_ipv6), pid)
 
     async def has_route_to(self, address: str) -> bool:
         """As `Kernel.has_route_to`."""
         return await self._listed(partial(listings.has_route_to, address))
 
-    async def list_rules(self) -> Sequence[RoutingRule]:
+    async def list_rules(self, *, is_ipv6: bool = False) -> Sequence[RoutingRule]:
         """As `Kernel.list_rules`."""
-        return await self._listed(listings.rules)
+        return await self._listed(partial(listings.rules, is_ipv6=is_ipv6))
 
     async def list_neighbours(self) -> Sequence[Entry]:
         """As `Kernel.list_neighbours`."""

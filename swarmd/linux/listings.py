@@ -30,13 +30,15 @@ _UP, _WITHOUT_STATISTICS = 1, 8
 _ADDRESS = struct.Struct("=BBBxi")
 _REMOTE, _OWN, _TEMPORARY = 1, 2, 1
 
-#: linux/rtnetlink.h.  rtmsg: prefix length, table, protocol, type, flags
-_ROUTE = struct.Struct("=xBxxBBxBI")
-_DESTINATION, _DEVICE, _GATEWAY, _TABLE = 1, 4, 5, 15
+#: linux/rtnetlink.h.  rtmsg: prefix lengths of destination and source, table, protocol, type, flags
+_ROUTE = struct.Struct("=xBBxBBxBI")
+_DESTINATION, _SOURCE, _DEVICE, _GATEWAY, _TABLE = 1, 2, 4, 5, 15
+#: The types blackhole, unreachable and prohibit.
+_REJECTING = (6, 7, 8)
 #: The types local, broadcast and throw; the flag of a cached route.
 _LEADS_NOWHERE, _CACHED = (2, 3, 9), 0x200
 
-#: linux/fib_rules.h: a rule has the header of a route, and the same attribute for its table.
+#: linux/fib_rules.h: a rule has the header of a route, and the same attributes for source and table.
 _PRIORITY, _MARK, _MASK = 6, 10, 16
 
 #: linux/neighbour.h.  ndmsg: link, state
@@ -100,19 +102,20 @@ def _vxlan(info: _Attributes, names: Mapping[int, str]) -> Vxlan | None:
     )
 
 
-def routes() -> list[Route]:
+def routes(*, is_ipv6: bool = False) -> list[Route]:
     """As `Kernel.list_routes`."""
     name_of = _names()
-    rows = _rows(_GETROUTE, _ROUTE, socket.AF_INET, "routes")
+    rows = _rows(_GETROUTE, _ROUTE, socket.AF_INET6 if is_ipv6 else socket.AF_INET, "routes")
     return [
         Route(
-            _destination(_address(found, _DESTINATION), length),
+            _prefix(_address(found, _DESTINATION), length) or "default",
             name_of(_number(found, _DEVICE)),
             _address(found, _GATEWAY),
             _number(found, _TABLE) or table,
             protocol,
+            kind in _REJECTING,
         )
-        for (length, table, protocol, kind, flags), found in rows
+        for (length, _, table, protocol, kind, flags), found in rows
         if kind not in _LEADS_NOWHERE and not flags & _CACHED
     ]
 
@@ -129,17 +132,24 @@ def has_route_to(address: str) -> bool:
     return True
 
 
-def _destination(address: str, length: int) -> str:
+def _prefix(address: str, length: int) -> str:
     if not length:
-        return "default"
-    return address if length == 32 else f"{address}/{length}"
+        return ""
+    return address if length == (128 if ":" in address else 32) else f"{address}/{length}"
 
 
-def rules() -> list[RoutingRule]:
-    """The IPv4 routing rules."""
+def rules(*, is_ipv6: bool = False) -> list[RoutingRule]:
+    """As `Kernel.list_rules`."""
+    family = socket.AF_INET6 if is_ipv6 else socket.AF_INET
     return [
-        RoutingRule(*(_number(found, kind) for kind in (_PRIORITY, _MARK, _MASK, _TABLE)))
-        for _, found in _rows(_GETRULE, _ROUTE, socket.AF_INET, "routing rules")
+        RoutingRule(
+            _number(found, _PRIORITY),
+            _number(found, _MARK),
+            _number(found, _MASK),
+            _number(found, _TABLE),
+            _prefix(_address(found, _SOURCE), length),
+        )
+        for (_, length, *_), found in _rows(_GETRULE, _ROUTE, family, "routing rules")
     ]
 
 

@@ -1,8 +1,7 @@
 """Kernel queries and notifications by netlink (rtnetlink(7), linux/netfilter/nf_tables.h).
 
-For links and routing rules only deletions matter, since those need a repair. (systemd-networkd
-removes other programs' rules whenever it restarts.) For nftables, which iptables writes too,
-additions also matter: a new rule may precede one of ours.
+For links and routing rules only deletions matter, since those need a repair.  For nftables, which
+iptables writes too, additions also matter: a new rule may precede one of ours.
 """
 
 import asyncio
@@ -15,9 +14,9 @@ import socket
 import struct
 from collections.abc import AsyncGenerator, Iterator, Sequence
 
-#: linux/rtnetlink.h: the multicast groups of links and of rules, the messages of deletions, the
-#: attribute of a link's name.
-_GROUPS = 0x1 | 0x80
+#: linux/rtnetlink.h: the multicast groups of links and of both families' rules, the messages of
+#: deletions, the attribute of a link's name.
+_GROUPS = 0x1 | 0x80 | 0x40000
 _DELLINK, _DELRULE = 17, 33
 _IFNAME = 3
 _IFINFO_BYTES = 16

@@ -12,17 +12,19 @@ from functools import partial
 
 from swarmd.linux.netlink import CREATE, HAIRPIN, PORT_INFO, message, packed, send_change
 
-#: linux/rtnetlink.h: messages; a route's attributes, table, type, and the scope that matches any.
+#: linux/rtnetlink.h: messages; a route's attributes, type, the scope of a link, and the scope that matches any.
 _SETLINK, _NEWROUTE, _DELROUTE, _NEWNEIGH, _DELNEIGH = 19, 24, 25, 28, 29
-_DESTINATION, _DEVICE, _GATEWAY = 1, 4, 5
-_MAIN, _UNICAST, _ANY_SCOPE = 254, 1, 255
+_DESTINATION, _DEVICE, _GATEWAY, _TABLE = 1, 4, 5, 15
+_UNICAST, _LINK_SCOPE, _ANY_SCOPE = 1, 253, 255
+#: The flag of a gateway that needs no route of its own.
+_ONLINK = 4
 _REPLACE = CREATE | 0x100
 #: linux/neighbour.h: an attribute, two states and two flags.
 _MAC, _NOARP, _PERMANENT, _SELF, _MASTER = 2, 0x40, 0x80, 2, 4
 #: ndmsg: family, device, state, flags
 _NEIGHBOUR = struct.Struct("=BxxxiHBx")
-#: rtmsg: family, prefix length, table, protocol, scope, type
-_ROUTE = struct.Struct("=BBxxBBBB4x")
+#: rtmsg: family, prefix length, protocol, scope, type, flags
+_ROUTE = struct.Struct("=BBxxxBBBI")
 #: ifinfomsg: family, device
 _LINK = struct.Struct("=Bxxxi8x")
 
@@ -82,16 +84,21 @@ def _forget(mac: str, device: str) -> bytes:
     return message(_DELNEIGH, 0, head + _mac(mac))
 
 
-def _set_route(address: str, gateway: str, device: str, protocol: str) -> bytes:
-    head = _ROUTE.pack(socket.AF_INET, 32, _MAIN, int(protocol), 0, _UNICAST)
-    index = struct.pack("=i", socket.if_nametoindex(device))
-    next_hop = _address(_GATEWAY, gateway) + packed(_DEVICE, index)
-    return message(_NEWROUTE, _REPLACE, head + _address(_DESTINATION, address) + next_hop)
+def _set_route(address: str, gateway: str, device: str, table: str, protocol: str) -> bytes:
+    scope, flags = (0, _ONLINK) if gateway else (_LINK_SCOPE, 0)
+    head = _ROUTE.pack(socket.AF_INET, 32, int(protocol), scope, _UNICAST, flags)
+    next_hop = packed(_DEVICE, struct.pack("=i", socket.if_nametoindex(device)))
+    next_hop += _address(_GATEWAY, gateway) if gateway else b""
+    return message(_NEWROUTE, _REPLACE, head + _route_key(address, table) + next_hop)
 
 
-def _delete_route(address: str, protocol: str) -> bytes:
-    head = _ROUTE.pack(socket.AF_INET, 32, _MAIN, int(protocol), _ANY_SCOPE, 0)
-    return message(_DELROUTE, 0, head + _address(_DESTINATION, address))
+def _delete_route(address: str, table: str, protocol: str) -> bytes:
+    head = _ROUTE.pack(socket.AF_INET, 32, int(protocol), _ANY_SCOPE, 0, 0)
+    return message(_DELROUTE, 0, head + _route_key(address, table))
+
+
+def _route_key(address: str, table: str) -> bytes:
+    return _address(_DESTINATION, address) + packed(_TABLE, struct.pack("=I", int(table)))
 
 
 def _set_hairpin(device: str) -> bytes:
@@ -112,6 +119,7 @@ def _mac(mac: str) -> bytes:
 
 
 _ENTRY = r"(\S+) dev (\S+) dst (\S+) self"
+_IN_TABLE = r"table (\d+) proto (\d+)"
 _FORGET = re.compile(r"bridge fdb del (\S+) dev (\S+) master")
 _FORMS: tuple[tuple[re.Pattern[str], Callable[..., bytes]], ...] = (
     (re.compile(r"ip neigh replace (\S+) lladdr (\S+) dev (\S+) nud permanent"), _set_neighbour),
@@ -122,7 +130,8 @@ _FORMS: tuple[tuple[re.Pattern[str], Callable[..., bytes]], ...] = (
     ),
     (re.compile(f"bridge fdb del {_ENTRY}"), partial(_forwarding, _DELNEIGH, 0)),
     (_FORGET, _forget),
-    (re.compile(r"ip route replace ([\d.]+) via ([\d.]+) dev (\S+) proto (\d+)"), _set_route),
-    (re.compile(r"ip route del ([\d.]+) proto (\d+)"), _delete_route),
+    (re.compile(rf"ip route replace ([\d.]+) via (\S+) dev (\S+) onlink {_IN_TABLE}"), _set_route),
+    (re.compile(rf"ip route replace ([\d.]+) ()dev (\S+) {_IN_TABLE}"), _set_route),
+    (re.compile(rf"ip route del ([\d.]+) {_IN_TABLE}"), _delete_route),
     (re.compile(r"bridge link set dev (\S+) hairpin on"), _set_hairpin),
 )

@@ -49,7 +49,7 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Route(msgspec.Struct, frozen=True):
-    """An IPv4 route."""
+    """A route."""
 
     #: as `ip` takes it: "10.0.0.0/8", "10.0.0.1", "default"
     destination: str
@@ -58,15 +58,19 @@ class Route(msgspec.Struct, frozen=True):
     table: int = MAIN_TABLE
     #: the number of the program that wrote it
     protocol: int = 0
+    #: of the type blackhole, unreachable or prohibit
+    is_rejecting: bool = False
 
 
 class RoutingRule(msgspec.Struct, frozen=True):
-    """An IPv4 routing rule, as far as it selects a table by a packet's mark."""
+    """A routing rule, as far as it selects a table by a packet's mark and source."""
 
     priority: int
     mark: int
     mask: int
     table: int
+    #: "127.0.0.0/8", "10.0.0.1"; empty = any
+    source: str = ""
 
 
 class Entry(NamedTuple):
@@ -159,16 +163,16 @@ class Kernel(Protocol):
         """The links here, or in the network namespace of process `pid`."""
         ...
 
-    async def list_routes(self, *, pid: int = 0) -> Sequence[Route]:
-        """The routes of all tables, likewise; not those of the types local, broadcast and throw."""
+    async def list_routes(self, *, pid: int = 0, is_ipv6: bool = False) -> Sequence[Route]:
+        """One family's routes in all tables, likewise; not the types local, broadcast and throw."""
         ...
 
     async def has_route_to(self, address: str) -> bool:
         """Whether a route leads to the IPv4 address, after the routing rules.  Sends nothing."""
         ...
 
-    async def list_rules(self) -> Sequence[RoutingRule]:
-        """The routing rules."""
+    async def list_rules(self, *, is_ipv6: bool = False) -> Sequence[RoutingRule]:
+        """One family's routing rules."""
         ...
 
     async def list_neighbours(self) -> Sequence[Entry]:

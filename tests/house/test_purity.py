@@ -86,7 +86,7 @@ IO = {
     "linux": (
         "trees background ca_roots clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
         "netlink nft_batch nft_sockets nftables patching port_users programs rtnetlink thread "
-        "arp exec_guard peer_socket pool pool_setup sandbox socket_tables tar task_probes"
+        "arp exec_guard overlay_sockets peer_socket pool pool_setup sandbox socket_tables tar task_probes"
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "

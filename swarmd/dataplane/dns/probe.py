@@ -6,8 +6,10 @@ If its swarmd is stopped, the kernel refuses the query, which also proves that t
 
 import asyncio
 import contextlib
+import socket
 
 from swarmd.dataplane.dns.packets import ARE_YOU_THERE
+from swarmd.linux.overlay_sockets import overlay_socket
 from swarmd.model.networking.devices import RESOLVER_PORT
 from swarmd.ports import Seconds
 
@@ -21,9 +23,11 @@ async def is_answered(address: str, *, port: int = RESOLVER_PORT) -> bool:
     loop = asyncio.get_running_loop()
     answered = asyncio.Event()
     try:
-        transport, _ = await loop.create_datagram_endpoint(
-            lambda: _Asking(answered), remote_addr=(address, port)
-        )
+        with contextlib.ExitStack() as on_failure:
+            sock = on_failure.enter_context(overlay_socket(address, socket.SOCK_DGRAM))
+            sock.connect((address, port))
+            transport, _ = await loop.create_datagram_endpoint(lambda: _Asking(answered), sock=sock)
+            on_failure.pop_all()
     except OSError:  # no way there
         return False
     try:

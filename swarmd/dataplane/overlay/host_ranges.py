@@ -1,7 +1,7 @@
 """The address ranges that a host already uses, which swarm networks must avoid.
 
-Swarm networks are bridges on the host, so they add routes.  An overlap would hide a company's,
-VPN's or cloud's subnet behind a gateway, with its DNS server, registry or database.
+An overlap would hide a company's, VPN's or cloud's subnet from the network's containers, with its
+DNS server, registry or database.
 """
 
 import ipaddress
@@ -68,14 +68,15 @@ def routed(host: Host) -> Iterator[ipaddress.IPv4Network]:
 
 
 def hidden(name: str, subnets: Iterable[str], host: Host) -> str:
-    """A warning if the network hides a route or name server of the host; otherwise empty."""
+    """A warning if the network hides a route or name server from its containers; otherwise empty."""
     own = {network for link in host.links for network in link_networks(link)}
     for subnet in map(ipaddress.ip_network, subnets):
         for other in routed(host):
             if other not in own and subnet.version == 4 and other.overlaps(subnet):
                 return (
-                    f"WARNING: this host does not reach all of {other}: network {name} has {subnet}; "
-                    "choose another --subnet, or init the swarm with another --default-addr-pool"
+                    f"WARNING: a container in network {name} does not reach all of {other}: the "
+                    f"network has {subnet}; choose another --subnet, or init the swarm with another "
+                    "--default-addr-pool"
                 )
     return ""
 

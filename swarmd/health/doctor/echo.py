@@ -10,6 +10,7 @@ import socket
 import struct
 from collections.abc import Collection
 
+from swarmd.linux.overlay_sockets import overlay_socket
 from swarmd.ports import Seconds
 
 _TRIES = 3
@@ -26,7 +27,7 @@ _MTU_DISCOVER, _DO, _MTU = 10, 2, 14
 
 async def comes_back(host: str, size: int = 0) -> tuple[bool, int]:
     """Ping `host`, and return (whether it replied, packet size).  Size 0 means the path MTU."""
-    with _raw_socket() as raw:
+    with _raw_socket(host) as raw:
         try:
             raw.connect((host, 0))
             size = size or raw.getsockopt(socket.IPPROTO_IP, _MTU)
@@ -54,13 +55,13 @@ async def largest_size(host: str, fits: int, too_large: int) -> int:
 async def connects(host: str, port: int) -> bool:
     """Whether a TCP connection attempt gets a response.  A refusal counts as one."""
     try:
-        async with asyncio.timeout(_CONNECT_S):
-            _, writer = await asyncio.open_connection(host, port)
+        with overlay_socket(host, socket.SOCK_STREAM) as stream:
+            async with asyncio.timeout(_CONNECT_S):
+                await asyncio.get_running_loop().sock_connect(stream, (host, port))
     except ConnectionRefusedError:
         return True
     except OSError:  # silence, or a firewall that says no
         return False
-    writer.close()
     return True
 
 
@@ -72,15 +73,14 @@ class SocketEcho:
     find_largest_size = staticmethod(largest_size)
 
 
-def _raw_socket() -> socket.socket:
-    raw = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_ICMP)
-    raw.setblocking(False)
+def _raw_socket(host: str) -> socket.socket:
+    raw = overlay_socket(host, socket.SOCK_RAW, socket.IPPROTO_ICMP)
     raw.setsockopt(socket.IPPROTO_IP, _MTU_DISCOVER, _DO)
     return raw
 
 
 async def _answered_sizes(host: str, sizes: Collection[int]) -> set[int]:
-    with _raw_socket() as raw:
+    with _raw_socket(host) as raw:
         try:
             raw.connect((host, 0))
             return await _ping(raw, sizes)

@@ -29,6 +29,8 @@ VRRP_PROTOCOL = 112
 #: Marks packets between the segments of one overlay, and the iptables rule that accepts them.
 ROUTED_MARK = 0x5C00_0000
 ACCEPT_ROUTED = f"-i {BRIDGE_PREFIX}+ -o {BRIDGE_PREFIX}+ -m mark --mark {ROUTED_MARK:#x} -j ACCEPT"
+#: Marks packets that are routed into an overlay, and not by the host's own routes.
+TO_OVERLAY = 0x5A00_0000
 #: UDP port of gossip.
 GOSSIP_PORT = 7946
 

@@ -9,7 +9,6 @@ from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Seque
 
 from msgspec.structs import replace
 
-from swarmd.ingress.marks import MARK, MARK_MASK
 from swarmd.ports import MAIN_TABLE, Entry, Link, PortUser, Route, RoutingRule, Vxlan
 from swarmd.ports.resolver import Answer, Listening
 
@@ -100,10 +99,9 @@ class KernelState:
             case "route", verb:
                 self._route(verb, words[2:])
             case "rule", "add":
-                priority, table = int(_after(words, "pref")), int(_after(words, "lookup"))
-                self.rules[line[9:]] = RoutingRule(priority, MARK, MARK_MASK, table)
+                self.rules[str(_rule(words))] = _rule(words)
             case "rule", "del":
-                self.rules.pop(line[9:], None)
+                self.rules.pop(str(_rule(words)), None)
             case _:
                 raise OSError(f"{line}: not simulated; add it to sim/kernel.py")
 
@@ -156,8 +154,16 @@ class KernelState:
             return
         device = _after(words, "dev")
         self.link(device)
-        protocol = int(_after(words, "proto"))
-        self.routes[place] = Route(words[0], device, _after(words, "via"), table, protocol)
+        protocol = int(_after(words, "proto").replace("kernel", "2"))
+        gateway = _after(words, "via") if "via" in words else ""
+        self.routes[place] = Route(words[0], device, gateway, table, protocol)
+
+
+def _rule(words: Sequence[str]) -> RoutingRule:
+    mark, mask = (_after(words, "fwmark") if "fwmark" in words else "0/0").split("/")
+    source = _after(words, "from").removesuffix("/32") if "from" in words else ""
+    priority, table = int(_after(words, "pref")), int(_after(words, "lookup"))
+    return RoutingRule(priority, int(mark, 16), int(mask, 16), table, source)
 
 
 def _after(words: Sequence[str], word: str) -> str:
@@ -275,18 +281,18 @@ class SimKernel:
         """As `Kernel.list_links`.  Those of containers are not simulated."""
         return [] if pid else list(self._state.links.values())
 
-    async def list_routes(self, *, pid: int = 0) -> Sequence[Route]:
+    async def list_routes(self, *, pid: int = 0, is_ipv6: bool = False) -> Sequence[Route]:
         """As `Kernel.list_routes`, likewise."""
-        return [] if pid else list(self._state.routes.values())
+        return [] if pid or is_ipv6 else list(self._state.routes.values())
 
     async def has_route_to(self, address: str) -> bool:
         """As `Kernel.has_route_to`: each host has a default route."""
         assert address
         return True
 
-    async def list_rules(self) -> Sequence[RoutingRule]:
+    async def list_rules(self, *, is_ipv6: bool = False) -> Sequence[RoutingRule]:
         """As `Kernel.list_rules`."""
-        return list(self._state.rules.values())
+        return [] if is_ipv6 else list(self._state.rules.values())
 
     async def list_neighbours(self) -> Sequence[Entry]:
         """As `Kernel.list_neighbours`."""

@@ -10,9 +10,10 @@ from ipaddress import IPv4Address
 
 import msgspec
 
+from swarmd.ingress.marks import OVERLAY_TABLE
 from swarmd.model.network import Network
 from swarmd.model.networking.devices import bridge_name, engine_name, vxlan_name
-from swarmd.ports import MAIN_TABLE, Container
+from swarmd.ports import Container
 from swarmd.sim.fakes.kernel import KernelState
 from swarmd.sim.world import Machine
 
@@ -88,7 +89,7 @@ class Wire:
         """The container that receives a packet from the host; a remote one, via its node's bridge."""
         if (here := _plugged(source, network, address)) is not None:
             return here
-        route = source.host.kernel.routes.get((MAIN_TABLE, address))
+        route = source.host.kernel.routes.get((OVERLAY_TABLE, address))
         if route is None or route.device != bridge_name(network.vni):
             return None
         target = self._tunnelled(source, network, route.gateway)

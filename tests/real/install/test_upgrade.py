@@ -290,8 +290,16 @@ def _swarmd(swarm: RealSwarm, number: int, *argv: str, status: int = 0) -> str:
 def _upgrade(swarm: RealSwarm, number: int, to: Path | None = None) -> None:
     """Install today's version or the one in `to`, as a package manager does it."""
     swarm.daemons[number].end()
+    if to is not None:
+        swarm.lab.run(swarm.host(number), ["sh", "-ec", _step_back()])
     swarm.daemons[number].source = to
     swarm.start(number)
+
+
+def _step_back() -> str:
+    """The commands that the manual asks for."""
+    manual = (Path(__file__).parents[3] / "docs/upgrading.md").read_text()
+    return manual.partition("**To 0.4.0 or earlier**")[2].split("\n\n")[1]
 
 
 def _versions(swarm: RealSwarm) -> set[str]:

@@ -60,7 +60,7 @@ def test_routes_and_rules_of_all_tables_are_listed():
         Route("10.0.0.0/24", "b", protocol=2),
         Route("10.0.0.102", "b", "10.0.0.2", protocol=93),
         Route("default", "b", "169.254.186.1", table=5200, protocol=93),
-        Route("10.11.0.0/16", protocol=3),
+        Route("10.11.0.0/16", protocol=3, is_rejecting=True),
         Route("10.12.0.0/16", protocol=3),
     }
     assert RoutingRule(520, 0x5D00_0000, 0xFF00_0000, 5200) in rules

@@ -225,9 +225,10 @@ def test_entries_and_routes_are_those_that_ip_and_bridge_write():
         ("bridge", f"fdb replace {mac} dev x dst 192.0.2.2 self permanent"),
         ("bridge", f"fdb replace {mac} dev y dst fd00::2 self permanent"),
         ("bridge", f"fdb del {mac} dev x dst 192.0.2.2 self"),
-        ("ip", "route replace 10.0.0.5 via 10.0.0.2 dev b proto 93"),
-        ("ip", "route replace 10.0.0.5 via 10.0.0.3 dev b proto 93"),
-        ("ip", "route del 10.0.0.5 proto 93"),
+        ("ip", "route replace 10.0.0.5 via 10.0.0.2 dev b onlink table 5201 proto 93"),
+        ("ip", "route replace 10.0.0.5 via 10.0.0.3 dev b onlink table 5201 proto 93"),
+        ("ip", "route replace 10.0.0.5 dev b table 5201 proto 93"),
+        ("ip", "route del 10.0.0.5 table 5201 proto 93"),
     ]
 
     def states(write):
@@ -235,7 +236,9 @@ def test_entries_and_routes_are_those_that_ip_and_bridge_write():
             run("ip -batch -", LINKS)
             for tool, line in steps:
                 write(tool, line)
-                yield run("ip neigh; ip -d route show proto 93; bridge fdb | sed -n /dst/p")
+                yield run(
+                    "ip neigh; ip -d route show table all proto 93; bridge fdb | sed -n /dst/p"
+                )
 
     expected = list(states(lambda tool, line: run(f"{tool} {line}")))
     assert list(states(lambda tool, line: send_requests(parse_lines(tool, [line])))) == expected

@@ -244,7 +244,7 @@ def test_traffic_goes_on_while_the_daemon_is_gone_and_after_it_is_back(
     [
         "iptables -F DOCKER-USER",
         "nft delete table ip swarmd; nft delete table bridge swarmd",
-        "ip route flush proto 93; ip rule del pref 520; ip route flush table 5200",
+        "ip route flush table 5201; ip rule del pref 520; ip route flush table 5200",
         "ip link del swx4096",
         "ip link del swb4096; ip link del swb4097",
         "for p in $(ls /sys/class/net/swb4096/brif); do bridge link set dev $p hairpin off; done",
@@ -327,6 +327,7 @@ def test_the_engine_has_no_rule_for_each_task_and_other_networks_stay_out(
         """From outside, and from the ingress network."""
         cluster.lab.run(cluster.host(OUTSIDE), ["ip", "route", verb, task, "via", cluster.ip(1)])
         cluster.lab.run(cluster.host(2), [*in_web_2, "ip", "route", verb, task, "via", "10.0.0.1"])
+        cluster.lab.run(node, ["ip", "route", verb, task, "dev", "swb4097"])
         cluster.lab.run(node, ["iptables", flag, "FORWARD", "-j", "ACCEPT"])
 
     def results() -> set[str]:

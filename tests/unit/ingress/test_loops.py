@@ -102,7 +102,7 @@ class Recorder:
     async def list_links(self):
         return [Link(name=name, kind="bridge") for name in self.bridges]
 
-    async def list_routes(self):
+    async def list_routes(self, **_):
         return []
 
     list_rules = list_routes
@@ -173,7 +173,7 @@ async def test_routes_are_added_before_the_rules_that_need_them() -> None:
         mesh.follow(plane())
         await mesh.settled()
     assert recorder.done.index("nft") > recorder.done.index(
-        "route replace 10.0.0.102 via 10.0.0.2 dev swb4096 proto 93"
+        "route replace 10.0.0.102 via 10.0.0.2 dev swb4096 onlink table 5201 proto 93"
     )
     assert JUMP in recorder.done
 
@@ -242,10 +242,10 @@ async def test_adding_or_removing_a_remote_task_updates_the_routes() -> None:
         less = msgspec.structs.replace(known, networks=(fewer, known.networks[1]))
         mesh.follow(without_tasks(less, {WEB_2}))
         await mesh.settled()
-        assert recorder.done[before:] == ["nft", "route del 10.0.0.102 proto 93"]
+        assert recorder.done[before:] == ["nft", "route del 10.0.0.102 table 5201 proto 93"]
         mesh.follow(known)
         await mesh.settled()
-    way = "route replace 10.0.0.102 via 10.0.0.2 dev swb4096 proto 93"
+    way = "route replace 10.0.0.102 via 10.0.0.2 dev swb4096 onlink table 5201 proto 93"
     assert recorder.done[before + 2 :] == [way, "nft"]
 
 

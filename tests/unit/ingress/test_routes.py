@@ -7,7 +7,8 @@ from swarmd.ports import Route, RoutingRule
 from tests.planes import plane
 
 ROUTES = [
-    Route("10.0.0.102", "swb4096", "10.0.0.2", protocol=93),
+    Route("10.0.0.102", "swb4096", "10.0.0.2", table=5201, protocol=93),
+    Route("10.0.0.101", "swb4096", table=5201, protocol=93),
     Route("default", "swb4096", "169.254.186.1", table=5200, protocol=93),
     Route("10.0.0.0/24", "swb4096", protocol=2),
 ]
@@ -18,9 +19,10 @@ NOBODY = "neigh replace 169.254.186.1 lladdr 02:42:00:00:00:fe dev swb4096 nud p
 def test_a_remote_task_is_routed_through_its_node() -> None:
     work = route_work(plane(), own_routes([], []))
     assert work.before == (
-        "route replace 10.0.0.102 via 10.0.0.2 dev swb4096 proto 93",
+        "route replace 10.0.0.101 dev swb4096 table 5201 proto 93",
+        "route replace 10.0.0.102 via 10.0.0.2 dev swb4096 onlink table 5201 proto 93",
         "route replace default via 169.254.186.1 dev swb4096 onlink table 5200 proto 93",
-        "rule add pref 520 fwmark 0x5d000000/0xff000000 lookup 5200",
+        "rule add pref 520 fwmark 0x5d000000/0xff000000 lookup 5200 protocol kernel",
     )
     assert work.after == ()
     assert nobody_lines(plane()) == Nobody(
@@ -41,16 +43,25 @@ def test_existing_routes_are_left_alone() -> None:
 
 
 def test_a_route_is_deleted_after_the_rules_that_used_it() -> None:
-    gone = [*ROUTES, Route("10.0.0.103", "swb4096", "10.0.0.3", protocol=93)]
+    gone = [*ROUTES, Route("10.0.0.103", "swb4096", "10.0.0.3", table=5201, protocol=93)]
     work = route_work(plane(), own_routes(gone, RULES))
-    assert work.after == ("route del 10.0.0.103 proto 93",)
+    assert work.after == ("route del 10.0.0.103 table 5201 proto 93",)
 
 
 def test_a_task_that_moved_to_another_node_is_rerouted_without_a_gap() -> None:
-    moved = [Route("10.0.0.102", "swb4096", "10.0.0.3", protocol=93), *ROUTES[1:]]
+    moved = [Route("10.0.0.102", "swb4096", "10.0.0.3", table=5201, protocol=93), *ROUTES[1:]]
     work = route_work(plane(), own_routes(moved, RULES))
-    assert work.before == ("route replace 10.0.0.102 via 10.0.0.2 dev swb4096 proto 93",)
+    assert work.before == (
+        "route replace 10.0.0.102 via 10.0.0.2 dev swb4096 onlink table 5201 proto 93",
+    )
     assert work.after == ()
+
+
+def test_routes_of_an_older_version_leave_the_main_table_once_the_new_ones_exist() -> None:
+    old = [Route("10.0.0.102", "swb4096", "10.0.0.2", protocol=93), *ROUTES[1:]]
+    work = route_work(plane(), own_routes(old, RULES))
+    assert len(work.before) == 1
+    assert work.after == ("route del 10.0.0.102 proto 93",)
 
 
 def test_foreign_routes_stay_whatever_their_protocol() -> None:
@@ -64,7 +75,8 @@ def test_leaving_removes_all_our_routes_and_the_routing_rule() -> None:
     assert work.before == ()
     assert nobody_lines(DataPlane()) == Nobody()
     assert work.after == (
-        "route del 10.0.0.102 proto 93",
+        "route del 10.0.0.102 table 5201 proto 93",
+        "route del 10.0.0.101 table 5201 proto 93",
         "route del default table 5200 proto 93",
         "rule del pref 520 fwmark 0x5d000000/0xff000000 lookup 5200",
     )

@@ -253,7 +253,7 @@ def test_guards_protect_the_hosts_loopback_and_block_unpublished_traffic() -> No
     inside = "ct original ip saddr 10.0.1.0/24 ct reply ip saddr 10.0.1.0/24"
     assert lines(text, "add rule ip swarmd into_swb4097") == [
         'add rule ip swarmd into_swb4097 iifname "swb4097" accept',
-        f"add rule ip swarmd into_swb4097 {inside} drop",
+        f"add rule ip swarmd into_swb4097 {inside} ct status & dnat == 0 drop",
     ]
     hooks = {"loopback": "prerouting", "forward": "forward"}
     for guard, hook in hooks.items():
@@ -269,7 +269,7 @@ def test_a_nodes_own_connections_get_snat_to_its_ingress_address() -> None:
 
 def test_the_bridge_output_chain_clears_the_mark_of_a_reply() -> None:
     """VXLAN's outer packet would be routed by it as well, to the neighbour that does not exist."""
-    (step,) = lines(host_rules(plane()), "add rule bridge swarmd back", "mark")
+    (step,) = lines(host_rules(plane()), "add rule bridge swarmd back ", "@nodes")
     assert 'meta mark and 0xff000000 == 0x5d000000 oifname "swx4096"' in step
     assert step.endswith("ether daddr set meta mark map @nodes meta mark set 0")
 

@@ -90,7 +90,7 @@ class OneHasSpoken:
         self.taken: list[str] = []
 
     async def output(self, *argv: str) -> str:
-        assert argv[-4:] == ("--reply-src", "10.0.0.102", "--mark", "0/0xff000000")
+        assert argv[-4:] == ("--reply-src", "10.0.0.102", "--mark", "0/0xe000000")
         return ONE.format(29, 1, "") + ONE.format(9, 2, "") + ONE.format(99, 3, "zone-orig=5 ")
 
     async def nft(self, text: str, *, pid: int) -> None:

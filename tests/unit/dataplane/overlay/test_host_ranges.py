@@ -80,5 +80,5 @@ def test_a_router_does_not_tell_its_whole_table() -> None:
 )
 def test_what_a_network_has_taken_is_said(subnet: str, lost: str) -> None:
     words = hidden("own", [subnet], Host(links=LINKS, routes=ROUTES))
-    assert (f"does not reach all of {lost}: network own has {subnet}" in words) == bool(lost)
+    assert (f"own does not reach all of {lost}: the network has {subnet}" in words) == bool(lost)
     assert bool(words) == bool(lost)

@@ -1,0 +1,98 @@
+"""Writes what `overlay_routes` plans.  It follows the bridges that exist, not a data plane."""
+
+import contextlib
+from collections.abc import Collection, Sequence
+
+from swarmd.ingress.balance import IPV4, IPV6, Family
+from swarmd.ingress.marks import DIRECT_TABLE, FROM_OUTSIDE
+from swarmd.ingress.overlay_routes import build_table, has_old_routes, list_bridges, plan_routes
+from swarmd.linux.table_writer import TableWriter
+from swarmd.model.ids import TaskID
+from swarmd.model.networking.dataplane import DataPlane
+from swarmd.ports import Kernel, Link, Route
+
+
+class OverlayRouter:
+    """Keeps the overlays' routes of one address family out of the host's main table."""
+
+    def __init__(self, kernel: Kernel, family: Family) -> None:
+        self._kernel, self._family = kernel, family
+        self._writer = TableWriter(kernel)
+        self._writer.forget()
+        #: the bridges and the direct addresses of the last write
+        self._written: object = None
+
+    def forget(self) -> None:
+        """Make the next write read the nftables table from the kernel."""
+        self._writer.forget()
+
+    async def write(
+        self, links: Sequence[Link], plane: DataPlane | None, direct: Collection[TaskID] = ()
+    ) -> bool:
+        """Reconcile with the kernel; return whether that undid another program's change.
+
+        The host's programs reach the containers in `direct`.  Raises OSError.
+        """
+        is_ipv6 = self._family is IPV6
+        routes = await self._kernel.list_routes(is_ipv6=is_ipv6)
+        if plane is None and has_old_routes(routes):
+            return False  # the mesh must move those first
+        rules = await self._kernel.list_rules(is_ipv6=is_ipv6)
+        bridges = list_bridges(links, self._family)
+        addresses = None if plane is None else _direct_addresses(plane, direct, routes)
+        work = plan_routes(bridges, routes, rules, self._family, addresses)
+        if bridges or work.removals:
+            await self._writer.write([build_table(bridges, self._family)])
+        await self._ip(work.additions)
+        for subnet in work.unused_subnets:
+            await self._mark_connections(subnet)
+        await self._ip(work.removals)
+        before = self._written
+        self._written = [(b.link_index, b.address, b.is_up) for b in bridges], addresses
+        return before == self._written and bool(work.additions)
+
+    async def _ip(self, lines: Sequence[str]) -> None:
+        if self._family is IPV4:
+            await self._kernel.ip(lines)
+        elif lines:
+            await self._kernel.feed("\n".join(lines) + "\n", "ip", "-6", "-force", "-batch", "-")
+
+    async def _mark_connections(self, subnet: str) -> None:
+        """Mark the connections that are older than the bridge, such as the ssh of `swarm init`."""
+        mark = f"{FROM_OUTSIDE:#x}/{FROM_OUTSIDE:#x}"
+        update = ("conntrack", "-U", "-f", self._family.name, "-s", subnet, "--mark", mark)
+        # It fails if there are none.  Without the program, a client's next packet sets the mark.
+        with contextlib.suppress(FileNotFoundError):
+            await self._kernel.run(*update)
+
+
+async def separate_unused_overlays(kernel: Kernel) -> None:
+    """Move the routes of bridges without containers, as after a reboot.  Raises OSError.
+
+    This needs no data plane, so a locked manager can be reached from those subnets too.
+    """
+    links = await kernel.list_links()
+    for family in (IPV4, IPV6):
+        if list_bridges(links, family):
+            await OverlayRouter(kernel, family).write(links, None)
+
+
+def _direct_addresses(
+    plane: DataPlane, task_ids: Collection[TaskID], routes: Sequence[Route]
+) -> set[str]:
+    """The local addresses of these containers.
+
+    A daemon that has just started does not know all its containers yet.  So those that have a route
+    count too, and those that the leader lists as standalone.
+    """
+    parts = (part for s in plane.services if s.name == s.id for part in s.networks)
+    task_ids = {*task_ids, *(backend.task_id for part in parts for backend in part.backends)}
+    routed = {route.destination for route in routes if route.table == DIRECT_TABLE}
+    return {
+        address
+        for network in (plane.networks if task_ids or routed else ())
+        for endpoint in network.task_endpoints()
+        if endpoint.node_id == plane.node_id
+        for address in endpoint.addresses
+        if endpoint.task_id in task_ids or address in routed
+    }

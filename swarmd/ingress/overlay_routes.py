@@ -1,0 +1,255 @@
+"""Keeps the overlays' subnets out of the host's main routing table.  Pure.
+
+The same addresses may be in use behind the host's router.  So the route of each bridge moves to a
+table of its own, and routing rules lead only these packets there:
+
+- those that NAT sends to a task, and answers to connections that came from an overlay;
+- those that other nodes send, and those between the segments of an overlay;
+- those of a socket with the node's address in an overlay, or with the mark `TO_OVERLAY`;
+- HAProxy's connections to tasks, and connections to containers that may publish ports through the
+  engine, whose `docker-proxy` is an ordinary program of the host.
+
+An address does not tell a task from an outside client, so that client's connection gets a mark.
+"""
+
+import ipaddress
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from swarmd.ingress.balance import IPV4, Family, family_of
+from swarmd.ingress.marks import (
+    DIRECT_TABLE,
+    FROM_OUTSIDE,
+    OVERLAY_TABLE,
+    ROUTE_PROTOCOL,
+    ROUTING_TABLE_NAME,
+    RULE_PREFERENCE,
+    RULE_PROTOCOL,
+    TO_OUTSIDE,
+)
+from swarmd.linux.ruleset import Chain, Table, hook
+from swarmd.model.networking.devices import BRIDGE_PREFIX, ROUTED_MARK, TO_OVERLAY
+from swarmd.ports import MAIN_TABLE, Link, Route, RoutingRule
+
+_OVERLAY = f'"{BRIDGE_PREFIX}*"'
+#: Matches `TO_OVERLAY` and `FROM_NODE`.
+_OVERLAY_MASK = 0xFE00_0000
+#: The user of HAProxy.
+_NOBODY = 65534
+#: The source address of a socket that is opening a connection.
+_NO_SOURCE = str(ipaddress.IPv4Address(0))
+#: After the tables `main` and `default`.
+_LAST_PREFERENCE = 32_800
+
+
+class Bridge(NamedTuple):
+    """An overlay's bridge, with the node's address there in one family."""
+
+    name: str
+    link_index: int
+    address: str
+    subnet: str
+    is_up: bool
+    has_containers: bool
+
+
+class Work(msgspec.Struct, frozen=True):
+    """`ip` lines.  The additions change no packet's path until the removals have run."""
+
+    additions: tuple[str, ...]
+    removals: tuple[str, ...]
+    #: subnets that leave the main table while only outsiders can have connections from them
+    unused_subnets: tuple[str, ...]
+
+
+def list_bridges(links: Sequence[Link], family: Family) -> list[Bridge]:
+    """The overlays' bridges that have an address in this family."""
+    used = {link.master for link in links if link.vxlan is None}
+    return [
+        Bridge(link.name, link.index, str(own.ip), str(own.network), link.is_up, link.name in used)
+        for link in links
+        if link.kind == "bridge" and _is_overlay(link.name)
+        for own in map(ipaddress.ip_interface, link.subnets)
+        if family_of(str(own.ip)) is family and not own.is_link_local
+    ]
+
+
+def has_old_routes(routes: Iterable[Route]) -> bool:
+    """Whether the main table has the routes to tasks that versions up to 0.4 wrote there."""
+    return any(
+        (route.table, route.protocol) == (MAIN_TABLE, ROUTE_PROTOCOL) and _is_overlay(route.device)
+        for route in routes
+    )
+
+
+def build_table(bridges: Collection[Bridge], family: Family) -> Table:
+    """The nftables table that marks packets for the routing rules; empty without bridges."""
+    table, ip = Table(f"{family.keyword} {ROUTING_TABLE_NAME}"), family.keyword
+    if not bridges:
+        return table
+    subnets = f"{{ {', '.join(sorted({bridge.subnet for bridge in bridges}))} }}"
+    outside = f"ct mark and {FROM_OUTSIDE:#x} == {FROM_OUTSIDE:#x}"
+    to_overlay = f"meta mark set {TO_OVERLAY:#x}"
+    client = f"{ip} saddr {subnets} ct direction original iifname != {_OVERLAY}"
+    arriving = [
+        f"{client} ct mark set ct mark or {FROM_OUTSIDE:#x}",
+        f"{ip} daddr {subnets} jump choose",
+    ]
+    choose = (
+        # These are bridged, are for the host itself, or have a mark already.
+        f"iifname {_OVERLAY} ct status & dnat == 0 return",
+        f"ct direction original ct status dnat {to_overlay} return",
+        f"ct direction reply {outside} iifname {_OVERLAY} meta mark set {TO_OUTSIDE:#x}",
+        f"{outside} return",
+        f"ct direction reply {to_overlay}",
+    )
+    if family is not IPV4:
+        # firewalld checks the reverse path of IPv6 packets, with their marks.
+        arriving.append(f"{ip} saddr {subnets} meta mark 0 iifname {_OVERLAY} {to_overlay}")
+    # Both after NAT.
+    chains = [
+        Chain("arriving", tuple(arriving), hook("filter", "prerouting", -90)),
+        Chain("leaving", (f"{ip} daddr {subnets} jump choose",), hook("route", "output", -90)),
+        Chain("choose", choose),
+    ]
+    if family is IPV4:
+        chains.append(_source_nat_chain(f"ip saddr {subnets} {outside}"))
+    return table.having(chains)
+
+
+def _source_nat_chain(outsider: str) -> Chain:
+    rules = (
+        # A task would look for this client in its own network.
+        f"{outsider} oifname {_OVERLAY} masquerade",
+        # The engine would take it for a task, and hide it from plain containers.
+        *(
+            f"{outsider} ct status dnat oifname {bridge} snat to ip saddr"
+            for bridge in ('"docker0"', '"br-*"')
+        ),
+    )
+    # After the mesh's own rules, and before the engine's at 100.
+    return Chain("hide", rules, hook("nat", "postrouting", 95))
+
+
+def plan_routes(
+    bridges: Sequence[Bridge],
+    routes: Sequence[Route],
+    rules: Iterable[RoutingRule],
+    family: Family,
+    direct: Collection[str] | None,
+) -> Work:
+    """The changes to the routes and rules of one family.
+
+    `direct` has the addresses of the containers that the host's programs reach.  While they are
+    unknown (None), a bridge with containers keeps its route in the main table.
+    """
+    own = [route for route in routes if _is_overlay(route.device)]
+    present = {(route.table, route.destination, route.device) for route in own}
+    additions, removals, unused = [], [], []
+    for bridge in (bridge for bridge in bridges if bridge.is_up):
+        destination = _destination(bridge.subnet)
+        target = f"{destination} dev {bridge.name}"
+        if (OVERLAY_TABLE, destination, bridge.name) not in present:
+            additions.append(f"route replace {target} table {OVERLAY_TABLE} proto kernel")
+        # The engine adds a second route for IPv6.
+        count = sum(
+            (route.table, route.destination, route.device) == (MAIN_TABLE, destination, bridge.name)
+            for route in own
+            if route.table == MAIN_TABLE
+        )
+        if _is_rejected(bridge.subnet, routes):
+            additions += [] if count else [f"route add {target} proto kernel"]
+        elif direct is not None or not bridge.has_containers:
+            removals += [f"route del {target}"] * count
+            unused += [bridge.subnet] if count and not bridge.has_containers else []
+    if direct is not None:
+        wanted = dict(_direct_routes(bridges, family.among(direct)))
+        found = {route.destination: route.device for route in own if route.table == DIRECT_TABLE}
+        additions += (
+            f"route replace {address} dev {device} table {DIRECT_TABLE} proto kernel"
+            for address, device in wanted.items()
+            if found.get(address) != device
+        )
+        removals += (f"route del {old} table {DIRECT_TABLE}" for old in found if old not in wanted)
+    added_rules, removed_rules = _rule_lines(bridges, rules, family)
+    return Work((*additions, *added_rules), (*removals, *removed_rules), tuple(unused))
+
+
+def _is_overlay(device: str) -> bool:
+    return device.startswith(BRIDGE_PREFIX) and device.removeprefix(BRIDGE_PREFIX).isdecimal()
+
+
+def _destination(subnet: str) -> str:
+    """A subnet as `Route.destination` has it."""
+    network = ipaddress.ip_network(subnet)
+    return str(network.network_address) if network.num_addresses == 1 else subnet
+
+
+def _is_rejected(subnet: str, routes: Sequence[Route]) -> bool:
+    """Whether the main table refuses a subnet, as with `blackhole 10.0.0.0/8`.
+
+    The overlay then hides nothing, and it needs its route there: the kernel looks up the host's own
+    packets before they can get a mark.
+    """
+    rejected = {r.destination for r in routes if r.is_rejecting and r.table == MAIN_TABLE}
+    if "default" in rejected and not any(
+        (r.table, r.destination, r.is_rejecting) == (MAIN_TABLE, "default", False) for r in routes
+    ):
+        return True
+    network = ipaddress.ip_network(subnet)
+    return any(network.overlaps(ipaddress.ip_network(other)) for other in rejected - {"default"})
+
+
+def _direct_routes(
+    bridges: Iterable[Bridge], addresses: Sequence[str]
+) -> Iterator[tuple[str, str]]:
+    """Yield each address with the name of its bridge."""
+    for bridge in (bridge for bridge in bridges if bridge.is_up):
+        subnet = ipaddress.ip_network(bridge.subnet)
+        for address in map(ipaddress.ip_address, addresses):
+            if address in subnet:
+                yield str(address), bridge.name
+
+
+def _rule_lines(
+    bridges: Collection[Bridge], rules: Iterable[RoutingRule], family: Family
+) -> tuple[list[str], list[str]]:
+    """The lines that add the missing routing rules, and those that delete unwanted ones."""
+    wanted = dict(_wanted_rules(bridges, family)) if bridges else {}
+    found = [rule for rule in rules if rule.table in (OVERLAY_TABLE, DIRECT_TABLE)]
+    return (
+        [
+            f"rule add {_describe(rule)} {selectors}protocol {RULE_PROTOCOL}"
+            for rule, selectors in wanted.items()
+            if rule not in found
+        ],
+        [f"rule del {_describe(rule)}" for rule in found if rule not in wanted],
+    )
+
+
+def _wanted_rules(bridges: Iterable[Bridge], family: Family) -> Iterator[tuple[RoutingRule, str]]:
+    """Yield each rule, with those of its selectors that are not read back."""
+    first = RULE_PREFERENCE + 1
+    yield RoutingRule(first, TO_OVERLAY, _OVERLAY_MASK, OVERLAY_TABLE), ""
+    yield RoutingRule(first, ROUTED_MARK, 0xFFFF_FFFF, OVERLAY_TABLE), ""
+    sources = [bridge.address for bridge in bridges]
+    # NAT routes a packet for a published port again before it has a mark.
+    for source in (*sources, "127.0.0.0/8") if family is IPV4 else sources:
+        yield RoutingRule(first + 1, 0, 0, OVERLAY_TABLE, source), "iif lo "
+    if family is IPV4:
+        to_tasks = f"uidrange {_NOBODY}-{_NOBODY} ipproto 6 suppress_prefixlength 31 "
+        yield RoutingRule(first + 2, 0, 0, OVERLAY_TABLE, _NO_SOURCE), to_tasks
+        yield RoutingRule(first + 3, 0, 0, DIRECT_TABLE, _NO_SOURCE), ""
+    else:
+        yield RoutingRule(first + 3, 0, 0, DIRECT_TABLE), "iif lo "
+    # Without any route, the kernel would drop a packet before it can get a mark.
+    yield RoutingRule(_LAST_PREFERENCE, 0, 0, OVERLAY_TABLE), ""
+
+
+def _describe(rule: RoutingRule) -> str:
+    length = "" if "/" in rule.source else "/128" if ":" in rule.source else "/32"
+    source = rule.source and f"from {rule.source}{length} "
+    mark = f"fwmark {rule.mark:#x}/{rule.mask:#x} " if rule.mask else ""
+    return f"pref {rule.priority} {source}{mark}lookup {rule.table}"
