@@ -5,6 +5,7 @@
     state.tar.xz    the state directories of a manager and a worker, killed while services ran
     said.json       what that manager's API said of the swarm at the end
     stack/          the last two for a second swarm (`record_stack`), if the version has secrets
+    data/           the same for a third swarm (`record_data`), if the version has mirrors
 
 Three hosts with real engines run the commit's own code.  The swarm has two managers and a worker,
 labels, networks, services of both modes with several versions of their specs, one without replicas,
@@ -27,11 +28,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from swarmd.model.features import PAYLOADS_LEVEL
+from swarmd.model.features import MIRROR_LEVEL, PAYLOADS_LEVEL
+from tests.real import record_data
 from tests.real.record_services import use_services
 from tests.real.record_stack import level_of, use_stack
 from tests.real.swarm import RealSwarm
-from tests.real.versions import FIXTURES, SAID, SOURCE, STATE, WITH_STACK, unpacked
+from tests.real.versions import FIXTURES, SAID, SOURCE, STATE, WITH_DATA, WITH_STACK, unpacked
 from tools.lab.lab import EngineOptions, Lab
 
 #: The Makefile builds the release's package from both, without git's history.
@@ -65,6 +67,9 @@ def main() -> None:
         if level_of(code) >= PAYLOADS_LEVEL and not (folder / WITH_STACK / SAID).exists():
             with _hosts(code, 1) as swarm:
                 _save(swarm, use_stack(swarm, code), folder / WITH_STACK)
+        if level_of(code) >= MIRROR_LEVEL and not (folder / WITH_DATA / SAID).exists():
+            with _hosts(code, 3) as swarm, record_data.use_data(swarm, Path(scratch)):
+                _save(swarm, record_data.TARGETS, folder / WITH_DATA)
 
 
 @contextmanager

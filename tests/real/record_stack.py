@@ -56,6 +56,16 @@ def level_of(code: Path) -> int:
     return int(level)
 
 
+def take_snapshot(swarm: RealSwarm) -> None:
+    """What follows is in the journal behind it."""
+    swarm.docker(1, "swarm", "update", "--snapshot-interval", "10")
+    for number in range(12):
+        swarm.docker(1, "node", "update", "--label-add", f"write={number}", swarm.host(1))
+    snapshot = swarm.lab.host_folder(swarm.host(1)) / "swarmd" / "raft" / "snapshot"
+    swarm.eventually("a snapshot is taken", snapshot.exists)
+    swarm.docker(1, "swarm", "update", "--snapshot-interval", "10000")
+
+
 def use_stack(swarm: RealSwarm, code: Path) -> list[str]:
     """Use those features that the version has.  Returns the API paths that show the result."""
     targets, level = [*_TARGETS], level_of(code)
@@ -65,12 +75,7 @@ def use_stack(swarm: RealSwarm, code: Path) -> list[str]:
         targets.append("swarm/unlockkey")
     _deploy(swarm, code, 1)
     swarm.docker(1, "secret", "create", "removed", str(code / "stack.yml"))
-    swarm.docker(1, "swarm", "update", "--snapshot-interval", "10")
-    for number in range(12):
-        swarm.docker(1, "node", "update", "--label-add", f"write={number}", swarm.host(1))
-    snapshot = swarm.lab.host_folder(swarm.host(1)) / "swarmd" / "raft" / "snapshot"
-    swarm.eventually("a snapshot is taken", snapshot.exists)
-    swarm.docker(1, "swarm", "update", "--snapshot-interval", "10000")
+    take_snapshot(swarm)
     swarm.docker(1, "secret", "rm", "removed")
     _deploy(swarm, code, 2)
     swarm.eventually(

@@ -21,6 +21,8 @@ RECORDED = sorted(folder for folder in FIXTURES.iterdir() if folder.is_dir())
 SOURCE, STATE, SAID = "swarmd.tar.xz", "state.tar.xz", "said.json"
 #: The subfolder with the recording of `tests.real.record_stack`.
 WITH_STACK = "stack"
+#: The subfolder with the recording of `tests.real.record_data`.
+WITH_DATA = "data"
 
 
 def upgraded_from() -> list[Path]:

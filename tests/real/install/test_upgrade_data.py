@@ -1,0 +1,69 @@
+"""The latest release's mirror, old copies, app and followed branch go on after an upgrade."""
+
+import compileall
+
+import pytest
+
+from swarmd import __version__
+from tests.real.pools import await_copies, cleaning_pools
+from tests.real.record_data import NEW_HOME, OLD_HOME, DataSwarm, use_data
+from tests.real.versions import LATEST, SOURCE, unpacked
+
+pytestmark = [pytest.mark.real, pytest.mark.upgrade, pytest.mark.timeout(900)]
+
+SERVICES = ("db", "files", "wiki_web", "site_web")
+
+
+def describe(user: DataSwarm):
+    """What no upgrade may change."""
+    volumes = user.get("volumes")
+    assert volumes["Missing"] == []
+    return (
+        [user.swarm.containers(name) for name in SERVICES],
+        {(v["Hostname"], v["Name"], v["State"], v["HasLostWrites"]) for v in volumes["Volumes"]},
+        [problem["Title"] for problem in user.get("problems") if problem["Kind"] == "lost-data"],
+        user.run("secret reveal wiki_password"),
+    )
+
+
+def upgrade(user: DataSwarm) -> None:
+    swarm = user.swarm
+    for number in (NEW_HOME, OLD_HOME, 1):
+        swarm.daemons[number].end()
+        swarm.daemons[number].source = None
+        swarm.start(number)
+        await_copies(swarm, 1)  # also between versions
+    versions = user.run("node ls --versions --format={{.SwarmdVersion}}")
+    assert set(versions.split()) == {__version__}
+
+
+def test_all_of_it_goes_on(hosts, tmp_path):
+    hosts.reset()
+    code = unpacked(LATEST / SOURCE, tmp_path / "release")
+    assert compileall.compile_dir(code, quiet=1)
+    for daemon in hosts.daemons.values():
+        daemon.source = code
+    with cleaning_pools(hosts), use_data(hosts, tmp_path) as user:
+        before = describe(user)
+        assert len(before[2]) == 1
+        upgrade(user)
+        assert describe(user) == before
+
+        archive = tmp_path / "lost.tar"
+        user.run(f"volume export --node {hosts.host(OLD_HOME)} db-1 {archive}")
+        assert b"first\nlost\n" in archive.read_bytes()
+
+        read_app = "tr '\\0' '\\n' </proc/1/environ | grep -E '^(PASSWORD|TITLE|RELEASE)=' | sort"
+        variables = user.run_in_task("wiki_web", read_app)
+        assert before[3].strip() in variables
+        user.write_template(2)
+        user.run(f"app upgrade wiki --catalogue=file://{tmp_path}/catalogue")
+        assert user.run_in_task("wiki_web", read_app) == variables.replace("RELEASE=1", "RELEASE=2")
+
+        user.deploy_commit(3)
+        assert user.run_in_task("site_web", "echo $RELEASE") == "3\n"
+
+        user.run_in_task("db", "echo second >>/data/rows")
+        user.lose_host(NEW_HOME, OLD_HOME)
+        assert user.run_in_task("db", "cat /data/rows") == "first\nsecond\n"
+        assert user.run_in_task("files", "cat /data/rows") == "first\n"
