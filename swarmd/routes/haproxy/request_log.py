@@ -64,12 +64,15 @@ BACKEND_RULES = (
         f"if {{ rand,mod(txn.rate) lt {_SAMPLES_PER_SECOND} }} {{ status lt 500 }}"
     ),
 )
+#: Before 2.8, only the length tells that a 504 is the fault of a client that has stalled.
 #: A client that expects "100 Continue" may be waiting for the task.
 UPLOAD_RULES = (
+    ".if version_before(2.8)",
     (
         "http-request set-var(txn.length) req.hdr_val(content-length) "
         f"unless {IS_SAFE} || {{ req.hdr(expect) -m found }}"
     ),
+    ".endif",
 )
 H2C_RULES = (
     (

@@ -104,7 +104,7 @@ def add_canary_paths(paths: tuple[str, ...]) -> tuple[str, ...]:
 
 
 @contextlib.contextmanager
-def run_proxy(lua: Lua = Lua.FILTERS) -> Iterator[Path]:
+def run_proxy(lua: Lua = Lua.FILTERS, build: str = "installed") -> Iterator[Path]:
     """Yields its folder, which has a large file `upload`.  No stream may be left in the end."""
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     table, servers = ProxyTable(routes=ROUTES), {"a": {"127.0.0.1": None}}
@@ -113,7 +113,7 @@ def run_proxy(lua: Lua = Lua.FILTERS) -> Iterator[Path]:
         server = stack.enter_context(ThreadingHTTPServer(("127.0.0.1", PORT), Task))
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         stack.callback(server.shutdown)
-        folder = stack.enter_context(run_haproxy(table, servers, lua=lua))
+        folder = stack.enter_context(run_haproxy(table, servers, build, lua))
         (folder / "upload").write_text("x" * 2**23)
         yield folder
 

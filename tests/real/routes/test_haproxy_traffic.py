@@ -1,4 +1,4 @@
-"""What swarmd reads from the installed HAProxy about each way in which a request can end."""
+"""What swarmd reads from each build of HAProxy about each way in which a request can end."""
 
 import asyncio
 import time
@@ -6,14 +6,18 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.ports.proxy import ProxyRoute
 from swarmd.ports.traffic import Ending, LoggedRequest, Tally
+from swarmd.routes.haproxy import limits
 from swarmd.routes.haproxy.build import Lua
 from swarmd.routes.haproxy.traffic import TrafficReader
 from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
+from tests.real.routes.loopback import BUILDS
 from tests.real.routes.test_haproxy import (
     PORT,
+    ROUTES,
     URL,
     VERSIONS,
     post,
@@ -22,7 +26,7 @@ from tests.real.routes.test_haproxy import (
     send_command,
 )
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.parametrize("build", BUILDS)]
 
 #: With `--get`, curl sends the data as a query string, which the task takes for part of a step.
 METHODS = {"POST": ("/read", ()), "GET": ("", ("--get",))}
@@ -54,8 +58,8 @@ class Meter:
 
 
 @pytest.fixture
-def meter() -> Iterator[Meter]:
-    with run_proxy() as folder:
+def meter(build: str) -> Iterator[Meter]:
+    with run_proxy(build=build) as folder:
         meter = Meter(folder)
         meter.read()
         yield meter
@@ -99,11 +103,13 @@ def test_a_wrong_port_and_a_missing_task_are_told_apart(meter: Meter, method: st
     assert {(r.ending, r.port) for r in log} == {(Ending.REFUSED, PORT + 1), (Ending.NO_TASK, 0)}
 
 
-def test_a_request_that_waits_for_a_service_at_zero_counts_once(monkeypatch: pytest.MonkeyPatch):
+def test_a_request_that_waits_for_a_service_at_zero_counts_once(
+    monkeypatch: pytest.MonkeyPatch, build: str
+):
     route = ProxyRoute(service_id="b", host="a.test", path="/lazy", port=PORT, waits=True)
     monkeypatch.setattr("tests.real.routes.test_haproxy.ROUTES", (route,))
     monkeypatch.setattr("swarmd.routes.haproxy.config.WAKE_S", 4)
-    with run_proxy() as folder:
+    with run_proxy(build=build) as folder:
         meter = Meter(folder)
         meter.read()
         assert post("--get", "--http2", "-m0.7", f"{URL}/lazy") == [0]
@@ -135,8 +141,8 @@ def test_answers_are_counted_exactly_and_logged_as_a_sample(meter: Meter):
 
 
 @pytest.mark.parametrize("lua", Lua)
-def test_a_new_swarmd_gets_the_log_and_counts_no_request_again(lua: Lua):
-    with run_proxy(lua) as folder:
+def test_a_new_swarmd_gets_the_log_and_counts_no_request_again(lua: Lua, build: str):
+    with run_proxy(lua, build) as folder:
         meter = Meter(folder)
         for expected in (0, 1):
             post(f"{URL}/read/500/%0A%1B{'x' * 2000}")
@@ -167,8 +173,8 @@ def test_a_line_break_in_a_path_forges_no_line(meter: Meter, method: str):
             assert "forged.test" in request.path
 
 
-def test_what_the_proxy_answers_itself_takes_no_room_in_the_log():
-    with run_proxy() as folder:
+def test_what_the_proxy_answers_itself_takes_no_room_in_the_log(build: str):
+    with run_proxy(build=build) as folder:
         paths = ("/in", "/near", "/small", "/%00", "/read/404/", "/closed")
         assert post("-dx", *(URL + path for path in paths)) == [401, 403, 413, 400, 404, 503]
         assert post("-HHost: other.test", URL) == [404]
@@ -179,12 +185,19 @@ def test_what_the_proxy_answers_itself_takes_no_room_in_the_log():
 
 
 @pytest.mark.parametrize("lua", Lua)
-def test_an_upload_that_fails_counts_against_the_side_that_stopped(lua: Lua):
-    with run_proxy(lua) as folder:
+def test_an_upload_that_fails_counts_against_the_side_that_stopped(
+    monkeypatch, lua: Lua, build: str
+):
+    monkeypatch.setattr(limits, "MIN_CLIENT_TIMEOUT_S", 3)
+    # In HAProxy 2.8, a stalled client has the longest time-out of all routes.
+    routes = tuple(replace(route, timeout_s=min(3, route.timeout_s)) for route in ROUTES)
+    monkeypatch.setattr("tests.real.routes.test_haproxy.ROUTES", routes)
+    with run_proxy(lua, build) as folder:
         meter, upload = Meter(folder), ("-HExpect:", "--data-binary", f"@{folder}/upload")
         meter.read()
         for route in ("/hasty", "/hasty/canary"):
-            assert post("-HContent-Length: 9000", f"{URL}{route}/read/200") in ([504], [408])
+            (status,) = post("-HContent-Length: 9000", f"{URL}{route}/read/200")
+            assert status in (504, 408, 400)
             total, task, log = meter.read()
             assert (total.errors, task.errors) == (0, 0), route
             assert [request.ending for request in log] == [Ending.CANCELLED], route
