@@ -4,7 +4,7 @@ import shlex
 from pathlib import Path
 
 NEWER = Path(__file__).parents[2] / ".keepalived"
-BUILDS = ("installed", "newer")
+BUILDS = ("installed", "debian-13")
 
 
 def select_build(build: str) -> str:

@@ -1,6 +1,6 @@
 """Clients know only the floating address, while its holder is drained, hangs and dies.
 
-The tests are one story.  The first host is the only manager, and has the site's task.
+The tests are one story, told with each build of keepalived.  The first host is the only manager, and has the site's task.
 """
 
 import contextlib
@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.routes.haproxy.health import PATH
+from tests.real.keepalived import BUILDS, NEWER, select_build
 from tests.real.routed import OUTSIDE, Client, create, swarmd
 from tests.real.swarm import DockerError
 
@@ -83,8 +84,22 @@ class Site:
         print(seen)  # noqa: T201 - for -rP
 
 
+@pytest.fixture(scope="module", params=BUILDS)
+def build(request, hosts, tmp_path_factory):
+    """The daemons find this build of keepalived."""
+    program = tmp_path_factory.mktemp("build") / "swarmd"
+    script = f'{select_build(request.param)}\nexec {sys.executable} -m swarmd "$@"'
+    program.write_text(f"#!/bin/sh -e\n{script}\n")
+    program.chmod(0o700)
+    for daemon in hosts.daemons.values():
+        daemon.binary = program
+    yield request.param
+    for daemon in hosts.daemons.values():
+        daemon.binary = None
+
+
 @pytest.fixture(scope="module")
-def site(hosts, tmp_path_factory):
+def site(hosts, build, tmp_path_factory):
     hosts.reset()
     hosts.form(managers=1)
     site = Site(hosts, tmp_path_factory.mktemp("floating") / "ca.pem")
@@ -96,6 +111,8 @@ def site(hosts, tmp_path_factory):
     site.update_node(1, "--label-add=swarmd.proxy=no")
     swarmd(hosts, "swarm", "update", "--floating-address", site.address)
     site.await_ready(2, 3)
+    command_line = site.shell(2, f"cat /proc/$(cat {FOLDER}/parent.pid)/cmdline")
+    assert (str(NEWER) in command_line) is (build != "installed"), command_line
     return site
 
 
