@@ -61,7 +61,7 @@ quick-tests: setup
 test: system setup .engine/bin/docker-compose
 	$(SUITE) --tier quick --tier smoke
 
-# SHARD=N: only that shard of the slow tests, and the upgrade from the release.
+# SHARD=N: only that shard of the slow tests, with the upgrade from the release and the unit tests of data.
 test-all: ALSO = $(SECOND_VENV:%=%/bin/python)
 test-all: test-tools second-python
 	$(SUITE) $(SHARD:%=--shard %)

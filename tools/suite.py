@@ -82,14 +82,14 @@ def _parse_args() -> argparse.Namespace:
     add = parser.add_argument
     add("--tier", action="append", choices=_TIERS, help="run this tier; repeatable (default: all)")
     add("--quick", action="append_const", dest="tier", const=Tier.QUICK, help="--tier quick")
-    add("--shard", choices=[*map(str, SHARDS), "auto"], help="run a slow shard, and the upgrade")
+    add("--shard", choices=[*map(str, SHARDS), "auto"], help="run it, upgrade and data")
     add("--area", default="", help="run only the files whose path contains this text")
     add("--also", metavar="PYTHON", help="also run most unit tests and some seeds with this Python")
     add("--record", action="store_true", help="write the durations to tests/durations.json")
     args = parser.parse_args()
     if args.shard:
         args.shard = tiers.choose_shard() if args.shard == "auto" else int(args.shard)
-    args.tier = args.tier or ([Tier.UPGRADE, Tier.SLOW] if args.shard else _TIERS)
+    args.tier = args.tier or (list(tiers.SHARD_TIERS) if args.shard else _TIERS)
     return args
 
 

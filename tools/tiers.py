@@ -5,6 +5,7 @@ Files are named by their path from the project's root.  `tests/selection.py` app
 
 import hashlib
 import json
+import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
@@ -28,10 +29,17 @@ class Tier(StrEnum):
     QUICK = "quick"
     SMOKE = "smoke"
     UPGRADE = "upgrade"
+    DATA = "data"
     SLOW = "slow"
     MACHINE = "machine"
 
 
+#: What the run of a shard selects.  Only the last one is divided.
+SHARD_TIERS = (Tier.UPGRADE, Tier.DATA, Tier.SLOW)
+#: The unit tests of what can lose data.  The mark `slow` puts them into `Tier.DATA`, not into a shard.
+_DATA_FILES = re.compile(
+    r"tests/unit/(advice/|.*(volume|mirror|failover|backup|restore|homes|stateful))"
+)
 QUICK_FOLDERS = ("tests/house", "tests/unit")
 #: These tests know no real time, so they may wait for a processor as long as it takes.
 COMPUTING_FOLDERS = ("tests/sim", "tests/fuzz")
@@ -51,7 +59,8 @@ def get_folder(file: str) -> str:
 def get_tier(file: str, marks: Collection[str] = ()) -> Tier | None:
     """Return the tier of a test with these marks, or None if no command runs its folder."""
     default = _FOLDER_TIERS.get(get_folder(file))
-    return default and next((tier for tier in Tier if tier in marks), default)
+    tier = default and next((tier for tier in Tier if tier in marks), default)
+    return Tier.DATA if tier is Tier.SLOW and _DATA_FILES.match(file) else tier
 
 
 def list_test_files() -> list[str]:
@@ -64,13 +73,14 @@ def assign_shards(files: Iterable[str], durations: Durations) -> dict[str, int]:
     """Give each file, the longest first, to the shard that has the least to do.
 
     Files with engines are balanced separately, because much of their time is waiting.  A file's
-    quick tests count too, because its shard repeats them with a second version of Python.
+    other unit tests count too, because its shard repeats them with a second version of Python.
     """
 
     def estimate(file: str) -> float:
         if not any(file in recorded for recorded in durations.values()):
             return _DEFAULT_DURATION_S
-        return sum(durations.get(tier, {}).get(file, 0) for tier in (Tier.QUICK, Tier.SLOW))
+        counted = (Tier.QUICK, Tier.DATA, Tier.SLOW)
+        return sum(durations.get(tier, {}).get(file, 0) for tier in counted)
 
     loads: dict[bool, dict[int, float]] = defaultdict(lambda: dict.fromkeys(SHARDS, 0.0))
     shards = {}

@@ -8,8 +8,11 @@ from tools import tiers
 from tools.tiers import ROOT, SHARDS, Tier
 
 #: Sums of recorded seconds.  Two to four tests run at once, so the commands take less.
-BUDGETS_S = {Tier.QUICK: 330, Tier.SMOKE: 600, Tier.UPGRADE: 600}
+BUDGETS_S = {Tier.QUICK: 330, Tier.SMOKE: 600, Tier.UPGRADE: 600, Tier.DATA: 600}
 SHARD_BUDGET_S = 3600
+CI_BUDGET_S = 35 * 60
+#: CI first installs its tools.  Then it runs two to four tests at once, on two processors.
+CI_SETUP_S, CI_PARALLELISM = 300, 2.5
 RECORD = "record the durations with `make test-all RECORD=1`"
 
 
@@ -35,10 +38,37 @@ def test_a_tier_is_within_its_budget(tier):
     assert 0 < seconds <= BUDGETS_S[tier], f"mark its longest tests as slow, and {RECORD}"
 
 
-def test_the_shards_are_balanced_and_within_their_budget():
+def sum_shards():
     durations = tiers.load_durations()
     loads = dict.fromkeys(SHARDS, sum(durations[tiers.STRIPED].values()) / len(SHARDS))
     for file, shard in tiers.assign_shards(tiers.list_test_files(), durations).items():
         loads[shard] += durations[Tier.SLOW].get(file, 0)
+    return loads
+
+
+def test_the_shards_are_balanced_and_within_their_budget():
+    loads = sum_shards()
     assert max(loads.values()) <= SHARD_BUDGET_S, "add a shard in tools/tiers.py"
     assert max(loads.values()) <= 1.2 * min(loads.values()), "split the longest file"
+
+
+def test_ci_is_within_its_budget_with_any_shard():
+    durations = tiers.load_durations()
+    whole = durations.keys() - {Tier.SLOW, Tier.MACHINE, tiers.STRIPED}
+    seconds = sum(sum(durations[tier].values()) for tier in whole) + max(sum_shards().values())
+    assert CI_SETUP_S + seconds / CI_PARALLELISM < CI_BUDGET_S, "add a shard in tools/tiers.py"
+
+
+def test_ci_always_runs_the_unit_tests_of_volumes_mirrors_and_failovers():
+    assert "make test-all SHARD=" in (ROOT / ".ci/run").read_text()
+    assert Tier.DATA in tiers.SHARD_TIERS
+    topic = re.compile(r"--mirror\b|swarmd\.mirror\b|failover-max-loss")
+    in_shards = [
+        file
+        for file in tiers.list_test_files()
+        if file.startswith("tests/unit/") and tiers.get_tier(file, ["slow"]) is not Tier.DATA
+        for source in [(ROOT / file).read_text()]
+        if file.startswith("tests/unit/volumes/") or topic.search(source)
+        if "mark.slow" in source and "mark.data" not in source
+    ]
+    assert in_shards == [], "use the mark `data` in place of `slow`"

@@ -23,6 +23,10 @@ FILES = {
     [
         ("tests/unit/api/test_a.py", ["parametrize"], Tier.QUICK),
         ("tests/unit/api/test_a.py", ["slow"], Tier.SLOW),
+        ("tests/unit/api/test_a.py", ["slow", "data"], Tier.DATA),
+        ("tests/unit/volumes/test_a.py", [], Tier.QUICK),
+        ("tests/unit/volumes/test_a.py", ["slow"], Tier.DATA),
+        ("tests/real/data/test_volumes.py", ["real"], Tier.SLOW),
         ("tests/real/test_a.py", ["real"], Tier.SLOW),
         ("tests/real/test_a.py", ["upgrade"], Tier.UPGRADE),
         ("tests/new/test_a.py", ["slow"], None),
