@@ -161,13 +161,28 @@ def _rollback(call: Call, view: View, now: Timestamp) -> tuple[StackRevision, Ro
 
 
 def _previous(view: View, stack: str) -> StackRevision:
-    """The revision before a client's last change, so never a deployment that has just failed."""
+    """The revision before a client's last change, so never a deployment that has just failed.
+
+    It skips those at which the stack was removed: an undo must not remove it again.
+    """
     kept = revisions(view, stack)
     while kept and (not kept[-1].principals or kept[-1].action.startswith(AUTOMATIC_ROLLBACK)):
         kept.pop()
     if len(kept) < 2:
         raise ConflictError(f"stack {stack} has no earlier revision")
-    return kept[-2]
+    for revision in reversed(kept[:-1]):
+        if not _is_empty(view, revision):
+            return revision
+    raise ConflictError(
+        f"stack {stack} has no earlier revision with services: see `swarmd stack history {stack}`"
+    )
+
+
+def _is_empty(view: View, revision: StackRevision) -> bool:
+    """Whether the revision has no service, although another one has."""
+    content = content_at(view, revision.stack, revision.number).values()
+    versions = view.stack_objects(revision.stack).values()
+    return not any(member.service for member in content) and any(v.service for v in versions)
 
 
 def written(call: Call) -> Response:
@@ -312,6 +327,7 @@ def _summary(view: View, revision: StackRevision) -> Mapping[str, object]:
         "Message": revision.message,
         "Images": sorted({one.service.spec.image for one in changed if one.service}),
         "Atomic": _atomic(view, revision),
+        **({"IsEmpty": True} if _is_empty(view, revision) else {}),
     }
 
 

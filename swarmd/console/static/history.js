@@ -70,7 +70,7 @@ export function Revisions({ stack, stamp, may }) {
   const [to, setTo] = useState();
   const [rows, more] = useFirst(data?.toReversed() ?? [], 6);
   if (!data) return html`<${Loading} error=${error} />`;
-  const rollback = (one) => one !== rows[0] && one.Action !== "remove" &&
+  const rollback = (one) => one !== rows[0] && one.Action !== "remove" && !one.IsEmpty &&
     html`<button class="link" onClick=${() => setTo(one.Number)}>Roll back to ${one.Number}</button>`;
   return html`<${Table} rows=${rows} empty="No revisions are recorded." columns=${{
       Revision: (one) => `${one.Number}: ${one.Action}`,

@@ -106,7 +106,8 @@ def diff(session: Session, args: list[str], /, **flags: bool) -> None:
 def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     """Return a stack's services, networks, configs and secrets to a revision.
 
-    The default is the revision before the last change.  Objects that were added since are removed.
+    The default is the revision before the last change, skipping those without services.  Objects that
+    were added since are removed.
     """
     if flags["json"] and not flags["dry_run"]:
         raise InvalidArgumentError("--json requires --dry-run")
