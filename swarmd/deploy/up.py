@@ -11,7 +11,7 @@ from pathlib import Path
 from swarmd import compose
 from swarmd.client import ssh
 from swarmd.client.files import payload_data
-from swarmd.client.http import ApiError, Client, Json, filters, resolve_host
+from swarmd.client.http import ApiError, Client, Json, filters, path, resolve_host
 from swarmd.client.nodes import update_node
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project.data import Group, Swarm, groups, tied
@@ -34,6 +34,7 @@ from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name, ma
 from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
 from swarmd.model.settings import home_label, home_service, is_autoscaled, is_one_off
+from swarmd.model.storage.volumes import old_copy_label
 
 
 def stack_services(client: Client, stack: str) -> list[Json]:
@@ -160,12 +161,25 @@ class DataPlan:
     def set_homes(self, client: Client) -> None:
         """Make the node of each group's data its only home.
 
-        Raises PreconditionError if a home has to change, and the caller may not label nodes.
+        Raises PreconditionError if a home has to change, and the caller may not label nodes or
+        the data has left that node since the plan.
         """
+        for group in self.groups:
+            if group.node_id and group.node_id not in self.swarm.homes(group.owner):
+                self._check_unmoved(client, group)
         homes = {(group.owner, 1): group.node_id for group in self.groups} | dict(self.homes)
         for (owner, slot), home in homes.items():
             if home and len(self.swarm.nodes) > 1:
                 self._set_home(client, owner, home_label(owner, slot), home)
+
+    def _check_unmoved(self, client: Client, group: Group) -> None:
+        planned = self.swarm.nodes[group.node_id]["Spec"]["Labels"]
+        labels = client.get(path("nodes", group.node_id))["Spec"]["Labels"]
+        for name in group.data:
+            if old_copy_label(name) in labels.keys() - planned.keys():
+                raise PreconditionError(
+                    f"volume {name} has moved to another node meanwhile: run the command again"
+                )
 
     def _set_home(self, client: Client, owner: str, label: str, home: str) -> None:
         homes = self.swarm.labelled(label.__eq__)

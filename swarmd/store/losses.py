@@ -16,9 +16,11 @@ from swarmd.model.features import LOSSES_LEVEL
 from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Action, Backup, Mode, operation_id
 from swarmd.model.storage.volumes import (
+    OLD_COPY,
     SHARED_HOME,
     expand_slot,
     home_slot,
@@ -234,13 +236,16 @@ def end_loss(view: View, label: str) -> list[Change]:
 
 
 def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
-    """The nodes on which a sticky slot without a home could find old data.
+    """The nodes on which a slot without a home, sticky or not, could find old data.
 
     This follows from the records: nobody has looked whether the volumes are still there.
     """
+    if not is_sticky(spec.labels):
+        sources = [mount.source for mount in list_data_mounts(spec)]
+        return list({node.id: node for node in _find_marked_copies(view, sources, slot)}.values())
     owner, number = home_slot(spec.labels, spec.name, slot)
     label, is_shared = home_label(owner, number), bool(spec.labels.get(SHARED_HOME))
-    if not is_sticky(spec.labels) or homes_of(view, label):
+    if homes_of(view, label):
         return []
     sources = _list_home_sources(view, spec)
     copies = _find_marked_copies(view, sources, slot)
@@ -249,6 +254,29 @@ def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
         has_common_source = any(".Task.Slot" not in source for source in sources)
         copies += _find_outdated_homes(view, label, of_any_slot=has_common_source)
     return list({node.id: node for node in copies}.values())
+
+
+def list_old_volumes(view: View, spec: ServiceSpec, slot: int, node: Node) -> list[str]:
+    """The volumes that the slot or its sharers write to, and that the node has only as old copies."""
+    if not any(label.startswith(OLD_COPY) for label in node.spec.labels):
+        return []
+    names = {expand_slot(source, slot) for source in _list_home_sources(view, spec)}
+    return sorted(name for name in names if old_copy_label(name) in node.spec.labels)
+
+
+def unmark_named_copies(view: View, node: Node, labels: Mapping[str, str]) -> dict[str, str]:
+    """The node's new labels, without the old-copy labels of each slot whose home label is new.
+
+    Whoever gives a node the label of an existing slot has chosen the copy there.
+    """
+    named = (key for key, text in labels.items() if node.spec.labels.get(key) != text)
+    marks = {
+        old_copy_label(name)
+        for slot in _parse_slots(named)
+        if (spec := _find_sticky_spec(view, slot))
+        for name in list_old_volumes(view, spec, slot[1], node)
+    }
+    return {key: text for key, text in labels.items() if key not in marks}
 
 
 def _list_home_sources(view: View, spec: ServiceSpec) -> list[str]:

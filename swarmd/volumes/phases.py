@@ -423,9 +423,13 @@ def _describe_one_off(view: View, services: Sequence[Service]) -> str:
 
 def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
     """Make the operation's node the slot's only home, and mark the volumes that it leaves behind."""
-    if operation.source == operation.node_id:
-        return
     source, reason = view.node(operation.source), Reason(Cause.OPERATION, operation.title)
+    if source and source.id == operation.node_id:
+        replaced = {old_copy_label(volume.name) for volume in operation.volumes}
+        labels = {key: text for key, text in source.spec.labels.items() if key not in replaced}
+        if labels != source.spec.labels:
+            yield PutNode(record=relabelled(view, source, labels, now), reason=reason)
+        return
     # A sharer may have had a home of its own there, to which a rollback would return it.
     former = {home_label(name, 1) for name in operation.sharers}
     moved = {home_label(operation.service, operation.slot)}

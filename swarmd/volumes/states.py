@@ -1,7 +1,7 @@
 """Tells who uses each volume of a node, and which volumes are left over.  Pure."""
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from itertools import filterfalse
 from typing import NamedTuple
@@ -269,7 +269,8 @@ class _VolumeIndex:
             is_elsewhere = label in self._labels and label not in _list_home_claims(
                 self._view, node
             )
-            has_moved = is_elsewhere and self._is_bound_to_home(service, volume)
+            is_home_old = any(label in old.spec.labels for old in self._list_marked(volume))
+            has_moved = is_elsewhere and not is_home_old and self._is_bound_to_home(service, volume)
             return [_Reference(f"{service.name}.{slot}", has_moved, label in self._lost)]
         return []
 
@@ -277,11 +278,17 @@ class _VolumeIndex:
         """Build the reference for a volume name that all slots of the service share."""
         owner, _ = home_slot(self._view.spec(service).labels, service.name, 1)
         is_here = owner in map(home_service, _list_home_claims(self._view, node))
-        is_elsewhere = owner in self._with_homes and not is_here
+        old_homes = (label for old in self._list_marked(volume) for label in old.spec.labels)
+        is_home_old = owner in map(home_service, old_homes)
+        is_elsewhere = owner in self._with_homes and not (is_here or is_home_old)
         has_loss = owner in map(home_service, self._lost)
         return _Reference(
             service.name, is_elsewhere and self._is_bound_to_home(service, volume), has_loss
         )
+
+    def _list_marked(self, volume: Volume) -> Iterable[Node]:
+        """The nodes with an old copy.  While a home is among them, another copy may be current."""
+        return self._view.nodes_marked(old_copy_label(volume.name))
 
     def _is_bound_to_home(self, service: Service, volume: Volume) -> bool:
         """Whether only the copy at home counts."""

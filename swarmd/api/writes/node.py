@@ -30,6 +30,7 @@ from swarmd.store.losses import (
     list_switched_homes,
     record_relabelling,
     record_removal,
+    unmark_named_copies,
 )
 from swarmd.store.sequencer import check_version
 from swarmd.store.view import View
@@ -48,11 +49,11 @@ def update(reference: str, version: int, spec: NodeSpec, managers: Managers) -> 
         node = find_node(view, reference)
         check_version(view, node.meta.spec_version, version)
         check_node_settings(spec.labels)
-        wanted = spec
+        labels = unmark_named_copies(view, node, spec.labels)
         if node.spec.role is Role.MANAGER and spec.role is Role.WORKER:
             _check_demotion(view, node, managers)
-            labels = {name: value for name, value in spec.labels.items() if name != STANDBY}
-            wanted = msgspec.structs.replace(spec, labels=labels)
+            labels.pop(STANDBY, None)
+        wanted = msgspec.structs.replace(spec, labels=labels)
         losses = list(record_relabelling(view, node, wanted.labels, now))
         tasks = list(evict_slots(view, node, list_switched_homes(view, node, wanted.labels), now))
         node = relabelled(view, node, wanted.labels, now)

@@ -17,6 +17,7 @@ from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.revisions import outdated
 from swarmd.dispatcher.control.versions import find_data_owner, last_good, missing, with_image_of
+from swarmd.dispatcher.scheduler.lost_data import describe_old_home
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.model.autoscale import policy_of
 from swarmd.model.features import CANARY_LEVEL
@@ -34,7 +35,7 @@ from swarmd.model.routes import with_traefik
 from swarmd.model.sameness import is_same_work
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Order, Service, StoredSpec
-from swarmd.model.settings import CANARY
+from swarmd.model.settings import CANARY, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import StackObject, StackRevision
 from swarmd.model.storage.homes import describe_lost_protection
@@ -259,6 +260,9 @@ class RollbackDecision:
                 self._restore_service(one, spec, service)
             except SwarmError as error:
                 self._problems.append(f"service {one.name}: {error}")
+        for _, spec, _ in pending:
+            slots = range(1, spec.replicas + 1) if is_sticky(spec.labels) else ()
+            self._problems += filter(None, (describe_old_home(view, spec, slot) for slot in slots))
 
     def _note(self, one: StackObject, now: ServiceSpec | None, spec: ServiceSpec) -> None:
         if now is None or now.image != spec.image:

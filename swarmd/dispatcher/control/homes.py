@@ -15,17 +15,14 @@ from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_one_off, is_sticky, move_after
 from swarmd.model.spec import SECOND
-from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.model.storage.homes import Lease, Leases
 from swarmd.model.storage.operation import Action, operation_id
-from swarmd.model.storage.volumes import OLD_COPY, old_copy_label
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
 from swarmd.store.homes import homes_of, is_down_since_restore, overruled, relabelled, whereabouts
-from swarmd.store.losses import record_loss, record_new_home
+from swarmd.store.losses import record_loss, record_new_home, unmark_named_copies
 from swarmd.store.view import View
-from swarmd.wire.container import volume_name
 
 #: The shortest lease, in heartbeat periods: it must outlast an election.
 _MIN_LEASE_PERIODS = 4
@@ -38,7 +35,6 @@ def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]
 
     Apply each change to `view` before reading on.
     """
-    yield from _unmark_copies(view, service, now)
     if not is_sticky(view.spec(service).labels):
         return
     yield from _correct_homes(view, service, now)
@@ -56,23 +52,10 @@ def _bind(view: View, node: Node, label: str, reason: Reason, now: Timestamp) ->
     """Make the node the home of the slot with this label."""
     for change in record_new_home(view, node, label):
         yield msgspec.structs.replace(change, reason=reason)
-    yield PutNode(record=_edit_labels(view, node, now, add=label), reason=reason)
-
-
-def _unmark_copies(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
-    """Drop the old-copy label of volumes that a task writes to again.  Readers do not count."""
-    spec, reason = view.spec(service), Reason(Cause.HOME_BOUND, service.name)
-    sources = [mount.source for mount in list_data_mounts(spec) if mount.type == "volume"]
-    used = {
-        (node.id, old_copy_label(volume_name(source, task, spec, node)))
-        for source in sources
-        for task in view.tasks_of(service.id).values()
-        if task.is_active and (node := view.node(task.node_id))
-        if any(label.startswith(OLD_COPY) for label in node.spec.labels)
-    }
-    for node_id, label in sorted(used):
-        if label in (marked := view.nodes()[node_id]).spec.labels:
-            yield PutNode(record=_edit_labels(view, marked, now, remove=label), reason=reason)
+    labels = {**node.spec.labels, label: "yes"}
+    if reason.cause is Cause.HOME_FOUND:  # the slot has returned since its copy there was marked
+        labels = unmark_named_copies(view, node, labels)
+    yield PutNode(record=relabelled(view, node, labels, now), reason=reason)
 
 
 def _correct_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
@@ -86,7 +69,7 @@ def _correct_homes(view: View, service: Service, now: Timestamp) -> Iterator[Cha
             yield from _bind(view, location.heir, label, reason, now)
         if location.heir or location.outdated != location.homes:
             for node in location.outdated:
-                yield PutNode(record=_edit_labels(view, node, now, remove=label), reason=reason)
+                yield PutNode(record=_remove_label(view, node, label, now), reason=reason)
 
 
 def placed_again(view: View, now: Timestamp) -> Iterator[Change]:
@@ -191,7 +174,7 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
                 wake = earliest(wake, release_at)
             else:
                 label = home_label(service.name, task.slot)
-                changed[node.id] = _edit_labels(view, changed.get(node.id, node), now, remove=label)
+                changed[node.id] = _remove_label(view, changed.get(node.id, node), label, now)
                 if not any(label in changed.get(n.id, n).spec.labels for n in homes(view, task)):
                     losses += record_loss(view, node, (service.name, task.slot), now)
     reason = Reason(Cause.HOME_LOST, service.name)
@@ -214,8 +197,6 @@ def _awaits_restore(view: View, service: Service, task: Task, home: Node) -> boo
     return bool(backup and backup.backup and is_down_since_restore(view, home))
 
 
-def _edit_labels(
-    view: View, node: Node, now: Timestamp, *, add: str | None = None, remove: str | None = None
-) -> Node:
-    labels = {key: value for key, value in node.spec.labels.items() if key != remove}
-    return relabelled(view, node, labels | ({add: "yes"} if add else {}), now)
+def _remove_label(view: View, node: Node, label: str, now: Timestamp) -> Node:
+    labels = {key: value for key, value in node.spec.labels.items() if key != label}
+    return relabelled(view, node, labels, now)

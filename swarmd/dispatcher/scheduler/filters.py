@@ -12,7 +12,7 @@ import msgspec
 
 from swarmd.dispatcher.scheduler import refusals
 from swarmd.dispatcher.scheduler.constraints import matches, untolerated
-from swarmd.dispatcher.scheduler.lost_data import advise_restore
+from swarmd.dispatcher.scheduler.lost_data import advise_restore, format_unmarking
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, claim, unclaimed
 from swarmd.dispatcher.scheduler.stateful import homes, is_restorable, label_of, old_copies, slot_of
@@ -24,11 +24,12 @@ from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL
 from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
-from swarmd.model.settings import home_label, priority
+from swarmd.model.settings import home_label, is_sticky, priority
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
 from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
 from swarmd.model.task import Task
 from swarmd.model.validation.needed_level import feature_level_needed
+from swarmd.store.losses import list_old_volumes
 from swarmd.store.usage import NodeUsage, reservations
 from swarmd.store.view import NO_TASKS, View
 
@@ -226,6 +227,15 @@ def _old_copy_filter(view: View, task: Task) -> Filter | None:
     node_ids = {node.id for node in old_copies(view, task)}
     if not node_ids:
         return None
+    spec = view.spec(view.services()[task.service_id])
+    if not is_sticky(spec.labels):
+        return Filter(
+            passes=lambda c: c.node.id not in node_ids,
+            explain=lambda count: f"an old copy of its volume is on {_format_nodes(count)}",
+            tell=lambda c: refusals.old_volume(
+                format_unmarking(list_old_volumes(view, spec, task.slot, c.node), c.node)
+            ),
+        )
     slot = slot_of(view, task)
     restore = advise_restore(view, [slot], None) if is_restorable(view, task) else ""
     return Filter(

@@ -1,4 +1,4 @@
-"""The advice for slots whose host is down or gone.  Pure.
+"""The advice for slots whose host is down or gone, or has only an old copy.  Pure.
 
 It is safe to follow in its order: the restore comes first, and no later command undoes it.
 """
@@ -8,12 +8,20 @@ from collections.abc import Sequence
 from swarmd.lib.golang import duration_text
 from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_label
-from swarmd.model.spec import SECOND
+from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
+from swarmd.model.storage.operation import Action, Phase
+from swarmd.model.storage.volumes import home_slot, old_copy_label
 from swarmd.ports import Timestamp
 from swarmd.store.homes import homes_of, whereabouts
-from swarmd.store.losses import Slot, find_left_copies, find_newest_copy, find_returned_host
+from swarmd.store.losses import (
+    Slot,
+    find_left_copies,
+    find_newest_copy,
+    find_returned_host,
+    list_old_volumes,
+)
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
@@ -147,3 +155,45 @@ def _advise_switch(view: View, loss: Loss, target: Node) -> str:
 def describe_loss(view: View, loss: Loss, now: Timestamp | None) -> str:
     """Summarize the loss, and advise how to resolve it."""
     return f"{summarize_loss(view, loss)}: {advise_on_loss(view, loss, now)}"
+
+
+def describe_old_home(view: View, spec: ServiceSpec, slot: int) -> str:
+    """Why a sticky slot must not start, if its home has only an old copy; otherwise empty.
+
+    The volumes may have moved while they belonged to a service of another name.
+    """
+    owner, number = home_slot(spec.labels, spec.name, slot)
+    label = home_label(owner, number)
+    for home in homes_of(view, label):
+        if volumes := list_old_volumes(view, spec, slot, home):
+            name, update = home.hostname or home.id, "swarmd node update"
+            target = _find_last_target(view, volumes[0], number)
+            place = target.hostname if target else "NODE, which the list of volumes shows"
+            return (
+                f"{owner}.{number} has its home on {name}, where volume {', '.join(volumes)} is an "
+                f"old copy. The data went to {place}. To go there, run `{update} --label-add "
+                f"{label}=yes {target.id if target else 'NODE'}`, then `{update} --label-rm {label} "
+                f"{home.id}`. Only to give up all later writes, run "
+                f"`{format_unmarking(volumes, home)}` instead"
+            )
+    return ""
+
+
+def format_unmarking(volumes: Sequence[str], node: Node) -> str:
+    """The command that lets tasks write to these old copies."""
+    flags = " ".join(f"--label-rm {old_copy_label(name)}" for name in volumes)
+    return f"swarmd node update {flags} {node.id}"
+
+
+def _find_last_target(view: View, volume: str, slot: int) -> Node | None:
+    """The node to which an operation last brought the volume, unless that copy is old too."""
+    switches = [
+        operation
+        for operation in view.operations().values()
+        if operation.action in (Action.MOVE, Action.RESTORE, Action.IMPORT)
+        if (operation.phase, operation.slot) == (Phase.DONE, slot)
+        if any(moved.name == volume for moved in operation.volumes)
+    ]
+    last = max(switches, key=lambda operation: operation.since, default=None)
+    node = view.node(last.node_id) if last else None
+    return node if node and old_copy_label(volume) not in node.spec.labels else None

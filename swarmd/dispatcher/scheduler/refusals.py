@@ -78,6 +78,13 @@ def old_copy(label: str, node: Node, restore: str) -> Refusal:
     return Refusal(text="has an old copy of the slot's data", gaps=(gap,))
 
 
+def old_volume(command: str) -> Refusal:
+    """The refusal of a node with an old copy of a volume, for a service that is not sticky."""
+    change = f"mount it read-only, or write to the old copy, which lacks later data (`{command}`)"
+    gap = Gap("volume", "no old copy", "old copy", change, 10)
+    return Refusal(text="has an old copy of a volume that the task writes to", gaps=(gap,))
+
+
 def too_old(node: Node) -> Refusal:
     """The refusal of a node whose swarmd lacks a feature that the service needs."""
     gap = Gap("swarmd", "newer", f"feature level {node.feature_level}", "upgrade swarmd", 2)

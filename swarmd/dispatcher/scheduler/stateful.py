@@ -9,7 +9,12 @@ remembers it too, and `store.homes` compares the two.  All slots of the services
 from collections.abc import Sequence
 
 from swarmd.dispatcher.control.restart import may_run
-from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, describe_loss, is_lost
+from swarmd.dispatcher.scheduler.lost_data import (
+    advise_if_lost,
+    describe_loss,
+    describe_old_home,
+    is_lost,
+)
 from swarmd.dispatcher.scheduler.refusals import not_ready
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
@@ -53,9 +58,7 @@ def find_project_homes(view: View, service: Service) -> set[NodeID]:
 def old_copies(view: View, task: Task) -> list[Node]:
     """The nodes that the task must avoid: its slot has no home, and may find old data there."""
     service = view.service(task.service_id)
-    if service is None or not is_sticky(view.spec(service).labels):
-        return []
-    return find_old_copies(view, view.spec(service), task.slot)
+    return find_old_copies(view, view.spec(service), task.slot) if service else []
 
 
 def slot_of(view: View, task: Task) -> Slot:
@@ -126,13 +129,13 @@ def _explain_operation_wait(view: View, service: Service, task: Task) -> str:
 
 
 def doubt(view: View, service: Service, slot: int) -> str:
-    """Why the slot's home may have old data, and how to decide; empty if no node says so."""
+    """Why the slot's home may have old data, and how to decide; empty if nothing says so."""
     if not is_sticky(view.spec(service).labels):
         return ""
     label = label_of(view, service, slot)
     location = whereabouts(view, label)
     if not (location.homes and location.is_in_doubt):
-        return ""
+        return describe_old_home(view, view.spec(service), slot)
     home = (location.outdated or location.homes)[0]
     # Any change of the label's value is a decision.
     value = "yes" if home.spec.labels[label] == _ANYWAY else _ANYWAY

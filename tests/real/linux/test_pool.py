@@ -265,3 +265,18 @@ async def test_an_engines_own_btrfs_is_the_pool(hosts: tuple[Host, Host]) -> Non
     await fill(inner[0])
     await transfer(inner, "1")
     assert await transfer(inner, "2", "1") < 1 << 20
+
+
+async def test_outside_a_swarm_nobody_is_told_to_move_a_slot(hosts: tuple[Host, Host]) -> None:
+    home, other = hosts
+    await fill(home)
+    await transfer(hosts, "1")
+    (home.root / "volumes/data/_data").mkdir(parents=True)
+    await POOL.link(str(home.root / "volumes/data/_data"), str(home.data))
+    with pytest.raises(PreconditionError, match="data: this host is in no swarm"):
+        pool_setup.remove(home.root, is_in_swarm=False)
+    with pytest.raises(PreconditionError, match="btrfs subvolume delete"):
+        pool_setup.remove(other.root, is_in_swarm=False)
+    subprocess.run(["btrfs", "subvolume", "delete", f"{other.locate('1')}/data"], check=True)  # noqa: ASYNC221
+    shutil.rmtree(other.pool / "snapshots")
+    pool_setup.remove(other.root, is_in_swarm=False)

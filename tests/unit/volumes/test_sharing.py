@@ -62,7 +62,7 @@ def test_all_tasks_run_on_one_node_and_move_and_are_saved_together(seed: int) ->
     scene.play(story)
 
 
-def test_a_copy_that_a_move_leaves_is_marked_until_it_is_used_again() -> None:
+def test_a_copy_that_a_move_leaves_is_marked_until_the_data_returns() -> None:
     scene, home = Scene(), settings.home_label("app", 1)
 
     def marked() -> list[str]:
@@ -86,10 +86,6 @@ def test_a_copy_that_a_move_leaves_is_marked_until_it_is_used_again() -> None:
         second = await moved()
         assert second.source in marked()
         assert second.node_id not in marked()
-        await scene.set_node(scene.other, Labels={old_copy_label("media"): "yes"})
-        await create(scene, "worker", 9, {}, "media")
-        await scene.until(lambda: scene.other.node_id in nodes(scene))
-        assert scene.other.node_id not in marked()
 
     scene.play(story)
 

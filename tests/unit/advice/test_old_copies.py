@@ -1,0 +1,121 @@
+"""No task writes to a copy that a move has left behind, unless somebody names that copy."""
+
+import pytest
+
+from swarmd.deploy.rollout import Rollout
+from swarmd.sim.fakes.engine_state import volume_path
+from tests.advice import find_commands
+from tests.unit.advice.conftest import ROW, Site
+from tests.unit.advice.test_backups import UP, _deploy, mount, read, rename, write  # noqa: F401
+from tests.unit.advice.test_daily import run
+
+pytestmark = pytest.mark.slow
+
+NEW_ROW = "a row from after the move"
+ROLLBACK = "swarmd stack rollback --no-resolve-image blog"
+CREATE = (
+    "swarmd service create -d --no-resolve-image --constraint node.role==worker "
+    "--mount source=blog_data,target=/data"
+)
+
+
+def move_and_write(site: Site, service: str) -> None:
+    run(site, f"swarmd volume move {service} h3")
+    site.world.machines[2].engine.directories[volume_path("blog_data")] += (NEW_ROW,)
+
+
+def list_hosts(site: Site) -> list[str]:
+    """The hosts on which a container runs with the volume."""
+    site.user.wait(15)
+    view = site.swarm.first.daemon.view()
+    tasks = (task for service in view.services() for task in view.tasks_of(service).values())
+    return sorted({view.node(task.node_id).hostname for task in tasks if task.is_running})
+
+
+def return_to_former_name(site: Site) -> str:
+    """Create `blog_db` by hand after its data has moved under another name.  Returns the status."""
+    rename(site, "db", pg=mount("data"))
+    move_and_write(site, "blog_pg")
+    run(site, "swarmd service rm blog_pg")
+    run(site, f"{CREATE} --name blog_db --sticky busybox")
+    assert list_hosts(site) == []
+    status = site.user.run(site.swarm.first, "swarmd status")
+    assert status.code != 0
+    return status.out
+
+
+def test_a_rollback_of_a_rename_leads_to_the_moved_data(site: Site) -> None:
+    rename(site, "db", pg=mount("data"))
+    move_and_write(site, "blog_pg")
+    refusal = site.user.refused(site.swarm.first, ROLLBACK)
+    assert "on h2, where volume blog_data is an old copy. The data went to h3" in refusal
+    for command in (*find_commands(refusal)[:2], ROLLBACK):
+        run(site, command)
+    assert list_hosts(site) == ["h3"]
+    assert NEW_ROW in read(site.world.machines[2])
+
+
+@pytest.mark.parametrize(("commands", "host"), [(slice(2), "h3"), (slice(2, 3), "h2")])
+def test_a_slot_whose_home_has_an_old_copy_waits_for_a_decision(
+    site: Site, commands: slice, host: str
+) -> None:
+    status = return_to_former_name(site)
+    assert "is an old copy" in site.user.refused(site.swarm.first, "swarmd volume backup blog_db")
+    site.user.run(site.swarm.first, "swarmd volume rm --old-copies")
+    assert NEW_ROW in read(site.world.machines[2])
+    for command in find_commands(status)[commands]:
+        run(site, command)
+    assert list_hosts(site) == [host]
+
+
+def test_a_restore_at_home_replaces_the_old_copy(site: Site) -> None:
+    run(site, "swarmd volume backup blog_db")
+    return_to_former_name(site)
+    run(site, "swarmd volume restore blog_db")
+    assert list_hosts(site) == ["h2"]
+    assert ROW in read(site.world.machines[1])
+
+
+def test_the_label_of_a_home_names_its_copy(site: Site) -> None:
+    move_and_write(site, "blog_db")
+    run(site, "swarmd node update --label-add swarmd.home.blog_db.1=yes h2")
+    run(site, "swarmd node update --label-rm swarmd.home.blog_db.1 h3")
+    run(site, "swarmd restart")
+    assert list_hosts(site) == ["h2"]
+
+
+def test_a_service_that_is_not_sticky_writes_to_an_old_copy_only_if_asked(site: Site) -> None:
+    move_and_write(site, "blog_db")
+    run(site, f"{CREATE} --name plain --constraint node.hostname==h2 busybox")
+    assert list_hosts(site) == ["h3"]
+    run(site, f"{CREATE},readonly --name reader --constraint node.hostname==h2 busybox")
+    assert list_hosts(site) == ["h2", "h3"]
+    run(site, "swarmd service rm reader")
+    assert list_hosts(site) == ["h3"]
+    explained = site.user.run(site.swarm.first, "swarmd service explain plain").out
+    run(site, next(command for command in find_commands(explained) if "old-copy" in command))
+    assert list_hosts(site) == ["h2", "h3"]
+
+
+def test_a_move_during_up_is_not_undone(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    write(db=mount("data"), web=mount("data"))
+    run(site, UP)
+    write(db=mount("data"), web=mount("data", backup="@yearly"))
+    with monkeypatch.context() as patch:
+        patch.setattr(Rollout, "fetch_images", lambda *_: move_and_write(site, "blog_db"))
+        assert "has moved to another node meanwhile" in site.user.refused(site.swarm.first, UP)
+    run(site, UP)
+    run(site, "swarmd restart")
+    assert list_hosts(site) == ["h3"]
+
+
+def test_a_rollback_skips_the_revision_at_which_the_stack_was_down(site: Site) -> None:
+    run(site, "swarmd down")
+    write(db=mount("data"), web={})
+    run(site, UP)
+    assert "(rollback to 1)" in run(site, ROLLBACK)
+    assert run(site, "swarmd service ls --format {{.Name}}") == "blog_db\n"
+    run(site, f"{ROLLBACK} 2")
+    assert run(site, "swarmd service ls -q") == ""
+    revisions = site.user._call("GET", "/swarmd/stacks/blog/revisions").read()
+    assert revisions.count(b'"IsEmpty":true') == 2
