@@ -24,7 +24,7 @@ ip -o addr show | grep -oE 'swb[0-9]+ +inet .*/[0-9]+'
 ip neigh show nud permanent | grep -E 'dev sw[bx]' | sort
 bridge fdb show | grep -E 'dev swx.* dst ' | sort
 ip route show table all proto 93 | sort
-ip route show table all proto kernel | grep 'dev swb' | sort
+ip route show table 5201 | sort
 ip rule show | sort
 nft list table ip swarmd_routing | sort
 nft --stateless list table ip swarmd | sort
@@ -45,7 +45,6 @@ DAMAGE = {
     "route-changed": "ip route replace $(ip route show table 5201 proto 93 | head -n 1 | cut -d' ' -f1) dev lo table 5201 proto 93",
     "overlay-routes-flushed": "ip route flush table 5201",
     "routing-rule-deleted": "ip rule del pref 521",
-    "routing-table-deleted": "nft delete table ip swarmd_routing",
     "container-without-table": "nsenter -t {pid} -n nft delete table ip swarmd",
     "container-with-another-way": "nsenter -t {pid} -n nft flush chain ip swarmd asking",
 }

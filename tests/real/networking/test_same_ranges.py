@@ -211,6 +211,12 @@ def test_ports_answer_on_a_host_without_a_way_to_those_ranges(swarm, change):
     check_clients(swarm, OUTSIDE)
 
 
+def test_a_deleted_table_and_a_restored_route_are_repaired(swarm):
+    shell(swarm, 2, "nft delete table ip swarmd_routing")
+    shell(swarm, 2, "ip route add $(ip route show table 5201 10.9.0.0/24 | cut -d' ' -f1-3)")
+    check_clients(swarm, OUTSIDE)
+
+
 def test_a_host_answers_after_a_reboot_though_no_manager_does(swarm):
     swarm.daemons[1].end()
     swarm.lab.poweroff(swarm.host(2))
