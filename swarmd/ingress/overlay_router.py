@@ -72,7 +72,7 @@ async def separate_unused_overlays(kernel: Kernel) -> None:
     This needs no data plane, so a locked manager can be reached from those subnets too.
     """
     links = await kernel.list_links()
-    for family in (IPV4, IPV6):
+    for family in (IPV4, IPV6) if kernel.has_ipv6() else (IPV4,):
         if list_bridges(links, family):
             await OverlayRouter(kernel, family).write(links, None)
 
