@@ -13,6 +13,7 @@ overlay_routes     keeps the overlays' subnets out of the host's main routing ta
 overlay_router     writes those routes and their rules
 hairpin            lets a task reach itself through a published port (pure)
 udp_flows          moves UDP flows off a removed backend
+stale_flows        deletes UDP flows that began before their port was served, or outlast it
 recent_clients     tracks for which services clients connected through this node (pure)
 firewall           what the host's iptables must accept (pure)
 host               writes the mesh to the host's kernel

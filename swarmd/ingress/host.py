@@ -20,6 +20,7 @@ from swarmd.ingress.published import NO_PORTS, NONE_TAKEN
 from swarmd.ingress.recent_clients import RecentClients
 from swarmd.ingress.routes import moved_work, nobody_lines, own_routes, route_work
 from swarmd.ingress.rules import HostRules
+from swarmd.ingress.stale_flows import StalePortFlows
 from swarmd.ingress.udp_flows import (
     Outlasting,
     Reachability,
@@ -80,6 +81,7 @@ class HostMesh:
         self._tables: HostRules | None = None
         self._recent_clients = RecentClients()
         self._lingering_udp = Outlasting()
+        self._stale_flows = StalePortFlows(kernel, IPV4)
         self._rules = _Rules()
         self._writer, self._ipv6_writer = TableWriter(kernel), TableWriter(kernel)
         self._router, self._ipv6_router = OverlayRouter(kernel, IPV4), OverlayRouter(kernel, IPV6)
@@ -142,6 +144,7 @@ class HostMesh:
         if rules_too:
             self._writer.forget()
             self._ipv6_writer.forget()
+            self._stale_flows.forget()
             self._router.forget()
             self._ipv6_router.forget()
 
@@ -158,6 +161,7 @@ class HostMesh:
         await self._update_removed_vnis(plane)
         guarded = frozenset(network.vni for network in plane.networks if network.is_guarded)
         if self._tables is None:
+            await self._stale_flows.read()
             name = f"ip {TABLE}"
             self._tables = HostRules(read_table(name, await list_table(self._kernel, name)))
         rules = _Rules(
@@ -182,6 +186,10 @@ class HostMesh:
         if self._rules.ways:
             await move_idle_flows(self._kernel, backends, self._rules.zone)
 
+    async def forget_stale_flows(self) -> None:
+        """Delete the UDP flows that contradict the last write.  Raises OSError."""
+        await self._stale_flows.delete(self.ports, self.taken)
+
     async def forget_closed(self, backends: Collection[str], now: Seconds) -> None:
         """Delete the closed connections to these removed backends, if there may be any.
 
@@ -204,6 +212,7 @@ class HostMesh:
         self.forget(rules_too=False)
         await self.write(DataPlane(), 0)
         await self.open_firewall(DataPlane())
+        await self.forget_stale_flows()
 
     async def open_firewall(self, plane: DataPlane) -> None:
         """Update the iptables rules that let cluster traffic through.  Raises OSError."""

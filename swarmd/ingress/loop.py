@@ -146,13 +146,14 @@ class MeshLoop:
     async def run(self) -> None:
         """Keep the mesh up to date until cancelled; its rules and routes stay afterwards."""
         loop = asyncio.get_running_loop()
-        pause_s = None if self._plane is None else 0.0
+        pause_s: Seconds | None = 0.0
         try:
-            if self._plane is None:
-                await self._prepare_host()
             while True:
                 await self._wait_for_work(pause_s)
-                if self._plane is not None:
+                if self._plane is None:
+                    pause_s = None
+                    await self._prepare_host()
+                else:
                     is_full_check, self._is_full_check_due = self._is_full_check_due, False
                     began, is_costly = loop.time(), self._has_new_ports
                     is_full_check = is_full_check or began >= self._full_check_at
@@ -170,7 +171,7 @@ class MeshLoop:
             self._host.release_ports()
 
     async def _prepare_host(self) -> None:
-        """The engine recreates its bridges at boot, and they may hide the way to the managers."""
+        """The engine recreates its bridges at boot, and they hide machines behind the router."""
         try:
             await separate_unused_overlays(self._kernel)
         except OSError as error:
@@ -202,11 +203,14 @@ class MeshLoop:
             rules = self._host.rules
             is_complete = await self._host.write(plane, asyncio.get_running_loop().time())
             self._settled.end(generation)
+            if is_touched:
+                self.relaying.forget_flows()
             self.relaying.follow(self._host.ports, self._host.taken, is_look=is_full_check)
             if is_full_check:
                 await self._host.open_firewall(plane)
             elif has_new_ports:
                 await self._host.make_hairpins(plane)
+            await self._host.forget_stale_flows()
             # The wanted rules also change when a bridge goes, a program frees a port, or UDP flows expire.
             if (
                 listed is not None

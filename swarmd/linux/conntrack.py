@@ -1,6 +1,6 @@
-"""Deletes the conntrack entries of closed TCP connections to backends that were removed.
+"""Deletes conntrack entries: of stale UDP flows, and of closed TCP connections to removed backends.
 
-A client that reuses its source port, as load balancers do, could otherwise lose the new connection:
+A TCP client that reuses its source port, as load balancers do, could otherwise lose the new connection:
 
 - When a container exits, the engine lists the entries with its address, then deletes each by the
   *client's* address and port.  By then that may be a new connection to another backend.
@@ -15,14 +15,20 @@ import errno
 import os
 import socket
 import struct
-from collections.abc import Collection, Iterator
+from _socket import inet_ntop  # pysyncobj replaces the one in `socket` with a function for Windows
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from swarmd.linux.netlink import NESTED, attribute, dump, message, nft_socket, packed, refusals
+from swarmd.ports import UdpFlow
 
 #: linux/netfilter/nfnetlink_conntrack.h: messages, an entry's attributes, and those inside them.
 _NEW, _GET, _DELETE = 0x100, 0x101, 0x102
 _REPLY, _STATUS, _PROTOCOL_INFO, _FILTER = NESTED | 2, 3, NESTED | 4, NESTED | 25
 _ADDRESSES, _SOURCE = NESTED | 1, 1
+_ORIGINAL, _DESTINATION, _SOURCE6, _DESTINATION6 = NESTED | 1, 2, 3, 4
+_PORTS, _PROTOCOL, _DESTINATION_PORT = NESTED | 2, 1, 3
+_ORIGINAL_FIELDS, _BY_PROTOCOL, _BY_DESTINATION_PORT = 1, 1 << 3, 1 << 5
+_UDP = bytes([socket.IPPROTO_UDP])
 _TCP, _STATE = NESTED | 1, 1
 _REPLY_FIELDS, _BY_SOURCE = 2, struct.pack("=I", 1)
 #: nf_conntrack_common.h: IPS_DST_NAT.
@@ -33,21 +39,73 @@ _CLOSED = (b"\7", b"\10")
 _HEAD = bytes((socket.AF_INET, 0, 0, 0))
 #: Requests at once; the socket's buffer holds an error for each.
 _PORTION = 100
-#: The kernel walks its table once for each address; for more, parsing all entries is quicker.
+#: The kernel walks its table once for each address or port; for more, parsing all entries is quicker.
 _MOST_FILTERED = 16
 
 
 def forget_closed(backends: Collection[str]) -> None:
     """Delete the closed connections to these IPv4 addresses.  Blocks.  Raises OSError."""
     with nft_socket() as kernel:
-        requests = [
-            message(_DELETE, 0, _HEAD + packed(_REPLY, reply))
-            for reply in _closed_replies(kernel, {socket.inet_aton(one) for one in backends})
-        ]
-        errors: set[int] = set()
-        for start in range(0, len(requests), _PORTION):
-            kernel.send(b"".join(requests[start : start + _PORTION]))
-            errors.update(refusals(kernel))
+        _delete(kernel, _HEAD, _closed_replies(kernel, {socket.inet_aton(one) for one in backends}))
+
+
+def forget_udp_flows(
+    is_stale: Callable[[UdpFlow], bool], ports: Collection[int], *, is_ipv6: bool
+) -> None:
+    """As `Kernel.forget_udp_flows`, in this thread's network namespace.  Blocks."""
+    head = bytes((socket.AF_INET6, 0, 0, 0)) if is_ipv6 else _HEAD
+    with nft_socket() as kernel:
+        flows = _list_udp_flows(kernel, head, ports)
+        _delete(kernel, head, (reply for flow, reply in flows if is_stale(flow)))
+
+
+def _list_udp_flows(
+    kernel: socket.socket, head: bytes, ports: Collection[int]
+) -> Iterator[tuple[UdpFlow, bytes]]:
+    """Yield at least the flows to `ports`, or all if there are none; each with its reply."""
+    for port in ports if 0 < len(ports) <= _MOST_FILTERED else (0,):
+        is_filtered = True
+        for body in dump(kernel, _GET, head + _udp_filter(port), _NEW, "the tracked connections"):
+            entry = body[len(head) :]
+            flow = _read_udp_flow(entry, head[0])
+            is_filtered = is_filtered and flow is not None and flow.port == port
+            if flow is not None:
+                yield flow, attribute(entry, _REPLY)
+        if not is_filtered:  # the kernel has listed everything
+            return
+
+
+def _udp_filter(port: int) -> bytes:
+    """The attributes that select UDP flows to a port; 0 = to any."""
+    values = packed(_PROTOCOL, _UDP) + packed(_DESTINATION_PORT, port.to_bytes(2))
+    fields = struct.pack("=I", _BY_PROTOCOL | (_BY_DESTINATION_PORT if port else 0))
+    original = packed(_ORIGINAL, packed(_PORTS, values))
+    return original + packed(_FILTER, packed(_ORIGINAL_FIELDS, fields))
+
+
+def _read_udp_flow(entry: bytes, family: int) -> UdpFlow | None:
+    """None for an entry of another protocol."""
+    original = attribute(entry, _ORIGINAL)
+    ports = attribute(original, _PORTS)
+    if attribute(ports, _PROTOCOL) != _UDP:
+        return None
+    is_ipv4 = family == socket.AF_INET
+    source, destination = (_SOURCE, _DESTINATION) if is_ipv4 else (_SOURCE6, _DESTINATION6)
+    backend = attribute(attribute(attribute(entry, _REPLY), _ADDRESSES), source)
+    is_translated = int.from_bytes(attribute(entry, _STATUS)) & _TRANSLATED
+    return UdpFlow(
+        inet_ntop(family, attribute(attribute(original, _ADDRESSES), destination)),
+        int.from_bytes(attribute(ports, _DESTINATION_PORT)),
+        inet_ntop(family, backend) if is_translated else "",
+    )
+
+
+def _delete(kernel: socket.socket, head: bytes, replies: Iterable[bytes]) -> None:
+    requests = [message(_DELETE, 0, head + packed(_REPLY, reply)) for reply in replies]
+    errors: set[int] = set()
+    for start in range(0, len(requests), _PORTION):
+        kernel.send(b"".join(requests[start : start + _PORTION]))
+        errors.update(refusals(kernel))
     errors.discard(errno.ENOENT)  # those have expired, or were replaced
     if number := min(errors, default=0):
         raise OSError(number, f"conntrack: {os.strerror(number)}")

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from swarmd.linux import listings
-from swarmd.linux.conntrack import forget_closed
+from swarmd.linux.conntrack import forget_closed, forget_udp_flows
 from swarmd.linux.netlink import (
     ChainName,
     hairpin_modes,
@@ -34,7 +34,7 @@ from swarmd.linux.nftables import CrowdedError, Nftables
 from swarmd.linux.port_users import port_users
 from swarmd.linux.rtnetlink import parse_lines, send_requests
 from swarmd.linux.thread import CallThread
-from swarmd.ports import Entry, Link, PortUser, Route, RoutingRule, Seconds
+from swarmd.ports import Entry, Link, PortUser, Route, RoutingRule, Seconds, UdpFlow
 
 T = TypeVar("T")
 
@@ -188,6 +188,18 @@ class LinuxKernel:
             if waiting:
                 await self._conntrack_thread.run(partial(forget_closed, waiting))
 
+    async def forget_udp_flows(
+        self,
+        is_stale: Callable[[UdpFlow], bool],
+        ports: Collection[int] = (),
+        *,
+        is_ipv6: bool = False,
+        pid: int = 0,
+    ) -> None:
+        """As `Kernel.forget_udp_flows`, by ctnetlink."""
+        forget = partial(forget_udp_flows, is_stale, ports, is_ipv6=is_ipv6)
+        await self._conntrack_thread.run(partial(_call_in, pid, forget))
+
     async def output(self, *argv: str) -> str:
         """Run a command and return its output.  Raises OSError with its message if it fails."""
         return await self._checked(*argv)
@@ -253,7 +265,7 @@ class LinuxKernel:
             raise OSError(f"{tool}: not run, as it is not one line: {broken[0]!r}")
 
     async def _listed(self, listing: Callable[[], T], pid: int = 0) -> T:
-        return await self._by_rtnetlink(partial(_list_in, pid, listing), self._list_thread)
+        return await self._by_rtnetlink(partial(_call_in, pid, listing), self._list_thread)
 
     async def _by_rtnetlink(self, call: Callable[[], T], thread: CallThread | None = None) -> T:
         """In a thread, because the kernel's lock of all links may be held for long."""
@@ -350,9 +362,9 @@ def _is_one_command(line: str) -> bool:
     return "\n" not in line and not line.endswith("\\")
 
 
-def _list_in(pid: int, listing: Callable[[], T]) -> T:
+def _call_in(pid: int, call: Callable[[], T]) -> T:
     with namespace_of(pid) as namespace, inside(namespace):
-        return listing()
+        return call()
 
 
 def _transact(nftables: Nftables, text: str, pid: int) -> None:

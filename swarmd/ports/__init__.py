@@ -52,6 +52,7 @@ from swarmd.ports.kernel import (
     PortUser,
     Route,
     RoutingRule,
+    UdpFlow,
     Vxlan,
 )
 from swarmd.ports.memory_files import MemoryFile, MemoryFiles
@@ -109,6 +110,7 @@ __all__ = [
     "Seconds",
     "Signers",
     "Timestamp",
+    "UdpFlow",
     "Volume",
     "Vxlan",
 ]

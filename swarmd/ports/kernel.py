@@ -1,6 +1,6 @@
 """The kernel's network: links, routes, rules and held ports."""
 
-from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 import msgspec
@@ -80,6 +80,16 @@ class Entry(NamedTuple):
     mac: str
     #: of the neighbour, or of the host that frames for `mac` are sent to
     address: str
+
+
+class UdpFlow(msgspec.Struct, frozen=True):
+    """A UDP flow that conntrack knows."""
+
+    #: where its client sends to
+    address: str
+    port: int
+    #: the address that NAT leads it to; empty without NAT
+    backend: str = ""
 
 
 class PortUser(msgspec.Struct, frozen=True):
@@ -193,6 +203,20 @@ class Kernel(Protocol):
 
     async def forget_closed(self, backends: Collection[str]) -> None:
         """Delete the closed TCP connections that conntrack translated to these IPv4 addresses."""
+        ...
+
+    async def forget_udp_flows(
+        self,
+        is_stale: Callable[[UdpFlow], bool],
+        ports: Collection[int] = (),
+        *,
+        is_ipv6: bool = False,
+        pid: int = 0,
+    ) -> None:
+        """Delete one family's stale UDP flows, here or in the network namespace of process `pid`.
+
+        `ports`, if any, has the ports of all stale flows.  `is_stale` runs in another thread.
+        """
         ...
 
     async def output(self, *argv: str) -> str:

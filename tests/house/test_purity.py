@@ -78,7 +78,7 @@ IO = {
     "images": "built copies fetch keeping pre_pull renewal sources",
     "ingress": "loop",
     "ingress.ipv6_relay": "connections main",
-    "ingress.virtual_ips": "loop",
+    "ingress.virtual_ips": "loop stale_flows",
     "keepalived": "check config connections process",
     "kept_logs": "gather keeper lines search",
     "legacy": "cli console daemon",

@@ -4,7 +4,8 @@ import asyncio
 import errno
 import socket
 import struct
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import NamedTuple, cast
 
 import msgspec
@@ -262,7 +263,21 @@ class Datagrams:
                 session = _UdpSession(self._open_upstream(client), 0.0)
             session.active_at = self._loop.time()
             self._sessions[client] = session
-            session.socket.send(data)
+            with self._closing_on_error(client):
+                session.socket.send(data)
+
+    @contextmanager
+    def _closing_on_error(self, client: _Client) -> Iterator[None]:
+        """End a session whose upstream socket fails, as when its port has no backend.
+
+        uvloop stops watching a socket that has had an error.  The next datagram opens a new one.
+        """
+        try:
+            yield
+        except BlockingIOError:
+            pass
+        except OSError:
+            self._close_session(client)
 
     def _open_upstream(self, client: _Client) -> socket.socket:
         """Open a socket to the client's published port; at the limit, evict the idlest client."""
@@ -281,11 +296,11 @@ class Datagrams:
         """Send waiting replies to the client, from the address that it sent to and expects."""
         pktinfo = _PKTINFO.pack(client.local_address, 0)
         ancillary = [(socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, pktinfo)]
-        with suppress(OSError):  # no reply is left, or the port is refused at the moment
+        with self._closing_on_error(client):
             for _ in range(_MAX_READS_PER_EVENT):
-                self._socket.sendmsg(
-                    [upstream.recv(_MAX_DATAGRAM_BYTES)], ancillary, 0, client.source
-                )
+                reply = upstream.recv(_MAX_DATAGRAM_BYTES)
+                with suppress(OSError):
+                    self._socket.sendmsg([reply], ancillary, 0, client.source)
 
     def _close_session(self, client: _Client) -> None:
         session = self._sessions.pop(client)

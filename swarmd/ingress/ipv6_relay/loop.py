@@ -6,10 +6,12 @@ never waits for a process to start: other nodes wait for that mesh when a task s
 
 import logging
 
+from swarmd.ingress.balance import IPV6
 from swarmd.ingress.ipv6_relay import rules
 from swarmd.ingress.marks import RELAY_PORT
 from swarmd.ingress.port_reservations import Reservations
-from swarmd.ingress.published import Published, Taken
+from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Published, Taken
+from swarmd.ingress.stale_flows import StalePortFlows
 from swarmd.lib.bell import Bell
 from swarmd.linux.background import STOPS_LAST, own_command, start_apart
 from swarmd.linux.table_writer import TableWriter
@@ -32,6 +34,7 @@ class RelayLoop:
         self._has_started = False
         self._rules = rules.RelayRules()
         self._writer = TableWriter(kernel)
+        self._stale_flows = StalePortFlows(kernel, IPV6)
         #: whether rules, route and relay are there; None = not known
         self._is_up: bool | None = None
         self._problem = ""
@@ -53,6 +56,10 @@ class RelayLoop:
             return
         self._is_full_check_due = self._is_full_check_due or is_look
         self._bell.ring()
+
+    def forget_flows(self) -> None:
+        """Have the next round check the UDP flows of all ports: rules may have been missing."""
+        self._stale_flows.forget()
 
     async def run(self) -> None:
         """Keep the relay and its rules up to date until cancelled; both stay afterwards."""
@@ -100,6 +107,7 @@ class RelayLoop:
         taken = Taken(everywhere=everywhere, inside=others.inside)
         await self._writer.write([self._rules.of(ports, taken)])
         self._is_up = True
+        await self._stale_flows.delete(ports, taken)
 
     async def remove(self) -> None:
         """Remove the rules and the route, and stop the relay after its last client.
@@ -112,6 +120,7 @@ class RelayLoop:
             if await self._is_listening():
                 await self._kernel.output(*own_command("relay", "--end"))
             await self._kernel.run(*rules.NO_WAY)
+            await self._stale_flows.delete(NO_PORTS, NONE_TAKEN)
         self._is_up, self._has_started, self._rules = False, False, rules.RelayRules()
 
     async def _ensure_relay(self) -> None:

@@ -34,6 +34,7 @@ from swarmd.ingress.virtual_ips.installed import Written
 from swarmd.ingress.virtual_ips.ipv6_nat import IPv6Nat
 from swarmd.ingress.virtual_ips.rules import ContainerRules, ContainerTable
 from swarmd.ingress.virtual_ips.shared_rules import no_table
+from swarmd.ingress.virtual_ips.stale_flows import StaleVipFlows
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.repairs import Pace, Repairs
 from swarmd.lib.settled import Settled
@@ -79,6 +80,7 @@ class VipLoop:
         self._plane: DataPlane | None = None
         self._tasks: dict[TaskID, LocalTask] = {}
         self._written: dict[TaskID, Written] = {}
+        self._stale_flows = StaleVipFlows(kernel, self._find_written)
         #: the rules of the last plane
         self._rules: ContainerRules | None = None
         #: the conntrack zone that was assigned last
@@ -154,6 +156,14 @@ class VipLoop:
 
     async def run(self) -> None:
         """Keep the tables up to date until cancelled; each lasts as long as its container."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._stale_flows.run())
+            await self._write_tables()
+
+    def _find_written(self, task_id: TaskID) -> Written | None:
+        return self._written.get(task_id)
+
+    async def _write_tables(self) -> None:
         loop = asyncio.get_running_loop()
         pause_s = None if self._plane is None else 0.0
         while True:
@@ -313,6 +323,8 @@ class VipLoop:
             for task_id in batch:
                 self._mark_stale(task_id)
             return {}
+        first, wanted = next(iter(batch.items()))
+        self._stale_flows.note(batch, self._written.get(first), wanted)
         self._written.update((i, state) for i, state in batch.items() if state.pid in done)
         return done
 
@@ -358,6 +370,7 @@ class VipLoop:
             self._mark_stale(task_id)
             return False
         before, self._written[task_id] = self._written.get(task_id), wanted
+        self._stale_flows.note([task_id], before, wanted)
         await self._move_remapped(task_id, wanted, flows_from or before)
         return True
 

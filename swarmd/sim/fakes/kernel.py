@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Seque
 
 from msgspec.structs import replace
 
-from swarmd.ports import MAIN_TABLE, Entry, Link, PortUser, Route, RoutingRule, Vxlan
+from swarmd.ports import MAIN_TABLE, Entry, Link, PortUser, Route, RoutingRule, UdpFlow, Vxlan
 from swarmd.ports.resolver import Answer, Listening
 
 #: A command of nft → the kinds of objects that it removes.
@@ -315,6 +315,17 @@ class SimKernel:
     async def forget_closed(self, backends: Collection[str]) -> None:
         """As `Kernel.forget_closed`: connections are not tracked here."""
         assert backends
+
+    async def forget_udp_flows(
+        self,
+        is_stale: Callable[[UdpFlow], bool],
+        ports: Collection[int] = (),
+        *,
+        is_ipv6: bool = False,
+        pid: int = 0,
+    ) -> None:
+        """As `Kernel.forget_udp_flows`: flows are not tracked here either."""
+        assert callable(is_stale), (ports, is_ipv6, pid)
 
     async def output(self, *argv: str) -> str:
         """As `Kernel.output`; the firewall of the engine accepts everything."""

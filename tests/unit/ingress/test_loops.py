@@ -99,6 +99,9 @@ class Recorder:
     async def forget_closed(self, backends: Collection[str]) -> None:
         raise OSError(f"refused {backends}")
 
+    async def forget_udp_flows(self, *_, **__):
+        """It tracks none."""
+
     async def list_links(self):
         return [Link(name=name, kind="bridge") for name in self.bridges]
 

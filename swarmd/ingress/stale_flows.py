@@ -1,0 +1,76 @@
+"""Deletes the conntrack entries of UDP flows that began before a port was served, or outlast it.
+
+NAT decides once for each flow, and a steady sender keeps its entry alive.  Without the entry, its
+next datagram meets the current rules.  `udp_flows` handles the changes between backends.
+"""
+
+import ipaddress
+from collections.abc import Collection, Mapping
+from functools import partial
+
+from swarmd.ingress.balance import IPV4, IPV6, Family
+from swarmd.ingress.marks import RELAY_ENTRY, relayed_port
+from swarmd.ingress.published import Published, Taken
+from swarmd.ingress.udp_flows import listed_backends
+from swarmd.model.networking.port_addresses import Addresses, matches
+from swarmd.ports import Kernel, UdpFlow
+
+
+class StalePortFlows:
+    """Follows the published UDP ports of one address family."""
+
+    def __init__(self, kernel: Kernel, family: Family) -> None:
+        self._kernel, self._family = kernel, family
+        #: the ports that may have translated flows; None = not read yet
+        self._published: set[int] | None = None
+        #: the ports whose untranslated flows were deleted since NAT began to serve them
+        self._served: dict[int, tuple[Addresses, bool]] = {}
+
+    async def read(self) -> None:
+        """Note the IPv4 ports that an earlier run left.  Call before the first write of rules."""
+        elements = await listed_backends(self._kernel) or ()
+        self._published = {int(element.partition(" . ")[0]) for element in elements}
+
+    def forget(self) -> None:
+        """Check all ports the next time: their rules may have been missing for a while."""
+        self._served = {}
+
+    async def delete(self, ports: Published, taken: Taken) -> None:
+        """Delete the flows that contradict the rules for these ports.  Raises OSError."""
+        published = {int(number) for number in ports.datagrams}
+        served = {
+            number: (ports.addresses.get(port, ()), port in taken.inside)
+            for number in published
+            if ports.is_served[port := ("udp", number)] and port not in taken.everywhere
+        }
+        opened = {n: where for n, where in served.items() if self._served.get(n) != where}
+        closed = None if self._published is None else self._published - published
+        if opened or closed or closed is None:
+            links = await self._kernel.list_links() if opened else ()
+            own = {address for link in links for address in link.addresses}
+            await self._kernel.forget_udp_flows(
+                partial(self._is_stale, opened, own, published),
+                () if closed is None else {*opened, *closed},
+                is_ipv6=self._family is IPV6,
+            )
+        self._published, self._served = published, served
+
+    def _is_stale(
+        self,
+        opened: Mapping[int, tuple[Addresses, bool]],
+        own: Collection[str],
+        published: Collection[int],
+        flow: UdpFlow,
+    ) -> bool:
+        if flow.backend and self._family is IPV4:
+            return flow.port not in published and flow.port in (self._published or ())
+        if flow.backend:
+            return flow.port not in published and bool(relayed_port(flow.backend))
+        if flow.port not in opened:
+            return False
+        if flow.address == RELAY_ENTRY:
+            return True
+        addresses, is_loopback_taken = opened[flow.port]
+        is_loopback = ipaddress.ip_address(flow.address).is_loopback
+        is_ours = not is_loopback_taken if is_loopback else flow.address in own
+        return is_ours and (not addresses or matches(addresses, flow.address))

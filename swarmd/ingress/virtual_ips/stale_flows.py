@@ -1,0 +1,77 @@
+"""Deletes containers' UDP flows that began before a virtual address, or outlast its last backend.
+
+As on the host (`ingress.stale_flows`), a steady sender would keep such a flow for ever.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Iterable
+from functools import partial
+
+from swarmd.ingress.balance import IPV6
+from swarmd.ingress.udp_flows import has_same_goals
+from swarmd.ingress.virtual_ips.installed import Written
+from swarmd.ingress.virtual_ips.rules import ContainerTable
+from swarmd.lib.bell import Bell
+from swarmd.model.ids import TaskID
+from swarmd.ports import Kernel, UdpFlow
+
+log = logging.getLogger(__name__)
+
+#: Changes are batched for this long.  Meanwhile a stopping backend's last answers still arrive.
+DELAY_S = 1.0
+
+
+class StaleVipFlows:
+    """Has a loop of its own, so that no table waits for it."""
+
+    def __init__(self, kernel: Kernel, written: Callable[[TaskID], Written | None]) -> None:
+        self._kernel, self._written = kernel, written
+        #: the containers to check, each with the virtual addresses that it has lost
+        self._due: dict[TaskID, set[str]] = {}
+        self._bell = Bell()
+
+    def note(self, task_ids: Iterable[TaskID], before: Written | None, now: Written) -> None:
+        """Note that the tables of these containers were changed in the same way."""
+        old = before.table.families if before and before.is_where(now) else {}
+        lost: set[str] = set()
+        is_due = bool(before and before.is_stale)
+        for family, table in now.table.families.items():
+            if (known := old.get(family)) is None:
+                is_due = is_due or bool(table.shared.vips)
+            elif known.shared.vips != table.shared.vips:
+                is_due = True
+                lost.update(known.shared.vips - table.shared.vips)
+            else:
+                is_due = is_due or not has_same_goals(known.ways, table.ways)
+        if is_due:
+            for task_id in task_ids:
+                self._due.setdefault(task_id, set()).update(lost)
+            self._bell.ring()
+
+    async def run(self) -> None:
+        """Delete stale flows until cancelled."""
+        while True:
+            await self._bell.wait()
+            due, self._due = self._due, {}
+            await asyncio.sleep(DELAY_S)
+            for task_id, lost in due.items():
+                if written := self._written(task_id):
+                    await self._delete(task_id, written, lost)
+
+    async def _delete(self, task_id: TaskID, written: Written, lost: Collection[str]) -> None:
+        try:
+            for family, table in written.table.families.items():
+                await self._kernel.forget_udp_flows(
+                    partial(_is_stale, table, lost), is_ipv6=family is IPV6, pid=written.pid
+                )
+        except ProcessLookupError:
+            return  # The container has ended.
+        except OSError as error:
+            extra = {"task": task_id, "reason": str(error)}
+            log.warning("could not delete a container's stale UDP flows", extra=extra)
+
+
+def _is_stale(table: ContainerTable, lost: Collection[str], flow: UdpFlow) -> bool:
+    is_virtual = flow.address in table.shared.vips or flow.address in lost
+    return is_virtual and not (flow.backend and flow.address in table.ways)
