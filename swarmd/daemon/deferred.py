@@ -14,7 +14,7 @@ from swarmd.api.leader import Forwarder
 from swarmd.api.message import Handler, Request, Response
 from swarmd.ca.worker.deferred import DeferredCrypto
 from swarmd.daemon.daemon import Daemon
-from swarmd.daemon.lifecycle._departure import depart
+from swarmd.daemon.lifecycle.leave import depart
 from swarmd.linux.thread import run_in_new_thread
 from swarmd.ports.follower import FollowerJob, FollowerResult
 

@@ -14,7 +14,7 @@ from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.handlers import ClusterHandlers
 from swarmd.api.leader import Leadership
 from swarmd.api.message import Handler
-from swarmd.daemon.lifecycle._departure import depart
+from swarmd.daemon.lifecycle.leave import depart
 from swarmd.model.ids import NodeID
 from swarmd.node.node import Node
 from swarmd.ports import Timestamp

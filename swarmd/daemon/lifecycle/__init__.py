@@ -2,8 +2,7 @@
 
 init                 creates a swarm and its first records
 join                 exchanges a join token for a certificate
-_departure           asks the leader what becomes of the node's data
-leave                notifies the other nodes and cleans up
+leave                settles the node's data, notifies the other nodes and cleans up
 recover              continues with one manager after the majority is lost
 restore              restores a swarm from a backup
 transfer_leadership  makes another manager the leader
