@@ -28,8 +28,9 @@ _AS_ROOT = (
 )
 #: It first completes what an interruption has left.  Lists of packages are fetched only if needed,
 #: and one broken source is no obstacle.  apt itself can wait only for dpkg's lock, not for its own.
+#: needrestart must restart nothing here: the swarm may not be able to spare the host yet.
 _APT = """set -e
-export DEBIAN_FRONTEND=noninteractive
+export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 tries=60
 get() {
   until said=$(LC_ALL=C apt-get --yes -o Dpkg::Options::=--force-confold "$@" 2>&1); do
