@@ -64,6 +64,7 @@ from swarmd.health.notify.sending import AppriseNotifier
 from swarmd.keepalived.check import check_config
 from swarmd.keepalived.process import Keepalived
 from swarmd.lib.tasks import leaves, supervise
+from swarmd.linux.background import end_leftovers
 from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.linux.core_dumps import dump_no_core
 from swarmd.linux.disk import FileDisk
@@ -130,7 +131,9 @@ def main(config: DaemonConfig, guard: ImportGuard | None = None) -> int:
         held = take(os.environ, os.getpid())
         engine = _behind_front(config.engine, held)
         config = msgspec.structs.replace(config, engine=engine)
-        if uvloop.run(run(config, held, guard)):
+        is_restart = uvloop.run(run(config, held, guard))
+        end_leftovers()
+        if is_restart:
             return 1  # systemd starts the daemon again only after a failure
     except (SwarmError, OSError, ExceptionGroup) as error:
         for leaf in leaves(error):

@@ -1,9 +1,12 @@
 """Helper processes that outlive the daemon: how they start, give up their rights, and age."""
 
+import contextlib
 import itertools
 import os
 import resource
+import signal
 import sys
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -20,6 +23,7 @@ _LIMITS = ("LimitNOFILE=1048576", "OOMScoreAdjust=-500", "MemorySwapMax=0")
 #: At a shutdown the helper carries traffic until swarmd has stopped the tasks.  Not for one that a
 #: stopping swarmd starts: systemd would have each wait for the other.
 STOPS_LAST = ("Before=swarmd.service", "After=network.target")
+_END_TIMEOUT_S, _POLL_INTERVAL_S = 3.0, 0.02
 
 
 def own_command(*words: str) -> tuple[str, ...]:
@@ -42,7 +46,7 @@ async def apart(
 
     The unit is `swarmd-NAME`, with a number while a predecessor still has that name.
     `packaging/deb/needrestart.conf` lists the names.  During a shutdown systemd refuses new
-    units.  The command then ends with swarmd's own.
+    units.  The command then runs in swarmd's own, until `end_leftovers`.
     """
     if not await _has_systemd(kernel) or await is_shutting_down(kernel):
         return ()
@@ -64,6 +68,28 @@ async def _choose_unit(kernel: Kernel, stem: str) -> str:
     loaded = (await kernel.output(*_LIST_UNITS, f"{stem}*")).split()
     units = (f"{stem}-{n}.service" if n > 1 else f"{stem}.service" for n in itertools.count(1))
     return next(unit for unit in units if unit not in loaded)
+
+
+def end_leftovers() -> None:
+    """End the helpers that a shutdown has left in swarmd's own unit, before systemd kills them."""
+
+    def read_groups(process: Path) -> str:
+        with contextlib.suppress(OSError):
+            return (process / "cgroup").read_text()
+        return ""
+
+    own = read_groups(Path("/proc/self"))
+    if "/swarmd.service\n" not in own:
+        return
+    others = (path for path in Path("/proc").glob("[0-9]*") if path.name != str(os.getpid()))
+    left = [process for process in others if read_groups(process) == own]
+    for process in left:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(int(process.name), signal.SIGTERM)
+    for _ in range(round(_END_TIMEOUT_S / _POLL_INTERVAL_S)):
+        if not any(read_groups(process) == own for process in left):
+            return
+        time.sleep(_POLL_INTERVAL_S)
 
 
 def runs_replaced_code(pid: int) -> bool:
