@@ -12,7 +12,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from tests.real.polling import attempts
@@ -59,11 +59,11 @@ class Host:
         #: systemd-nspawn
         self._process: subprocess.Popen[bytes] | None = None
 
-    def _start(self, *argv: str) -> "subprocess.Popen[bytes]":
+    def _start(self, *argv: str, enter: Sequence[str] = ()) -> "subprocess.Popen[bytes]":
         """Run the command that boots it, in a mount namespace of its own, while this thread lives."""
         with (self._folder / "console").open("ab") as console:
             self._process = subprocess.Popen(
-                ["setpriv", "--pdeathsig", "KILL", "unshare", "--mount", *argv],
+                ["setpriv", "--pdeathsig", "KILL", *enter, "unshare", "--mount", *argv],
                 stdin=subprocess.DEVNULL,
                 stdout=console,
                 stderr=console,
@@ -83,11 +83,6 @@ class Host:
             self._process.kill()
             self._process.wait()
         cgroups.remove(self._cgroup)
-
-    def end(self) -> None:
-        """Nothing is left on this machine."""
-        self.fail()
-        shutil.rmtree(self._folder)
 
     def init(self) -> int:
         """Its process 1, as seen from this machine.  Raises ProcessLookupError."""
@@ -217,6 +212,11 @@ class Booted(Host):
         self.tried("systemctl", "poweroff")
         self._process.wait(120)
         self.fail()
+
+    def end(self) -> None:
+        """Nothing is left on this machine."""
+        self.fail()
+        shutil.rmtree(self._folder)
 
     def changed(self, word: str) -> set[str]:
         """Files and folders with this word in their names that this machine has not."""

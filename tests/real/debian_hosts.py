@@ -13,8 +13,6 @@ needs `--size`.
 """
 
 import contextlib
-import fcntl
-import itertools
 import os
 import re
 import shlex
@@ -49,6 +47,11 @@ nsenter --net --target $0 sh -ec '
   ip link set lo up; ip link set eth0 up
   ip addr add {OFFICE_ADDRESS}/24 dev eth0; ip route add default via 10.0.5.1'
 """
+#: One file for all hosts, which goes with the namespace.  Deleting their files can take minutes.
+_DISK = """
+truncate --size=32G $0.img; mkfs.ext4 -q -O ^has_journal $0.img
+mkdir $0; mount -o loop,noinit_itable $0.img $0; rm $0.img
+"""
 #: $0 is the host's folder, $1 its control group, $2 its name, $3 apt's repository and $4 the folder
 #: with the tests' files.  The host sees its group as the root of each tree, so two systemds never
 #: meet.  With three shares it outweighs a single process.
@@ -71,7 +74,7 @@ exec systemd-nspawn --quiet --boot --directory="$0/root" --machine=$2 --network-
   --bind-ro="$3:/srv/apt" --bind-ro="$4:/given" -- SYSTEMD_CGROUP_ENABLE_LEGACY_FORCE=1
 """
 _NETWORK = "[Match]\nName=host0\n[Network]\nAddress={}/24\nGateway=192.0.2.1\n"
-#: Without /dev/loop-control, `mount` takes the one loop device that it finds.
+#: Nothing else creates these files for a pool.
 _LOOP_UNIT = """\
 [Unit]
 DefaultDependencies=no
@@ -80,19 +83,18 @@ Wants=local-fs-pre.target
 [Service]
 Type=oneshot
 RemainAfterExit=yes
-ExecStart=mknod -m 600 /dev/loop{number} b {major} {minor}
+ExecStart=mknod -m 600 /dev/loop-control c 10 237
+ExecStart=sh -ec 'for n in $$(seq 0 63); do mknod -m 600 /dev/loop$$n b 7 $$n; done'
 [Install]
 WantedBy=sysinit.target
 """
-_LOOP_CTL_ADD, _LOOP_CTL_REMOVE, _FIRST_LOOP = 0x4C80, 0x4C81, 700
 #: The exit status of systemd-nspawn when its guest reboots.
 _REBOOT_STATUS = 133
 #: A reboot takes long enough for the other hosts to miss this one.
 _FIRMWARE_S = 5.0
-#: In systemd's own messages.
 _TROUBLE = re.compile(
-    "Failed with result|Failed to start|timed out|Timed out|Killing process|Watchdog timeout"
-    "|code=(killed|dumped)|ordering cycle|Failed unmounting"
+    r" systemd\[1\]: .*(Failed with result|Failed to start|[Tt]imed out|Killing process"
+    r"|Watchdog timeout|code=(killed|dumped)|ordering cycle|Failed unmounting)|\]: Traceback"
 )
 
 
@@ -100,24 +102,15 @@ class DebianHost(Host):
     """One host of a `Site`."""
 
     def __init__(self, folder: Path, name: str, image: Path, given: Path, router: int) -> None:
-        super().__init__(folder)
-        self.name, self.address, self.root = name, ADDRESSES[name], folder / "root"
-        arguments = (str(folder), self._cgroup, name, str(image / "apt"), str(given))
-        self._boot_command = (
-            "nsenter",
-            "--net",
-            f"--target={router}",
-            "sh",
-            "-c",
-            _START,
-            *arguments,
-        )
+        """`folder` is on the disk that only the mount namespace of process `router` has."""
+        super().__init__(Path(f"/proc/{router}/root{folder}"))
+        self.name, self.address, self.root = name, ADDRESSES[name], self._folder / "root"
+        self._enter, self._inner_root = _enter(router), folder / "root"
+        self._boot_arguments = (str(folder), self._cgroup, name, str(image / "apt"), str(given))
         self._has_power = threading.Event()
         self._power_supply: threading.Thread | None = None
-        self._expected: list[str] = []
-        folder.mkdir()
-        sh("cp", "--archive", "--reflink=auto", str(image / "root"), str(self.root))
-        self._loop_number = _add_loop_device()
+        self._folder.mkdir()
+        sh(*self._enter, "cp", "--archive", str(image / "root"), str(self._inner_root))
         self._configure()
 
     def _configure(self) -> None:
@@ -127,12 +120,15 @@ class DebianHost(Host):
         self.write("/etc/hosts", "".join(f"{names[name]} {name}\n" for name in names))
         self.write("/etc/systemd/network/10-host0.network", _NETWORK.format(self.address))
         self.write("/etc/systemd/system/docker.service.d/cgroups.conf", FREE_CGROUPS)
-        major, minor = (
-            Path(f"/sys/block/loop{self._loop_number}/dev").read_text().strip().split(":")
+        self.write("/etc/systemd/system/loop-devices.service", _LOOP_UNIT)
+        sh(
+            *self._enter,
+            "systemctl",
+            f"--root={self._inner_root}",
+            "--quiet",
+            "enable",
+            "loop-devices",
         )
-        unit = _LOOP_UNIT.format(number=self._loop_number, major=major, minor=minor)
-        self.write("/etc/systemd/system/loop-device.service", unit)
-        sh("systemctl", f"--root={self.root}", "--quiet", "enable", "loop-device")
 
     def write(self, path: str, text: str) -> None:
         """Create a file on its disk, with the folders above it."""
@@ -167,7 +163,7 @@ class DebianHost(Host):
 
         def supply_power() -> None:
             while self._has_power.is_set():
-                process = self._start(*self._boot_command)
+                process = self._start("sh", "-c", _START, *self._boot_arguments, enter=self._enter)
                 started.set()
                 if process.wait() != _REBOOT_STATUS:
                     return
@@ -210,47 +206,18 @@ class DebianHost(Host):
             self._power_supply.join(0.1)
         super().fail()
 
-    def end(self) -> None:
-        """See `Host`."""
-        super().end()
-        with contextlib.suppress(OSError):  # the kernel may still be releasing the pool
-            _control_loop(_LOOP_CTL_REMOVE, self._loop_number)
-
     def read_journal(self, *matches: str) -> list[str]:
         """The messages of all boots, also while it is off.  The arguments are journalctl's."""
         if not self.is_off():
             self.run("journalctl", "--sync")
-        read = ("journalctl", f"--directory={self.root}/var/log/journal", "--output=cat")
-        return sh(*read, *matches).splitlines()
-
-    def expect(self, pattern: str) -> None:
-        """Let `list_troubles` leave out the messages that match, because the test asks for them."""
-        self._expected.append(pattern)
+        read = ("journalctl", f"--directory={self._inner_root}/var/log/journal")
+        return sh(*self._enter, *read, *matches).splitlines()
 
     def list_troubles(self) -> list[str]:
-        """The units that have failed, timed out or been killed, and swarmd's tracebacks."""
-        systemd = self.read_journal("_PID=1")
-        assert systemd, f"the journal of {self.name} is empty"
-        tracebacks = [line for line in self.read_journal() if line.startswith("Traceback")]
-        troubles = [*filter(_TROUBLE.search, systemd), *tracebacks]
-        return [
-            f"{self.name}: {line}"
-            for line in troubles
-            if not any(re.search(pattern, line) for pattern in self._expected)
-        ]
-
-
-def _control_loop(request: int, number: int) -> None:
-    with Path("/dev/loop-control").open("rb") as control:
-        fcntl.ioctl(control, request, number)
-
-
-def _add_loop_device() -> int:
-    for number in itertools.count(_FIRST_LOOP):
-        with contextlib.suppress(FileExistsError):
-            _control_loop(_LOOP_CTL_ADD, number)
-            return number
-    raise AssertionError
+        """The units that have failed, timed out or been killed, and any traceback."""
+        lines = self.read_journal()
+        assert any(" systemd[1]: " in line for line in lines), f"{self.name} has no journal"
+        return list(filter(_TROUBLE.search, lines))
 
 
 class Site:
@@ -337,10 +304,14 @@ class Site:
         return output
 
 
+def _enter(pid: int) -> tuple[str, ...]:
+    return ("nsenter", "--net", "--mount", f"--target={pid}")
+
+
 @contextlib.contextmanager
-def _hold_network() -> Iterator[int]:
-    """A process with an empty network namespace."""
-    hold = ["unshare", "--net", "sh", "-c", "echo; exec cat"]
+def _hold_namespaces() -> Iterator[int]:
+    """A process with an empty network, and mounts of its own."""
+    hold = ["unshare", "--net", "--mount", "sh", "-c", "echo; exec cat"]
     with subprocess.Popen(hold, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         assert process.stdout.readline()
         yield process.pid
@@ -349,18 +320,19 @@ def _hold_network() -> Iterator[int]:
 @contextlib.contextmanager
 def boot_site(folder: Path, suite: str) -> Iterator[Site]:
     """Hosts of `bookworm` or `trixie`, which have booted.  Fails if their journals tell of trouble."""
-    image, given = (IMAGES / suite).resolve(), folder / "given"
+    image, given, disk = (IMAGES / suite).resolve(), folder / "given", folder / "disk"
     if not (image / "built").exists():
         pytest.fail(f"no files for hosts in {image}: run `make .hosts/{suite}/built`")
     given.mkdir()
     with contextlib.ExitStack() as stack:
-        router, office = (stack.enter_context(_hold_network()) for _ in range(2))
-        sh("nsenter", "--net", f"--target={router}", "sh", "-ec", _ROUTER, str(office))
+        router, office = (stack.enter_context(_hold_namespaces()) for _ in range(2))
+        sh(*_enter(router), "sh", "-ec", _ROUTER, str(office))
+        sh(*_enter(router), "sh", "-ec", _DISK, str(disk))
         machines = []
         for name in ADDRESSES:
             # A host's control group is named after its folder, and another test may run meanwhile.
-            machine = DebianHost(folder / f"site{os.getpid()}-{name}", name, image, given, router)
-            stack.callback(machine.end)
+            machine = DebianHost(disk / f"site{os.getpid()}-{name}", name, image, given, router)
+            stack.callback(machine.fail)
             machine.power_on()
             machines.append(machine)
         for machine in machines:
@@ -368,9 +340,10 @@ def boot_site(folder: Path, suite: str) -> Iterator[Site]:
         *hosts, laptop = machines
         try:
             yield Site(hosts, laptop, given, office)
+            troubles = [trouble for host in hosts for trouble in host.list_troubles()]
+            assert not troubles, "\n".join(troubles)
         except BaseException:
             for host in hosts:
-                lines = host.read_journal("--lines=150", "--output=short", "--unit=swarmd")
-                print(*lines, sep="\n")  # noqa: T201 - for a failure
+                (folder / f"{host.name}.journal").write_text("\n".join(host.read_journal()))
+            print(f"The hosts' journals are in {folder}.")  # noqa: T201 - for a failure
             raise
-        assert [trouble for host in hosts for trouble in host.list_troubles()] == []

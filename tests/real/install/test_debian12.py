@@ -81,6 +81,16 @@ def upgrade(site):
     await_health(site)
 
 
+def restart_networkd(site):
+    """It deletes the routing rules that it takes for another program's."""
+    for host in set(site.hosts) - {site.await_holder()}:
+        rules = host.run("ip", "rule")
+        host.run("systemctl", "restart", "systemd-networkd")
+        host.run("/lib/systemd/systemd-networkd-wait-online", "--interface=host0")
+        assert host.run("ip", "rule") == rules
+        assert not [line for line in host.read_journal("--since=-10s") if "repaired" in line]
+
+
 def stop_an_engine_and_a_host(site):
     leader = site.find(
         site.swarmd("node", "ls", "--format={{.ManagerStatus}} {{.Hostname}}")
@@ -137,6 +147,7 @@ def test_no_request_fails_in_updates_and_no_task_is_hurried_in_a_shutdown(tmp_pa
         with losing_no_request(site):
             upgrade(site)
             site.update_programs("libssl3")
+            restart_networkd(site)
             stop_an_engine_and_a_host(site)
         cut_the_power(site, site.hosts[2])
         purge(site.hosts[2])

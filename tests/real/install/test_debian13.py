@@ -1,0 +1,150 @@
+"""The shop on three hosts with Debian 13: from the released package through a month's maintenance."""
+
+import shutil
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from swarmd import __version__
+from tests.real import runbook
+from tests.real.debian_hosts import FLOATING_ADDRESS, boot_site
+from tests.real.packages import newest, released
+from tests.real.shop import EXAMPLE
+from tests.real.shop_load import Load, Street, ask
+from tools.images import bases, oci
+
+pytestmark = pytest.mark.real
+
+OVERRIDE = """
+x-built: &built {build: {context: app, args: [VERSION]}}
+services:
+  web: *built
+  migrate: *built
+  db: {deploy: {labels: {swarmd.mirror: 10s, swarmd.failover-max-loss: 1m}}}
+  dump: {deploy: {labels: {swarmd.sticky: "no"}}}
+"""
+
+
+def prepare_laptop(site):
+    """The example as a project, and an engine with a stand-in for the image that it would pull."""
+    project = shutil.copytree(EXAMPLE, site.project, dirs_exist_ok=True)
+    (project / "stack.yml").rename(project / "compose.yaml")
+    (project / "compose.override.yaml").write_text(OVERRIDE)
+    (project / ".env").write_text("REGISTRY=unused.invalid\nVERSION=1\n")
+    (project / "db_password").write_text("secret\n")
+    site.laptop.apt("install", "--no-install-recommends", "docker.io", "docker-cli")
+    site.laptop.run("usermod", "--append", "--groups=docker", "ops")
+    base = oci.archive(bases.python_to_build_on(), "python:3.13-alpine")
+    site.laptop.run("docker", "load", data=base)
+
+
+def open_shop(site):
+    """With the released version, whose `node add` leaves btrfs-progs to the administrator."""
+    package = site.install_command(released())
+    with ThreadPoolExecutor(1) as meanwhile:
+        prepared = meanwhile.submit(prepare_laptop, site)
+        site.swarmd("node", "add", "--install-engine", "--package", package, *site.logins)
+        prepared.result()
+    postgres = oci.archive(bases.postgres(), "postgres:17-alpine")
+
+    def prepare_host(host):
+        host.apt("install", "btrfs-progs")
+        host.run("swarmd", "volume", "pool", "create", "--size", "1G")
+        host.run("docker", "load", data=postgres)
+
+    site.on_each(prepare_host)
+    assert "https://shop.localhost" in site.swarmd("up", "--pull", "never")
+    await_health(site)
+
+
+def await_health(site):
+    """Returns when nothing is wrong, and the database could fail over."""
+
+    def is_well():
+        explanation = site.try_swarmd("service", "explain", "shop_db")[1]
+        is_ready = "fails over once" in explanation and "could not fail over" not in explanation
+        return is_ready and site.try_swarmd("status")[0] == 0
+
+    try:
+        site.laptop.eventually("nothing is wrong", is_well, 240)
+    finally:
+        print(site.try_swarmd("status")[1])  # noqa: T201 - for a failure
+
+
+def await_orders(site, load):
+    site.laptop.eventually("no order fails", lambda: all(seen.order for seen in load.next()), 240)
+
+
+def find_database(site):
+    tasks = ("service", "ps", "--filter=desired-state=running", "--format={{.Node}}", "shop_db")
+    return site.find(site.swarmd(*tasks).strip())
+
+
+def read_ssh_greeting(office, host):
+    def connect():
+        with socket.create_connection((host.address, 22), 3) as connection:
+            return connection.recv(4)
+
+    with office.threads() as client:
+        return client.submit(connect).result()
+
+
+def upgrade(site, load):
+    containers = [host.run("docker", "ps", "--quiet") for host in site.hosts]
+    said = site.swarmd("node", "upgrade", "--all", "--package", site.install_command(newest()))
+    assert said.count(f"runs swarmd {__version__}") == 3
+    assert [host.run("docker", "ps", "--quiet") for host in site.hosts] == containers
+    assert load.failed() == []
+
+
+def reboot_each_host(site, load):
+    """Only orders for which the database is away may fail."""
+    for host in site.hosts:
+        has_database, since = host is find_database(site), load.mark()
+        host.reboot()
+        await_health(site)
+        await_orders(site, load)
+        assert has_database or load.failed(since) == []
+
+
+def retire(site, host):
+    """By "Take swarmd off a host" in docs/operations.md."""
+    hosts = {1: next(other for other in site.hosts if other is not host), 2: host}
+    for number, command in runbook.commands("Take swarmd off a host"):
+        if command.startswith("swarmd "):  # the others are for hosts without the package
+            hosts[number].run("sh", "-c", command.replace("host2", host.name), timeout_s=300)
+    host.apt("purge", "swarmd")
+    host.eventually("its helpers have ended", lambda: not host.list_helpers())
+
+
+@pytest.mark.timeout(2400)
+def test_no_order_is_lost_in_an_upgrade_updates_reboots_and_a_retirement(tmp_path):
+    with boot_site(tmp_path, "trixie") as site:
+        open_shop(site)
+        authority = site.swarmd("route", "ca")
+        office = Street(site.office, lambda: {0: FLOATING_ADDRESS}, lambda: authority)
+        with pytest.raises(OSError, match="timed out"):
+            read_ssh_greeting(office, site.hosts[0])
+
+        addresses = {number: host.address for number, host in enumerate(site.hosts, 1)}
+        load = Load(Street(site.laptop.network, addresses.copy, lambda: authority))
+        with load.running():
+            upgrade(site, load)
+            site.swarmd("swarm", "update", "--floating-address", FLOATING_ADDRESS)
+            site.await_holder()
+        assert {read_ssh_greeting(office, host) for host in site.hosts} == {b"SSH-"}
+
+        load.street = office
+        with load.running():
+            site.update_programs("libssl3t64", "haproxy", "keepalived")
+            assert load.failed() == []
+            reboot_each_host(site, load)
+            retire(site, find_database(site))
+            await_orders(site, load)
+
+        with office.threads() as customer:
+            orders = customer.submit(ask, FLOATING_ADDRESS, "GET").result()[1]["orders"]
+        confirmed = {seen.row for seen in load.seen() if seen.order}
+        assert confirmed <= {(order["id"], order["item"]) for order in orders}
+        assert {read_ssh_greeting(office, host) for host in site.hosts} == {b"SSH-"}
