@@ -327,7 +327,8 @@ def test_the_engine_has_no_rule_for_each_task_and_other_networks_stay_out(
         """From outside, and from the ingress network."""
         cluster.lab.run(cluster.host(OUTSIDE), ["ip", "route", verb, task, "via", cluster.ip(1)])
         cluster.lab.run(cluster.host(2), [*in_web_2, "ip", "route", verb, task, "via", "10.0.0.1"])
-        cluster.lab.run(node, ["ip", "route", verb, task, "dev", "swb4097"])
+        for subnet, bridge in (("10.0.0.96/28", "swb4096"), (task, "swb4097")):
+            cluster.lab.run(node, ["ip", "route", verb, subnet, "dev", bridge])
         cluster.lab.run(node, ["iptables", flag, "FORWARD", "-j", "ACCEPT"])
 
     def results() -> set[str]:
