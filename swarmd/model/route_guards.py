@@ -7,8 +7,6 @@ from collections.abc import Iterator, Mapping
 from functools import cache, partial
 from itertools import islice
 
-from msgspec.structs import replace
-
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.memo import Memo
 from swarmd.lib.sites import covers, path_key
@@ -28,6 +26,7 @@ _SYNONYMS = {
 }
 _LABELS_BY_NAME = {label.partition(".")[2]: label for label in routes.SETTINGS} | _SYNONYMS
 _MIN_SIMILARITY = 0.75
+_MAX_DOUBTS = 3
 _PREFIXED = re.compile(r"(?:io\.)?([a-z]{4,8})[._-](.{1,40})")
 _MIDDLEWARES = re.compile(r"traefik\.http\.routers\.([^.]+)\.middlewares")
 
@@ -60,31 +59,36 @@ def list_guard_gaps(spec: ServiceSpec) -> tuple[str, ...]:
     return (*_describe_bypass_ports(spec), *describe_ineffective_guards(spec), *islice(dropped, 1))
 
 
+def list_guard_warnings(spec: ServiceSpec) -> list[str]:
+    """The gaps, and for a plan also what may be a guard of Traefik's but often is none."""
+    doubts = {guard: address for address, guard in _list_unreplaced(spec) if guard.is_doubtful}
+    described = (describe_dropped_guard(spec, address, guard) for guard, address in doubts.items())
+    return [*list_guard_gaps(spec), *islice(described, _MAX_DOUBTS)]
+
+
 def list_dropped_guards(spec: ServiceSpec) -> list[tuple[str, RouterGuard]]:
     """The addresses of `swarmd.route`, each with a guard in Traefik's labels that it lacks."""
+    return [(address, guard) for address, guard in _list_unreplaced(spec) if not guard.is_doubtful]
+
+
+def _list_unreplaced(spec: ServiceSpec) -> list[tuple[str, RouterGuard]]:
     if not spec.labels.get(routes.ROUTE):
         return []
-    container = spec.task_template.container_spec
-    labels = {**(container.labels if container else {}), **spec.labels}
-    traefik = traefik_labels(replace(spec, labels=labels))
     own = set(filter(spec.labels.get, _GUARDS))
     return [
         (route.address, guard)
-        for route in routes.routes_of(spec)
-        if not route.redirect_to
-        for guard in find_router_guards(traefik, route)
+        for route, guard in find_router_guards(spec)
         if not (guard.replacement in own if guard.replacement else own)
     ]
 
 
 def describe_dropped_guard(spec: ServiceSpec, address: str, guard: RouterGuard) -> str:
     """Say what a route lacks, and what to write."""
-    doubt = "" if guard.replacement else ", which may be a guard"
+    doubt = ", which may be a guard" if guard.is_doubtful or not guard.replacement else ""
     labels = guard.replacement or f"{routes.ALLOW}, {routes.AUTH} or {routes.FORWARD_AUTH}"
     return (
-        f"the route {address} of {spec.name} lacks Traefik's middleware {guard.middleware:.80}"
-        f"{doubt}: set {labels} under deploy.labels. To do without it, take it out of the label "
-        f"traefik.http.routers.{guard.router:.80}.middlewares"
+        f"the route {address} of {spec.name} lacks Traefik's {guard.name}{doubt}: set {labels} "
+        f"under deploy.labels. To do without it, {guard.waiver}"
     )
 
 

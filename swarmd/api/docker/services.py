@@ -30,7 +30,7 @@ from swarmd.model.autoscale import policy_of, scaled
 from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
 from swarmd.model.node import PoolState
-from swarmd.model.route_guards import describe_openings, list_guard_gaps
+from swarmd.model.route_guards import describe_openings, list_guard_warnings
 from swarmd.model.routes import ROUTE, with_traefik
 from swarmd.model.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
@@ -86,7 +86,7 @@ async def create(call: Call) -> Response:
     warnings += _sockets(call, None, spec)
     warnings += _list_limitations(call.view, None, spec)
     warnings += _describe_forward_auth(call, spec)
-    warnings += list_guard_gaps(with_traefik(spec, call.view.cluster))
+    warnings += list_guard_warnings(with_traefik(spec, call.view.cluster))
     if spec.constraints != sent.constraints:
         warnings.append(
             f"without the grant {MANAGERS}, {spec.name} gets the constraint {ON_WORKERS}"
@@ -278,7 +278,7 @@ async def update(call: Call) -> Response:
         has_settings = stored.has_settings or new.has_settings
         if has_settings or stored.reads_traefik:
             warnings += describe_openings(stored, new)
-        warnings += list_guard_gaps(new)
+        warnings += list_guard_warnings(new)
         warnings += describe_retry(service, new)
         if has_settings:
             warnings += _describe_copies(view, stored, new)

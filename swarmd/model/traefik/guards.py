@@ -1,12 +1,28 @@
-"""The middlewares that keep strangers out, on routers that `swarmd.route` leaves unread."""
+"""What keeps strangers out in Traefik's labels, where `swarmd.route` leaves those unread.
 
-from collections.abc import Iterator, Sequence
+A *guard* is a middleware, which checks the requests of its router.  A *limit*, such as `ClientIP`,
+keeps requests from a router, and so protects nothing that another router serves to everybody.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from swarmd.lib.sites import covers, path_key
 from swarmd.model import routes
-from swarmd.model.traefik.routers import Router, Section, TraefikLabels, listed, local_name
-from swarmd.model.traefik.rules import Target
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.traefik.routers import (
+    Router,
+    Section,
+    has_tls,
+    is_disabled,
+    listed,
+    local_name,
+    traefik_labels,
+)
+from swarmd.model.traefik.rules import Target, targets_of
 
 #: A middleware's type → the label that replaces it; empty if that is unknown.
 _REPLACEMENTS = {
@@ -17,60 +33,221 @@ _REPLACEMENTS = {
     "forwardauth": routes.FORWARD_AUTH,
     "plugin": "",
 }
+#: The same for the options of Traefik 1's frontends.
+_FRONTEND_REPLACEMENTS = {
+    **dict.fromkeys(("whitelist.sourcerange", "whitelistsourcerange"), routes.ALLOW),
+    **dict.fromkeys(("auth.basic", "auth.basic.users", "auth.basic.usersfile"), routes.AUTH),
+    **dict.fromkeys(("auth.digest.users", "auth.digest.usersfile"), routes.AUTH),
+    "auth.forward.address": routes.FORWARD_AUTH,
+}
+_ROUTER_LABEL = re.compile(r"traefik\.http\.routers\.([^.]+)\.(.+)")
+_FRONTEND_LABEL = re.compile(r"(traefik\.(?:[^.]+\.)?)frontend\.(.+)")
+
+# Only Traefik's own configuration defines entry points and TLS options, so their names must tell.
+_PUBLIC_ENTRY = re.compile(r"(web|https?|(in)?secured?|tls|ssl|public|external|80|443|[-_]){1,6}")
+_SECURE_ENTRY = re.compile(r"https|(?<!in)secure|tls|ssl|443")
+_PRIVATE_ENTRY = re.compile(
+    r"vpn|internal|intranet|private|tailscale|tailnet|wireguard|(?<![a-z])(lan|local|wg)(?![a-z])"
+)
+_CLIENT_CERTIFICATES = re.compile(r"mtls|mutual|client[-_]?(auth|cert|ca)")
+
+_CLIENT_IP = re.compile(r"\bClientIP\s*\(", re.IGNORECASE)
+_CONDITION = re.compile(r"!|\b(?:Headers?|Query|Method)(?:Regexp)?(?=\s*[(:])", re.IGNORECASE)
+#: A path that `Target` does not have in full: a pattern, or one of Traefik 1.
+_UNREAD_PATH = re.compile(r"\bPath(Regexp|\w{0,20}(:|\([^(){*]*[{*]))", re.IGNORECASE)
 
 
 class RouterGuard(NamedTuple):
-    """A middleware of a router."""
+    """A guard or a limit of a router."""
 
-    router: str
-    middleware: str
-    #: the label that replaces it; empty for a plugin, or if the service does not define it
+    #: such as `middleware office`
+    name: str
+    #: the label that replaces it; empty if any guard does
     replacement: str
+    #: what to change in order to do without it
+    waiver: str
+    #: it may well have another purpose, and so is only worth a warning
+    is_doubtful: bool = False
 
 
-def find_router_guards(labels: TraefikLabels, route: routes.Route) -> Iterator[RouterGuard]:
-    """Yield the guards that Traefik has before any of the route's pages."""
-    for router in _find_routers(labels.routers, route):
-        pending, seen = list(router.middlewares), set[str]()
-        while pending:
-            if (name := local_name(pending.pop())) not in seen:
-                seen.add(name)
-                pending += listed(labels.middlewares.get(name, {}).get("chain.middlewares", ""))
-                for replacement in _list_replacements(name, labels.middlewares):
-                    yield RouterGuard(router.name, name, replacement)
+class _Way(NamedTuple):
+    """One alternative of a router's rule."""
+
+    target: Target
+    port: int
+    is_https: bool
+    #: it matches only some of its target's requests, whoever sends them
+    is_partial: bool
+    guards: Sequence[RouterGuard]
+    limits: Sequence[RouterGuard]
+
+    @property
+    def is_limited(self) -> bool:
+        return not all(limit.is_doubtful for limit in self.limits)
+
+    @property
+    def is_general(self) -> bool:
+        """Whether it takes all requests for its target, as far as the labels tell."""
+        return not (self.is_partial or self.is_limited)
 
 
-def _list_replacements(name: str, middlewares: Section) -> list[str]:
-    if name not in middlewares:
-        return [""]
-    types = {option.partition(".")[0] for option in middlewares[name]}
-    return [label for kind, label in _REPLACEMENTS.items() if kind in types]
+def find_router_guards(spec: ServiceSpec) -> Iterator[tuple[routes.Route, RouterGuard]]:
+    """Yield each route with the guards and limits that Traefik has before any of its pages."""
+    container = spec.task_template.container_spec
+    written = {**(container.labels if container else {}), **spec.labels}
+    labels = {label.lower(): value.strip() for label, value in written.items()}
+    if is_disabled(labels.get("traefik.enable", "")):
+        return
+    ways = [*_read_routers(replace(spec, labels=written), labels), *_read_frontends(labels)]
+    for route in routes.routes_of(spec) if ways else ():
+        if not route.redirect_to:
+            selected = _select_ways(ways, route)
+            found = [*(guard for way in selected for guard in way.guards), *_find_limits(selected)]
+            yield from ((route, guard) for guard in dict.fromkeys(found))
 
 
-def _find_routers(routers: Sequence[Router], route: routes.Route) -> list[Router]:
-    """Return the routers of the route's pages.  Under another host name, those are the same pages."""
-    targets = [
-        (router, target)
-        for router in routers
-        for target in router.targets
-        if router.port in (0, route.port)
+def _read_routers(spec: ServiceSpec, labels: Mapping[str, str]) -> Iterator[_Way]:
+    traefik, sections = traefik_labels(spec), _group_options(labels, _ROUTER_LABEL)
+    for router in traefik.routers:
+        if options := sections.get(router.name):
+            prefix = f"traefik.http.routers.{router.name:.80}."
+            guards = list(_find_middlewares(router, traefik.middlewares, prefix))
+            yield from _make_ways(prefix, options, router.port, guards)
+
+
+def _read_frontends(labels: Mapping[str, str]) -> Iterator[_Way]:
+    """Read the labels of Traefik 1.  A segment inherits those that name no segment."""
+    sections = _group_options(labels, _FRONTEND_LABEL)
+    for prefix, own in sections.items():
+        options = {**sections.get("traefik.", {}), **own}
+        guards = []
+        for key in filter(options.get, _FRONTEND_REPLACEMENTS):
+            label = f"{prefix if key in own else 'traefik.':.80}frontend.{key}"
+            guards.append(RouterGuard(f"label {label}", _FRONTEND_REPLACEMENTS[key], "remove it"))
+        text = labels.get(f"{prefix}port") or labels.get("traefik.port", "")
+        port = int(text) if re.fullmatch("[0-9]{1,5}", text) else 0
+        yield from _make_ways(f"{prefix:.80}frontend.", options, port, guards)
+
+
+def _group_options(labels: Mapping[str, str], pattern: re.Pattern[str]) -> Section:
+    sections: dict[str, dict[str, str]] = {}
+    for label, value in labels.items():
+        if match := pattern.fullmatch(label):
+            sections.setdefault(match[1], {})[match[2]] = value
+    return sections
+
+
+def _make_ways(
+    prefix: str, options: Mapping[str, str], port: int, guards: Sequence[RouterGuard]
+) -> Iterator[_Way]:
+    rule, names = options.get("rule", ""), listed(options.get("entrypoints", "").lower())
+    is_https = has_tls(options) or any(map(_SECURE_ENTRY.search, names))
+    limits = list(_find_connection_limits(prefix, names, options.get("tls.options", "")))
+    conditions = list(_find_conditions(prefix, rule))
+    is_partial = bool(_CONDITION.search(rule) or _UNREAD_PATH.search(rule))
+    # Without a rule, a router has the default one of Traefik's configuration.
+    for target in targets_of(rule) if rule else (Target(),):
+        yield _Way(
+            target=target,
+            port=port,
+            is_https=is_https,
+            is_partial=is_partial and bool(target.problem),
+            guards=guards,
+            limits=limits + conditions if target.problem else limits,
+        )
+
+
+def _find_middlewares(router: Router, middlewares: Section, prefix: str) -> Iterator[RouterGuard]:
+    pending, seen = [(name, name) for name in router.middlewares], set[str]()
+    while pending:
+        reference, outermost = pending.pop()
+        if (name := local_name(reference)) in seen:
+            continue
+        seen.add(name)
+        options = middlewares.get(name, {})
+        pending += ((inner, outermost) for inner in listed(options.get("chain.middlewares", "")))
+        types = {option.partition(".")[0] for option in options}
+        replacements = [label for kind, label in _REPLACEMENTS.items() if kind in types]
+        waiver = f"take {outermost:.80} out of the label {prefix}middlewares"
+        for replacement in replacements if options else [""]:
+            yield RouterGuard(f"middleware {name:.80}", replacement, waiver)
+
+
+def _find_connection_limits(
+    prefix: str, entry_points: Sequence[str], tls_options: str
+) -> Iterator[RouterGuard]:
+    if entry_points and not any(map(_PUBLIC_ENTRY.fullmatch, entry_points)):
+        is_private = all(map(_PRIVATE_ENTRY.search, entry_points))
+        name = f"entry point {','.join(entry_points):.80}"
+        yield RouterGuard(name, "", f"remove the label {prefix}entrypoints", not is_private)
+    if tls_options.lower().partition("@")[0] not in ("", "default"):
+        is_mutual = _CLIENT_CERTIFICATES.search(tls_options.lower())
+        name = f"TLS option {tls_options:.80}"
+        yield RouterGuard(name, "", f"remove the label {prefix}tls.options", not is_mutual)
+
+
+def _find_conditions(prefix: str, rule: str) -> Iterator[RouterGuard]:
+    """The rule's values stay out of the names, because a header may be a token."""
+    waiver = f"take it out of the label {prefix}rule"
+    if _CLIENT_IP.search(rule):
+        yield RouterGuard("matcher ClientIP", routes.ALLOW, waiver)
+    if match := _CONDITION.search(rule):
+        yield RouterGuard(f"condition `{match[0]}`", "", waiver, is_doubtful=True)
+
+
+def _select_ways(ways: Sequence[_Way], route: routes.Route) -> list[_Way]:
+    """Return the ways to the route's pages.  Under another host name, those are the same pages."""
+    ways = [way for way in ways if way.port in (0, route.port)]
+    of_host = [way for way in ways if _has_host(way.target, route.host)]
+    if any(covers(way.target.path, route.path) and not way.is_partial for way in of_host):
+        ways = of_host
+    ways = list(_drop_redirects(ways))
+    above = [way for way in ways if covers(way.target.path, route.path) and not way.is_partial]
+    # The longest path gets the requests, but those that a limit turns away go to the next one.
+    longest = max(map(_measure_path, above), default=0)
+    longest_general = max((_measure_path(way) for way in above if way.is_general), default=0)
+    return [
+        way
+        for way in ways
+        if covers(route.path, way.target.path)
+        or (
+            covers(way.target.path, route.path)
+            and _measure_path(way) >= (longest if way.is_limited else longest_general)
+        )
     ]
-    targets = [pair for pair in targets if _has_host(pair[1], route.host)] or targets
-    # Beside a router for HTTPS, that for plain HTTP only redirects.
-    secure = {(target.host, target.path) for router, target in targets if router.is_secure}
-    targets = [
-        (router, target)
-        for router, target in targets
-        if router.is_secure or (target.host, target.path) not in secure
-    ]
-    above = [target.path for _, target in targets if covers(target.path, route.path)]
-    nearest = max(above, key=lambda path: len(path_key(path)), default=None)
-    found = {
-        router.name: router
-        for router, target in targets
-        if target.path == nearest or covers(route.path, target.path)
+
+
+def _measure_path(way: _Way) -> int:
+    return len(path_key(way.target.path))
+
+
+def _drop_redirects(ways: Sequence[_Way]) -> Iterator[_Way]:
+    """Beside a router for HTTPS, that for plain HTTP only redirects."""
+    secure = {way.target[:2] for way in ways if way.is_https and way.is_general}
+    perhaps_secure = {way.target[:2] for way in ways if way.is_https or way.limits}
+    for way in ways:
+        if way.is_https or way.target[:2] not in perhaps_secure:
+            yield way
+        elif way.target[:2] not in secure:
+            # A middleware from elsewhere may be the redirect.
+            is_plain = not way.limits
+            guards = [g._replace(is_doubtful=is_plain and not g.replacement) for g in way.guards]
+            yield way._replace(guards=guards)
+
+
+def _find_limits(ways: Sequence[_Way]) -> Iterator[RouterGuard]:
+    """Yield the limits of the pages that no other router serves without one."""
+    unlimited = {
+        (way.target.path, way.is_https) for way in ways if not way.limits and way.is_general
     }
-    return list(found.values())
+    for way in ways:
+        others = {is_https for path, is_https in unlimited if covers(path, way.target.path)}
+        if True in others:
+            continue
+        # A router for plain HTTP may only redirect to this one.
+        is_doubtful = bool(others) and not way.is_https
+        for limit in way.limits:
+            yield limit._replace(is_doubtful=limit.is_doubtful or is_doubtful)
 
 
 def _has_host(target: Target, host: str) -> bool:

@@ -81,6 +81,16 @@ def is_true(text: str) -> bool:
     return text.lower() in _YES
 
 
+def is_disabled(enable: str) -> bool:
+    """Whether Traefik ignores a service with this value of `traefik.enable`."""
+    return enable.lower() in _NO
+
+
+def has_tls(options: Mapping[str, str]) -> bool:
+    """Whether a router's own options turn TLS on."""
+    return options.get("tls", "").lower() not in _NO and any(key[:3] == "tls" for key in options)
+
+
 def local_name(reference: str) -> str:
     """A name without the provider, if that is the one of labels."""
     return re.sub(r"@(docker|swarm)$", "", reference.lower())
@@ -104,7 +114,7 @@ def traefik_labels(spec: "ServiceSpec") -> TraefikLabels:
         first, _, key = label.lower().partition(".")
         if first == "traefik" and own.setdefault(key, value.strip()) != value.strip():
             twice = f"the label {label:.200} has two values: remove one"
-    if not own or own.get("enable", "").lower() in _NO:
+    if not own or is_disabled(own.get("enable", "")):
         return TraefikLabels()
     sections: dict[str, dict[str, dict[str, str]]] = {"routers": {}, "services": {}}
     others = {}
@@ -142,7 +152,6 @@ def _other_routers(labels: Mapping[str, str]) -> Iterator[Router]:
 
 def _router(name: str, options: Mapping[str, str], services: Section, problem: str) -> Router:
     entrances = set(listed(options.get("entrypoints", "").lower()))
-    has_tls = options.get("tls", "").lower() not in _NO and any(k[:3] == "tls" for k in options)
     rule = options.get("rule", "")
     problem = problem or unknown_label(f"http.routers.{name}.", options, _OF_ROUTER)
     if other := sorted(entrances - _PLAIN - _SECURE):
@@ -151,8 +160,8 @@ def _router(name: str, options: Mapping[str, str], services: Section, problem: s
     router = Router(
         name,
         targets_of(rule) if rule else (),
-        is_secure=has_tls or bool(entrances - _PLAIN),
-        is_plain=not has_tls and (not entrances or bool(entrances & _PLAIN)),
+        is_secure=has_tls(options) or bool(entrances - _PLAIN),
+        is_plain=not has_tls(options) and (not entrances or bool(entrances & _PLAIN)),
         middlewares=listed(options.get("middlewares", "")),
         priority=priority or len(rule),
         problem=problem if rule else "it has no rule: add one",

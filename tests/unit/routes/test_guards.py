@@ -9,6 +9,8 @@ from swarmd.model.route_guards import (
     describe_ineffective_guards,
     describe_openings,
     list_dropped_guards,
+    list_guard_gaps,
+    list_guard_warnings,
 )
 from swarmd.model.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
 from swarmd.model.spec import ServiceMode, ServiceSpec, TaskSpec
@@ -255,7 +257,117 @@ PLAIN = {
 )
 def test_a_route_needs_the_guards_that_traefik_has_before_its_pages(labels, route, dropped):
     found = list_dropped_guards(make_spec(labels | {ROUTE: route}))
-    assert [guard.middleware for _, guard in found] == dropped
+    assert [guard.name.removeprefix("middleware ") for _, guard in found] == dropped
+
+
+LAN = f"{HOST} && ClientIP(`192.0.2.0/24`)"
+HOOK = f"p.rule={HOST} && PathPrefix(`/webhook`)"
+USERS = ("r.middlewares=m", "m.basicauth.users=ann:x")
+ON_WEB = (f"p.rule={HOST}", "p.entrypoints=web")
+REDIRECT = (*ON_WEB, "p.middlewares=to-https@file")
+NO_TLS = "r.tls=false"
+FRONTEND = {"traefik.frontend.rule": "Host:a.test", "traefik.port": "80"}
+
+
+def one_host(*lines: str, rule: str = HOST) -> dict[str, str]:
+    return traefik_labels(*lines, rule=rule)
+
+
+#: Traefik's labels, what refuses the route a.test:80, and what only warns of it.
+LIMITS = [
+    (one_host(rule=LAN), "matcher ClientIP", ""),
+    (one_host(*ON_WEB, rule=LAN), "matcher ClientIP", ""),
+    (one_host(*REDIRECT, rule=LAN), "matcher ClientIP", "middleware to-https@file"),
+    (one_host(*USERS, f"p.rule={LAN}", "p.tls=true"), "middleware m", ""),
+    (one_host(f"p.rule={LAN}", "p.tls=true"), "", ""),
+    (one_host(rule=f"{HOST} || Host(`b.test`) && ClientIP(`::1`)"), "", ""),
+    (one_host(*USERS, f"p.rule={LAN}", rule="Host(`b.test`)"), "matcher ClientIP", ""),
+    (one_host(rule=f"{HOST} && Header(`X-Key`, `token`)"), "", "condition `Header`"),
+    (one_host(rule=f"{HOST} && !PathPrefix(`/admin`)"), "", "condition `!`"),
+    (one_host("r.tls.options=mtls@file"), "TLS option mtls@file", ""),
+    (one_host("r.tls.options=modern@file", *REDIRECT), "", "TLS option modern@file"),
+    (one_host("r.tls.options=default"), "", ""),
+    (one_host("r.entrypoints=vpn"), "entry point vpn", ""),
+    (one_host("r.entrypoints=websecure-internal"), "entry point websecure-internal", ""),
+    (one_host("r.entrypoints=vpn,https"), "", ""),
+    (one_host("r.entrypoints=atlantic"), "", "entry point atlantic"),
+    *(
+        (one_host(NO_TLS, f"r.entrypoints={name}", *REDIRECT), "", "")
+        for name in ("https", "web-secure", "websecure", "public-https", "web443")
+    ),
+    (
+        one_host(NO_TLS, "r.entrypoints=edge", *REDIRECT),
+        "",
+        "middleware to-https@file, entry point edge",
+    ),
+    (
+        one_host(NO_TLS, *USERS, "r.entrypoints=web", f"p.rule={HOST}", "p.entrypoints=lan"),
+        "middleware m",
+        "entry point lan",
+    ),
+    (one_host(*USERS, HOOK, rule="Host(`admin.test`)"), "middleware m", ""),
+    (
+        one_host(*USERS, f"p.rule={HOST} && PathRegexp(`^/hook`)", rule="Host(`admin.test`)"),
+        "middleware m",
+        "",
+    ),
+    (one_host(*USERS, rule=""), "middleware m", ""),
+    (
+        one_host("r.middlewares=all", *USERS[1:], "http.middlewares.all.chain.middlewares=m"),
+        "middleware m",
+        "",
+    ),
+    (FRONTEND, "", ""),
+    *(
+        (FRONTEND | {label: "x"}, f"label {label.lower()}", "")
+        for label in (
+            "traefik.frontend.auth.basic",
+            "traefik.frontend.auth.forward.address",
+            "traefik.frontend.whiteList.sourceRange",
+            "traefik.admin.frontend.auth.basic.users",
+        )
+    ),
+    (FRONTEND | {"traefik.a.frontend.auth.basic": "x", "traefik.a.port": "81"}, "", ""),
+    (FRONTEND | {"traefik.frontend.auth.basic": "x", "traefik.enable": "false"}, "", ""),
+    (FRONTEND | {"traefik.frontend.entryPoints": "http,https"}, "", ""),
+]
+
+
+@pytest.mark.parametrize(("labels", "refused", "doubted"), LIMITS)
+def test_a_certain_guard_refuses_a_route_and_a_doubtful_one_warns(labels, refused, doubted):
+    spec = make_spec(labels | OPEN)
+    assert ", ".join(guard.name for _, guard in list_dropped_guards(spec)) == refused
+    doubts = " ".join(list_guard_warnings(spec)[len(list_guard_gaps(spec)) :])
+    assert ", ".join(re.findall("Traefik's (.*?), which may", doubts)) == doubted
+
+
+@pytest.mark.parametrize("labels", [labels for labels, refused, _ in LIMITS if refused])
+def test_both_ways_out_of_a_refusal_work(labels):
+    (text,) = list_guard_gaps(make_spec(labels | OPEN))
+    guard = re.search(r": set ([\w.-]+)", text)[1]
+    assert not list_guard_warnings(make_spec(labels | OPEN | {guard: GUARDS[guard]}))
+
+    named = re.search(r"label (traefik[\w.]+)", text)[1]
+    rest = {label: value for label, value in labels.items() if label.lower() != named}
+    if named.endswith(".rule"):
+        rest[named] = HOST
+    elif named.endswith(".middlewares"):
+        assert f"take {labels[named]} out" in text
+    remaining = list_dropped_guards(make_spec(rest | OPEN))
+    assert not remaining
+
+
+def test_a_limited_path_does_not_hide_the_guard_above_it():
+    labels = one_host(*USERS, f"p.rule={LAN} && PathPrefix(`/api`)", "p.tls=true")
+    found = list_dropped_guards(make_spec(labels | {ROUTE: "a.test/api:80"}))
+    assert [guard.name for _, guard in found] == ["middleware m"]
+
+
+@pytest.mark.slow
+def test_a_doubtful_guard_is_a_warning_and_no_problem(shop):
+    result = up(shop, one_host("r.tls.options=modern@file") | OPEN)
+    assert (result.code, result.err.count("TLS option modern@file")) == (0, 1), result
+    assert "TLS option" not in shop("status").out
 
 
 @pytest.mark.slow
