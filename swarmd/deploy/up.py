@@ -241,11 +241,13 @@ def plan_data(
         return local_files(project.folder, mounted, find_covered(uses[mounted]))
 
     has_volume = functools.partial(_has_data_directory, project.name, swarm)
-    chooser = FolderChooser(project.name, swarm, read_mount, has_volume, os.path.isfile)
+    chooser = FolderChooser(
+        project.name, swarm, read_mount, has_volume, os.path.isfile, project.is_private
+    )
     folders = list(chooser.choose(loaded))
 
     def make_plan(source: compose.Loaded) -> DataPlan:
-        files = carried(source, project.name, read_mount, has_volume, folders)
+        files = carried(source, project.name, read_mount, has_volume, folders, project.is_private)
         kept = keep_finder_files(files.loaded, project.name, swarm.services)
         kept = convert_private_configs(kept, project.is_private)
         return DataPlan(project.name, swarm, replace(files, loaded=kept), root=project.root)

@@ -44,7 +44,10 @@ SUBPATH_ENGINE = 26
 
 
 class FolderChooser:
-    """`has_volume` and `is_file` take a volume's full name, and an absolute path of the client."""
+    """`has_volume` takes a volume's full name, `is_file` and `is_private` a path of the client.
+
+    A private file gets no new volume.  One that it has may hold the service's writes, and so stays.
+    """
 
     def __init__(
         self,
@@ -53,9 +56,10 @@ class FolderChooser:
         look: Look,
         has_volume: Callable[[str], bool],
         is_file: Callable[[str], bool],
+        is_private: Callable[[str], bool] = lambda _path: False,
     ) -> None:
         self._stack, self._swarm, self._look = stack, swarm, look
-        self._has_volume, self._is_file = has_volume, is_file
+        self._has_volume, self._is_file, self._is_private = has_volume, is_file, is_private
 
     def choose(self, loaded: Loaded) -> Iterator[Folder]:
         """The paths of the whole project that become volumes.  Raises ComposeError."""
@@ -96,7 +100,9 @@ class FolderChooser:
     def _needs_volume(self, folder: Folder, uses: Sequence[Use]) -> bool:
         """For what cannot be uploaded.  If this is false, `mounts` refuses it."""
         is_deployed = any(self._swarm.users(folder.volume + STORE_SUFFIX))
-        return is_deployed or not self._explain_obstacle(folder, uses)
+        return is_deployed or not (
+            self._is_private(folder.path) or self._explain_obstacle(folder, uses)
+        )
 
     def _takes_writes(
         self, folder: Folder, files: Sequence[LocalFile], paths: Mapping[str, Sequence[Use]]
@@ -106,6 +112,13 @@ class FolderChooser:
         if any(folder.overlaps(path) or _shows(path, paths, folder.path) for path in paths):
             obstacle = obstacle or "it overlaps another mounted path: mount only the outer one"
         explicit = next((use for use in uses if use.mount.get("read_only") is False), None)
+        if self._is_private(folder.path):
+            if explicit and not (obstacle and is_upload):
+                raise explicit.at.refusal(
+                    f"{folder.shown} has the given variables, so it is a secret and cannot take "
+                    "writes: write :ro. If the service must change it, let it copy the file first"
+                )
+            return False
         if explicit and obstacle and not is_upload:
             raise explicit.at.refusal(
                 f"{folder.shown} cannot take writes, because {obstacle}. If it is only read, write :ro"

@@ -98,6 +98,7 @@ def carried(
     look: Look,
     has_volume: Callable[[str], bool],
     folders: Sequence[Folder] = (),
+    is_private: Callable[[str], bool] = lambda _path: False,
 ) -> Carried:
     """Replace those mounts.  `has_volume` tells whether the swarm has one.  Raises ComposeError.
 
@@ -105,7 +106,7 @@ def carried(
     """
     check_startable(loaded)
     loaded = replace(loaded, model=copy.deepcopy(loaded.model))
-    return _Carrier(loaded, stack, look, has_volume).carried(folders)
+    return _Carrier(loaded, stack, look, has_volume, is_private).carried(folders)
 
 
 class Use(NamedTuple):
@@ -167,8 +168,14 @@ class _Carrier:
     """Changes its model in place; lives for one call."""
 
     def __init__(
-        self, loaded: Loaded, stack: str, look: Look, has_volume: Callable[[str], bool]
+        self,
+        loaded: Loaded,
+        stack: str,
+        look: Look,
+        has_volume: Callable[[str], bool],
+        is_private: Callable[[str], bool],
     ) -> None:
+        self._is_private = is_private
         self._loaded, self._stack, self._look, self._has_volume = loaded, stack, look, has_volume
         self._folder = posixpath.normpath(loaded.folder)
         self._data: dict[str, bytes] = {}
@@ -218,6 +225,7 @@ class _Carrier:
                 raise at.refusal(refusal)
             self._upload(path, files, uses)
             is_open = is_inside and not any(use.mount.get("read_only") is False for use in uses)
+            is_open = is_open and not self._is_private(path)
             advice = f". {_FOR_WRITES if is_open else _FOR_DATA}; if not, add :ro" if writer else ""
             size = size_text(sum(len(file.data) for file in files))
             self._lines.append(f"{shown} is uploaded ({size}), and is read-only{advice}")
@@ -244,6 +252,14 @@ class _Carrier:
     def _mount_volume(self, folder: Folder, uses: Sequence[Use]) -> Folder:
         volume = folder.volume.removeprefix(f"{self._stack}_")
         self._loaded.model["volumes"][volume] = {}
+        if self._is_private(folder.path):
+            why = (
+                f"{folder.shown} has the given variables, and stays in the unencrypted volume "
+                f"{folder.volume}, which may hold the service's writes. If it is only read, write "
+                f":ro to make it a secret, and then remove that volume and {folder.volume}"
+                f"{folder_names.STORE_SUFFIX}"
+            )
+            self._notes.append(uses[0].at.remark(Severity.DIFFERENT, why))
         for use in uses:
             use.mount.pop("bind", None)
             use.mount.update({"type": "volume", "source": volume})

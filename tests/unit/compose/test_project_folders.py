@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 
 from swarmd.compose import ComposeError
+from swarmd.deploy.project import Project
 from swarmd.deploy.up import DataPlan
 from swarmd.model.storage.folders import HEAD_BYTES, is_database_file
-from tests.unit.compose.test_project_data import fill, planned, swarm
+from tests.unit.compose.test_project_data import container, fill, planned, specs_of, swarm
 
 FILES = {
     **dict.fromkeys(["conf/a", "app.ini", "pw.key", "src/main.js"], b"text"),
@@ -76,6 +77,22 @@ def test_services_on_different_nodes_share_a_folder_as_an_upload(tmp_path: Path)
     assert not plan(
         tmp_path, "./conf:/c", pin % "n1", b=f"volumes: [./conf:/c], {pin % 'n2'}"
     ).groups
+
+
+@pytest.mark.parametrize("mode", ["", ":rw"])
+def test_a_private_file_keeps_the_volume_that_it_has(tmp_path: Path, monkeypatch, mode) -> None:
+    deployed = specs_of(plan(tmp_path, f"./app.ini:/c{mode} one:/d", ""))
+    there = replace(swarm(), services=deployed, takes_folders=lambda: True)
+    monkeypatch.setattr(Project, "is_private", lambda _, path: path.endswith("app.ini"))
+
+    kept = planned(tmp_path, there, a=f"volumes: ['./app.ini:/c{mode}', one:/d]")
+    assert container(kept) == deployed["s_a"]["TaskTemplate"]["ContainerSpec"]
+    assert "stays in the unencrypted volume" in str(kept.files.loaded.notes)
+
+    mended = planned(tmp_path, there, a="volumes: ['./app.ini:/c:ro', one:/d]")
+    assert [secret["File"]["Name"] for secret in container(mended)["Secrets"]] == ["/c"]
+    assert not mended.files.folders
+    assert "unencrypted" not in str(mended.files.loaded.notes)
 
 
 @pytest.mark.parametrize("data", [b"REDIS0012", b"VALKEY080", b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n"])

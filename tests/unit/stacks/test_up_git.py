@@ -16,6 +16,7 @@ from tests.unit.stacks.test_bad_up import list_running, set_registry
 pytestmark = pytest.mark.slow
 
 OUTSIDE = "leads out of the repository"
+STORAGE = {"volumes": {"storage": {}}}
 
 
 def project(top: dict | None = None, **keys: object) -> dict[str, str]:
@@ -58,6 +59,7 @@ def test_a_revision_names_its_commit_and_an_unchanged_project_restarts_nothing(
     [
         ({}, {"volumes": ["./.env:/app/.env:ro"]}, "/app/.env"),
         ({}, {"volumes": ["./.env:/app/.env"]}, "/app/.env"),
+        (STORAGE, {"volumes": ["./.env:/app/.env", "storage:/app/storage"]}, "/app/.env"),
         ({"configs": {"env": {"file": ".env"}}}, {"configs": ["env"]}, "/env"),
     ],
 )
@@ -65,12 +67,34 @@ def test_the_given_variables_are_mounted_as_a_secret(shop: Shop, top, keys, targ
     repository, variables = shop.folder / "shop.git", shop.folder / "variables"
     variables.write_text("KEY=marker12345")
     commit(repository, project(top, **keys))
-    shop.ok(f"up --git {repository}#main --env-file {variables}")
+    ran = shop(f"up --git {repository}#main --env-file {variables}")
+    assert (ran.code, ":rw" in ran.out) == (0, False), ran
     container = shop.specs()["shop_web"].task_template.container_spec
     (secret,) = container.secrets
     assert (secret.file.name, secret.file.mode, secret.file.uid) == (target, 0o444, "0")
     assert b"marker12345" in shop.state()[secret.secret_name]
     assert (container.configs, dict(shop.view.configs())) == ((), {})
+
+
+def deploy_variables(shop: Shop, mode: str):
+    repository, variables = shop.folder / "shop.git", shop.folder / "variables"
+    variables.write_text("KEY=marker12345")
+    mounts = [f"./.env:/app/.env{mode}", "storage:/app/storage"]
+    commit(repository, project(STORAGE, volumes=mounts))
+    return shop(f"up --git {repository}#main --env-file {variables}")
+
+
+def list_mounted(shop: Shop) -> list[str]:
+    return [mount.target for mount in shop.specs()["shop_web"].task_template.container_spec.mounts]
+
+
+def test_the_given_variables_take_no_writes(shop: Shop) -> None:
+    for _ in ("new", "deployed"):
+        before, ran = shop.state(), deploy_variables(shop, ":rw")
+        assert (ran.code, "cannot take writes: write :ro" in ran.err) == (1, True), ran
+        assert shop.state() == before
+        assert deploy_variables(shop, ":ro").code == 0
+        assert list_mounted(shop) == ["/app/storage"]
 
 
 def test_a_commit_reads_no_other_file_and_builds_nothing(shop: Shop) -> None:
