@@ -87,7 +87,7 @@ class TaskFiles:
         if not fills_in_secrets(spec):
             return {}
         try:
-            return await self._read_secrets(task.id, spec)
+            return await read_secrets(self._memory, task.id, spec)
         except OSError as error:
             await self._memory.remove(task.id)  # the files will be fetched again
             raise EngineError(0, f"cannot read the task's secrets: {error}") from error
@@ -97,17 +97,10 @@ class TaskFiles:
         if not fills_in_secrets(spec):
             return outcome
         try:
-            secrets = (await self._read_secrets(task_id, spec)).values()
+            secrets = (await read_secrets(self._memory, task_id, spec)).values()
         except OSError:
             return mask_outcome(outcome, None)
         return await self._memory.run(lambda: mask_outcome(outcome, secrets))
-
-    async def _read_secrets(self, task_id: TaskID, spec: ServiceSpec) -> dict[str, bytes]:
-        return {
-            file.target_name: await self._memory.read(task_id, file.stored_as)
-            for file in payload_files(spec.task_template.container_spec or ContainerSpec())
-            if file.kind == "secret"
-        }
 
     async def _fetch_payload(self, task: Task, file: PayloadFile) -> PayloadData:
         try:
@@ -136,6 +129,15 @@ class TaskFiles:
             if not is_needed(TaskID(folder)):
                 await self._memory.remove(folder)
                 log.debug("removed a task's secrets and configs", extra={"task": folder})
+
+
+async def read_secrets(memory: MemoryFiles, task_id: TaskID, spec: ServiceSpec) -> dict[str, bytes]:
+    """Read a task's secrets from its folder, by target.  Raises OSError."""
+    return {
+        file.target_name: await memory.read(task_id, file.stored_as)
+        for file in payload_files(spec.task_template.container_spec or ContainerSpec())
+        if file.kind == "secret"
+    }
 
 
 def fills_in_secrets(spec: ServiceSpec) -> bool:

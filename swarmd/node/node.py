@@ -114,8 +114,8 @@ class Node:
         self.take_overs = TakeOverCalls(ports, own, self.peers)
         self.images = Images(ports, own, self.links, self.peers, self._ask_leader)
         self._artifacts = Artifacts(ports, own, self.links, self.peers, self.images, self._records)
-        calls = self._ask_leader, self._export, self.images.pre_pull
-        self._runner = Runner(ports, own().node_id, self.peers, *calls, artifacts=self._artifacts)
+        calls = own().node_id, self.peers, self._ask_leader, self._export, self.images.pre_pull
+        self._runner = Runner(ports, *calls, artifacts=self._artifacts, list_tasks=self._tasks)
         self._mirrors = self._runner.mirrors
         self._faults = NodeFaults(
             ports, identity.cluster_id, self.planes, self.take_overs.own, self._mirrors.list_faults

@@ -23,6 +23,7 @@ Act:
 
     loop        the leader's loop around `schedule`, `failover` and `phases`
     runner      a node runs the operations that its session names
+    dump_errors  hides a task's secrets in the errors of its dump commands
     steps       its work in each phase
     images      it fetches the images of a slot that may come to it
     local       its volumes: checks, new ones, the switch

@@ -24,6 +24,7 @@ from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
+from swarmd.volumes.dump_errors import ListTasks, hide_task_secrets
 from swarmd.volumes.images import PrePull, fetch_images
 from swarmd.volumes.local import LocalVolumes
 from swarmd.volumes.messages import Order
@@ -58,8 +59,9 @@ class Runner:
         pre_pull: PrePull | None = None,
         *,
         artifacts: ArtifactBackups | None = None,
+        list_tasks: ListTasks = tuple,
     ) -> None:
-        self._pre_pull, self._artifacts = pre_pull, artifacts
+        self._pre_pull, self._artifacts, self._list_tasks = pre_pull, artifacts, list_tasks
         self._ports, self._node_id = ports, node_id
         self._ask_leader, self._export = ask_leader, export
         #: None before the first session
@@ -171,6 +173,10 @@ class Runner:
             await self.mirrors.fill_volumes(
                 operation, order.source_address, lambda done: step.update(done_bytes=done)
             )
+        elif operation.container_id:
+            memory = self._ports.memory_files
+            async with hide_task_secrets(memory, self._list_tasks, operation.container_id):
+                await step.run(order)
         else:
             await step.run(order)
 
