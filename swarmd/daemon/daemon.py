@@ -30,6 +30,7 @@ from swarmd.errors import (
     UnavailableError,
 )
 from swarmd.health.doctor.facts import Answered
+from swarmd.ingress.overlay_router import separate_unused_overlays
 from swarmd.kept_logs.gather import Gathering
 from swarmd.kept_logs.query import Query
 from swarmd.manager.export import export
@@ -181,6 +182,8 @@ class Daemon:
             async with self._runner.changing:
                 log.warning("undoing a `swarm init` that was interrupted")
                 await self._ports.disk.run(lambda: wipe(self._ports.disk))
+        if self._runner.locked is not None:
+            await separate_unused_overlays(self._ports.kernel)
         await self._runner.run()
 
     @property

@@ -152,7 +152,7 @@ class MeshLoop:
                 await self._wait_for_work(pause_s)
                 if self._plane is None:
                     pause_s = None
-                    await self._prepare_host()
+                    await separate_unused_overlays(self._kernel)
                 else:
                     is_full_check, self._is_full_check_due = self._is_full_check_due, False
                     began, is_costly = loop.time(), self._has_new_ports
@@ -169,13 +169,6 @@ class MeshLoop:
                         await asyncio.sleep(min(loop.time() - began, REST_S))
         finally:
             self._host.release_ports()
-
-    async def _prepare_host(self) -> None:
-        """The engine recreates its bridges at boot, and they hide machines behind the router."""
-        try:
-            await separate_unused_overlays(self._kernel)
-        except OSError as error:
-            log.warning("could not move the routes of overlays", extra={"reason": str(error)})
 
     async def _wait_for_work(self, pause_s: Seconds | None) -> None:
         """Wait for a change, the end of the pause, or another program to free a published port."""

@@ -1,6 +1,7 @@
 """Writes what `overlay_routes` plans.  It follows the bridges that exist, not a data plane."""
 
 import contextlib
+import logging
 from collections.abc import Collection, Sequence
 
 from swarmd.ingress.balance import IPV4, IPV6, Family
@@ -10,6 +11,8 @@ from swarmd.linux.table_writer import TableWriter
 from swarmd.model.ids import TaskID
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.ports import Kernel, Link, Route
+
+log = logging.getLogger(__name__)
 
 
 class OverlayRouter:
@@ -67,14 +70,17 @@ class OverlayRouter:
 
 
 async def separate_unused_overlays(kernel: Kernel) -> None:
-    """Move the routes of bridges without containers, as after a reboot.  Raises OSError.
+    """Move the routes of bridges without containers, as after a reboot.  A failure is logged.
 
     This needs no data plane, so a locked manager can be reached from those subnets too.
     """
-    links = await kernel.list_links()
-    for family in (IPV4, IPV6) if kernel.has_ipv6() else (IPV4,):
-        if list_bridges(links, family):
-            await OverlayRouter(kernel, family).write(links, None)
+    try:
+        links = await kernel.list_links()
+        for family in (IPV4, IPV6) if kernel.has_ipv6() else (IPV4,):
+            if list_bridges(links, family):
+                await OverlayRouter(kernel, family).write(links, None)
+    except OSError as error:
+        log.warning("could not move the routes of overlays", extra={"reason": str(error)})
 
 
 def _direct_addresses(

@@ -7,6 +7,7 @@ import pytest
 
 from swarmd.ca.locks import parse_unlock_key
 from swarmd.model.node import NodeState, Role
+from swarmd.ports import MAIN_TABLE, Link, Route
 from swarmd.sim.world import Machine
 from tests.unit.daemon.asking import ask, key_of, lock
 from tests.unit.daemon.lifecycle.test_recover import FORCE, back_as_worker, force, managers
@@ -103,3 +104,23 @@ def test_all_hosts_get_other_addresses_at_once() -> None:
         swarm.loop.run_until_complete(story())
     finally:
         swarm.end()
+
+
+def test_a_locked_manager_can_be_reached_from_the_subnet_of_an_overlay(swarm: Swarm) -> None:
+    async def story() -> None:
+        await swarm.of_managers()
+        await lock(swarm.first.daemon)
+        await asyncio.sleep(5)
+        kernel, subnet = swarm.first.host.kernel, "10.77.0.0/24"
+        swarm.world.kill(swarm.first)
+        kernel.crash()
+        # As the engine recreates it at boot.
+        kernel.links["swb4200"] = Link(
+            name="swb4200", kind="bridge", is_up=True, subnets=("10.77.0.1/24",)
+        )
+        kernel.routes[MAIN_TABLE, subnet] = Route(subnet, "swb4200", protocol=2)
+        swarm.world.revive(swarm.first)
+        assert await swarm.world.until(lambda: (MAIN_TABLE, subnet) not in kernel.routes, WITHIN_S)
+        assert swarm.first.daemon.standing().state == "locked"
+
+    swarm.loop.run_until_complete(story())
