@@ -13,7 +13,7 @@ An address does not tell a task from an outside client, so that client's connect
 """
 
 import ipaddress
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -22,8 +22,11 @@ from swarmd.ingress.balance import IPV4, Family, family_of
 from swarmd.ingress.marks import (
     DIRECT_TABLE,
     FROM_OUTSIDE,
+    MARK,
+    MARK_MASK,
     OVERLAY_TABLE,
     ROUTE_PROTOCOL,
+    ROUTE_TABLE,
     ROUTING_TABLE_NAME,
     RULE_PREFERENCE,
     RULE_PROTOCOL,
@@ -40,6 +43,8 @@ _OVERLAY_MASK = 0xFE00_0000
 _NOBODY = 65534
 #: The source address of a socket that is opening a connection.
 _NO_SOURCE = str(ipaddress.IPv4Address(0))
+#: Leaves room for two rules between this one and the kernel's at 0, as wg-quick needs.
+_LOWEST_PREFERENCE = 3
 #: After the tables `main` and `default`.
 _LAST_PREFERENCE = 32_800
 
@@ -136,7 +141,7 @@ def _source_nat_chain(outsider: str) -> Chain:
 def plan_routes(
     bridges: Sequence[Bridge],
     routes: Sequence[Route],
-    rules: Iterable[RoutingRule],
+    rules: Collection[RoutingRule],
     family: Family,
     direct: Collection[str] | None,
 ) -> Work:
@@ -214,11 +219,17 @@ def _direct_routes(
 
 
 def _rule_lines(
-    bridges: Collection[Bridge], rules: Iterable[RoutingRule], family: Family
+    bridges: Collection[Bridge], rules: Collection[RoutingRule], family: Family
 ) -> tuple[list[str], list[str]]:
     """The lines that add the missing routing rules, and those that delete unwanted ones."""
     wanted = dict(_wanted_rules(bridges, family)) if bridges else {}
-    found = [rule for rule in rules if rule.table in (OVERLAY_TABLE, DIRECT_TABLE)]
+    wanted |= _early_copies(wanted, rules, family)
+    found = [
+        rule
+        for rule in rules
+        if rule.table in (OVERLAY_TABLE, DIRECT_TABLE)
+        or (rule.table == ROUTE_TABLE and rule.mark == MARK and rule.priority < RULE_PREFERENCE)
+    ]
     return (
         [
             f"rule add {_describe(rule)} {selectors}protocol {RULE_PROTOCOL}"
@@ -246,6 +257,31 @@ def _wanted_rules(bridges: Iterable[Bridge], family: Family) -> Iterator[tuple[R
         yield RoutingRule(first + 3, 0, 0, DIRECT_TABLE), "iif lo "
     # Without any route, the kernel would drop a packet before it can get a mark.
     yield RoutingRule(_LAST_PREFERENCE, 0, 0, OVERLAY_TABLE), ""
+
+
+def _early_copies(
+    wanted: Mapping[RoutingRule, str], rules: Iterable[RoutingRule], family: Family
+) -> dict[RoutingRule, str]:
+    """Copies of the rules for the place before an earlier rule that looks up the main table.
+
+    That rule expects the routes of all local networks there.  wg-quick puts one before all others,
+    followed by a rule that sends the rest into its tunnel.  The copies go when that rule goes, so
+    the numbers do not sink with each restart of the tunnel.
+    """
+    own = {rule: text for rule, text in wanted.items() if rule.priority != _LAST_PREFERENCE}
+    last = max((rule.priority for rule in own), default=0)
+    places = [
+        rule.priority - 1
+        for rule in rules
+        if rule.table == MAIN_TABLE and _LOWEST_PREFERENCE < rule.priority <= last
+    ]
+    if not places:
+        return {}
+    if family is IPV4:
+        own[RoutingRule(RULE_PREFERENCE, MARK, MARK_MASK, ROUTE_TABLE)] = ""
+    # No packet gets different routes from two of them, so they can share a number.
+    place = min(RULE_PREFERENCE - 1, *places)
+    return {msgspec.structs.replace(rule, priority=place): text for rule, text in own.items()}
 
 
 def _describe(rule: RoutingRule) -> str:
