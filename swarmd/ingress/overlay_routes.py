@@ -152,6 +152,7 @@ def plan_routes(
     """
     own = [route for route in routes if _is_overlay(route.device)]
     present = {(route.table, route.destination, route.device) for route in own}
+    host_routes = _index_host_routes(routes)
     additions, removals, unused = [], [], []
     for bridge in (bridge for bridge in bridges if bridge.is_up):
         destination = _destination(bridge.subnet)
@@ -164,8 +165,9 @@ def plan_routes(
             for route in own
             if route.table == MAIN_TABLE
         )
-        if _is_rejected(bridge.subnet, routes):
-            additions += [] if count else [f"route add {target} proto kernel"]
+        if _is_rejected(bridge.subnet, host_routes):
+            # `add` would fail beside a rejecting route for the same subnet.
+            additions += [] if count else [f"route prepend {target} proto kernel"]
         elif direct is not None or not bridge.has_containers:
             removals += [f"route del {target}"] * count
             unused += [bridge.subnet] if count and not bridge.has_containers else []
@@ -192,19 +194,29 @@ def _destination(subnet: str) -> str:
     return str(network.network_address) if network.num_addresses == 1 else subnet
 
 
-def _is_rejected(subnet: str, routes: Sequence[Route]) -> bool:
-    """Whether the main table refuses a subnet, as with `blackhole 10.0.0.0/8`.
+def _index_host_routes(routes: Iterable[Route]) -> dict[str, bool]:
+    """For each destination in the main table, other than overlays, whether all its routes reject."""
+    rejects: dict[str, bool] = {}
+    for route in routes:
+        if route.table == MAIN_TABLE and not _is_overlay(route.device):
+            rejects[route.destination] = route.is_rejecting and rejects.get(route.destination, True)
+    return rejects
+
+
+def _is_rejected(subnet: str, host_routes: Mapping[str, bool]) -> bool:
+    """Whether the main table's best route for a whole subnet rejects it, as `blackhole 10.0.0.0/8`.
 
     The overlay then hides nothing, and it needs its route there: the kernel looks up the host's own
-    packets before they can get a mark.
+    packets before they can get a mark.  A rejected part, such as a banned address, stays rejected.
     """
-    rejected = {r.destination for r in routes if r.is_rejecting and r.table == MAIN_TABLE}
-    if "default" in rejected and not any(
-        (r.table, r.destination, r.is_rejecting) == (MAIN_TABLE, "default", False) for r in routes
-    ):
-        return True
+    if not any(host_routes.values()):
+        return False
     network = ipaddress.ip_network(subnet)
-    return any(network.overlaps(ipaddress.ip_network(other)) for other in rejected - {"default"})
+    for length in range(network.prefixlen, -1, -1):
+        covering = _destination(str(network.supernet(new_prefix=length))) if length else "default"
+        if covering in host_routes:
+            return host_routes[covering]
+    return False
 
 
 def _direct_routes(

@@ -74,3 +74,12 @@ run("rule add pref 100 to 10.0.0.5 lookup 51820\\nrule add pref 200 lookup main"
 print(device(PUBLISHED), device("10.0.0.6 mark 0x5a000000"))
 """
     assert run(script) == ["wg0", "swb4096"]
+
+
+def test_only_a_route_that_rejects_the_whole_subnet_brings_it_back_to_the_main_table():
+    script = """
+for change in ("add unreachable 10.0.9.9", "add blackhole 10.0.0.0/16", "del blackhole 10.0.0.0/16"):
+    run(f"route {change}"), check()
+    print(device("10.0.5.20"))
+"""
+    assert run(script) == ["eth0", "swb4096", "eth0"]

@@ -57,6 +57,10 @@ def test_a_bridge_with_containers_waits_until_they_are_known():
     ("rejected", "others", "stays"),
     [
         ("10.0.0.0/8", [DEFAULT], True),
+        ("10.0.0.0/24", [DEFAULT], True),
+        ("10.0.0.9", [DEFAULT], False),
+        ("10.0.0.128/25", [DEFAULT], False),
+        ("10.0.0.0/8", [Route("10.0.0.0/16", "eth0", "192.0.2.1")], False),
         ("172.16.0.0/12", [DEFAULT], False),
         ("default", [], True),
         ("default", [DEFAULT], False),
@@ -65,7 +69,7 @@ def test_a_bridge_with_containers_waits_until_they_are_known():
 def test_a_subnet_that_the_host_rejects_stays_in_the_main_table(rejected, others, stays):
     routes = [Route(rejected, is_rejecting=True), *others]
     assert (MOVE not in plan([BRIDGE], [ENGINES, *routes]).removals) is stays
-    restored = "route add 10.0.0.0/24 dev swb4096 proto kernel"
+    restored = "route prepend 10.0.0.0/24 dev swb4096 proto kernel"
     assert (restored in plan([BRIDGE], routes).additions) is stays
 
 
