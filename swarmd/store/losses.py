@@ -18,6 +18,7 @@ from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.model.storage.loss import Loss
+from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Mode, operation_id
 from swarmd.model.storage.volumes import (
     OLD_COPY,
@@ -44,10 +45,16 @@ def find_last_backup(view: View, slot: Slot) -> Backup | None:
     return operation.backup if operation else None
 
 
+def find_mirror_node(view: View, mirror: Mirror) -> Node | None:
+    """The node with the mirror's copy, if it is in the swarm: leaving deletes its snapshots."""
+    node = view.node(mirror.copy.node_id) if mirror.copy else None
+    return None if node is None or node.status.has_left else node
+
+
 def find_mirror_copy(view: View, slot: Slot) -> Backup | None:
     """The copy that the slot's mirror has on a node of the swarm, as a backup without an id."""
     mirror = view.mirrors().get(home_label(*slot))
-    if mirror is None or mirror.copy is None or view.node(mirror.copy.node_id) is None:
+    if mirror is None or mirror.copy is None or find_mirror_node(view, mirror) is None:
         return None
     at, names = mirror.copy.at, mirror.copy.volumes
     return Backup(id="", mode=Mode.LIVE, slot=slot[1], at=at, filled=names, is_snapshot=True)

@@ -34,7 +34,7 @@ from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.find import find_node
 from swarmd.store.homes import is_down_since_restore
-from swarmd.store.losses import find_mirror_copy
+from swarmd.store.losses import find_mirror_copy, find_mirror_node
 from swarmd.store.view import View
 from swarmd.volumes import archive_requests, scratch
 from swarmd.volumes.lookups import absence, homes_of, name_of, sharers
@@ -244,7 +244,7 @@ def planned(view: View, operation: Operation) -> Operation:
 def _plan_mirror_restore(view: View, operation: Operation) -> Operation:
     slot = operation.service, operation.slot
     mirror = view.mirrors().get(home_label(*slot))
-    node = view.node(mirror.copy.node_id) if mirror and mirror.copy else None
+    node = find_mirror_node(view, mirror) if mirror else None
     if node is None:
         raise PreconditionError(f"no mirror has a copy of {operation.subject}: restore a backup")
     if operation.node_id not in (NO_NODE, node.id):

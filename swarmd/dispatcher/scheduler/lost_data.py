@@ -18,6 +18,7 @@ from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.losses import (
     Slot,
     find_left_copies,
+    find_mirror_node,
     find_newest_copy,
     find_returned_host,
     list_old_volumes,
@@ -105,7 +106,7 @@ def list_last_mirrors(view: View, node: Node) -> list[Mirror]:
     return [
         mirror
         for mirror in view.mirrors().values()
-        if mirror.copy and mirror.copy.node_id == node.id
+        if (holder := find_mirror_node(view, mirror)) and holder.id == node.id
         if is_lost(view, (mirror.service, mirror.slot))
     ]
 

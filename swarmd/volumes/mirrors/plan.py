@@ -1,7 +1,8 @@
 """Decides which node mirrors each slot, and what the leader accepts from it.  Pure.
 
 A recorded copy is always of the data that the slot has now.  When that ends, by a move, a restore or
-an import, the mirror begins a new `run`.  While the home is away, its record stays as it is.
+an import, the mirror begins a new `run`.  While the home is away, its record stays as it is,
+unless the node with the copy leaves the swarm.
 """
 
 from collections.abc import Iterator, Sequence
@@ -25,6 +26,7 @@ from swarmd.peers.pool import address_of
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutMirror, PutOperation, level_of
 from swarmd.store.homes import homes_of
+from swarmd.store.losses import find_mirror_node
 from swarmd.store.view import View
 from swarmd.volumes.lookups import absence
 from swarmd.volumes.messages import Round
@@ -64,7 +66,8 @@ def plan_mirrors(view: View, now: Timestamp) -> list[Change]:
             changes += _move_into_pool(view, service, mirror, home, now)
         elif existing := view.mirrors().get(label):
             is_same = is_certain and existing.source == home.id and label not in view.losses()
-            changes += [] if is_same else [PutMirror(record=replace(existing, target=NO_NODE))]
+            mirror = _forget_departed(view, existing)
+            changes += [PutMirror(record=mirror if is_same else replace(mirror, target=NO_NODE))]
     for label, mirror in view.mirrors().items():
         if label not in wanted and not _has_last_copy(view, mirror):
             changes.append(Delete(kind=Kind.MIRROR, id=label))
@@ -79,11 +82,21 @@ def plan_mirrors(view: View, now: Timestamp) -> list[Change]:
     ]
 
 
+def _forget_departed(view: View, mirror: Mirror) -> Mirror:
+    """Return the mirror without a copy or a target whose node is no longer in the swarm."""
+    target = view.node(mirror.target)
+    return replace(
+        mirror,
+        copy=mirror.copy if find_mirror_node(view, mirror) else None,
+        target=target.id if target and not target.status.has_left else NO_NODE,
+    )
+
+
 def _has_last_copy(view: View, mirror: Mirror) -> bool:
     """Whether the slot's home is down or gone, so that nobody may delete the copy yet."""
     homes = homes_of(view, mirror.id)
     is_down = bool(homes) and all(node.status.state is NodeState.DOWN for node in homes)
-    return mirror.copy is not None and (is_down or mirror.id in view.losses())
+    return find_mirror_node(view, mirror) is not None and (is_down or mirror.id in view.losses())
 
 
 def _update_mirror(view: View, service: Service, slot: int, home: Node, now: Timestamp) -> Mirror:
@@ -93,7 +106,7 @@ def _update_mirror(view: View, service: Service, slot: int, home: Node, now: Tim
         mirror = Mirror(service=service.name, slot=slot, run=id_from("mirror", service.name, now))
     if mirror.source != home.id:
         mirror = _begin_run(mirror, home.id, now)
-    if mirror.copy and view.node(mirror.copy.node_id) is None:
+    if find_mirror_node(view, mirror) is None:
         mirror = replace(mirror, copy=None)
     target = _choose_target(view, service, mirror, home, now) if home.pool else NO_NODE
     return replace(

@@ -132,6 +132,31 @@ def test_a_mirror_is_replaced_at_once_when_its_node_leaves(story: MirrorStory) -
     assert not story.list_pool(target, "snapshots")
 
 
+@given(labels={**DUMPS, "swarmd.mirror": "10s"}, without_pool=("h1",))
+@pytest.mark.parametrize("is_home_lost_first", [False, True])
+def test_a_mirror_whose_node_has_left_is_no_copy(
+    story: MirrorStory, *, is_home_lost_first: bool
+) -> None:
+    story.write("saved row")
+    story.back_up()
+    story.await_copy(story.other)
+    story.run(f"{UPDATE} --constraint-rm node.role==worker db")
+    story.user.wait(30)
+    if is_home_lost_first:
+        story.lose(story.home)
+    story.user.ok(story.other, f"{LEAVE} --force")
+    story.user.wait(5)
+    assert "no copy yet" in story.run("swarmd volume ps")
+    if not is_home_lost_first:
+        story.lose(story.home)
+    story.user.wait(60)
+    assert "restores db.1 from its backup" in story.read_problems()
+    assert "from its mirror" not in story.read_problems()
+    story.run("swarmd node rm h3")
+    story.run("swarmd volume restore --lost")
+    assert "saved row" in story.scene.writes(story.await_hosts()[0])
+
+
 @given(labels={"swarmd.mirror": "10s"})
 def test_the_last_copy_of_a_slot_is_restored_before_its_node_leaves(story: MirrorStory) -> None:
     story.write("last row")
