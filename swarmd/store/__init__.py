@@ -10,6 +10,7 @@ usage      the resources that each node's tasks use
 marks      the keys by which nodes are indexed
 homes      compares the homes of slots with what nodes remember
 losses     records that a slot has lost its home, and finds its old copies
+old_copies  matches the volumes of specs with the labels of old copies
 stacks     copies objects into stack revisions
 history    a bounded log of events
 recording  derives those events from entries

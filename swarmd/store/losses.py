@@ -16,22 +16,15 @@ from swarmd.model.features import LOSSES_LEVEL
 from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Mode, operation_id
-from swarmd.model.storage.volumes import (
-    OLD_COPY,
-    SHARED_HOME,
-    expand_slot,
-    home_slot,
-    old_copy_label,
-    volumes,
-)
+from swarmd.model.storage.volumes import SHARED_HOME, home_slot, old_copy_label, volumes
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutLoss, level_of
 from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.marks import former_home_labels, former_home_mark
+from swarmd.store.old_copies import find_marked_copies, list_home_members, list_old_volumes
 from swarmd.store.view import View
 
 #: A service's name and a slot's number.
@@ -151,7 +144,7 @@ def find_returned_host(view: View, loss: Loss) -> Node | None:
     spec = _find_sticky_spec(view, slot)
     if spec is None or not (_is_first_loss(loss) and homes_of(view, loss.id)):
         return None
-    outdated = _find_marked_copies(view, _list_home_sources(view, spec), loss.slot)
+    outdated = find_marked_copies(view, spec, loss.slot)
     for node in _find_former_homes(view, slot):
         if (node.id == loss.node_id or node.hostname == loss.hostname) and node not in outdated:
             return node
@@ -168,7 +161,7 @@ def _find_former_homes(view: View, slot: Slot) -> list[Node]:
 def find_left_copies(view: View, slot: Slot) -> list[Node]:
     """The ready nodes on which a move or restore has left a copy of the slot's data."""
     spec = _find_sticky_spec(view, slot)
-    marked = _find_marked_copies(view, _list_home_sources(view, spec), slot[1]) if spec else []
+    marked = find_marked_copies(view, spec, slot[1]) if spec else []
     return [node for node in _find_former_homes(view, slot) if node in marked]
 
 
@@ -243,32 +236,22 @@ def end_loss(view: View, label: str) -> list[Change]:
 
 
 def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
-    """The nodes on which a slot without a home, sticky or not, could find old data.
+    """The nodes on which a sticky slot without a home could find old data.
 
     This follows from the records: nobody has looked whether the volumes are still there.
     """
-    if not is_sticky(spec.labels):
-        sources = [mount.source for mount in list_data_mounts(spec)]
-        return list({node.id: node for node in _find_marked_copies(view, sources, slot)}.values())
     owner, number = home_slot(spec.labels, spec.name, slot)
     label, is_shared = home_label(owner, number), bool(spec.labels.get(SHARED_HOME))
-    if homes_of(view, label):
+    if not is_sticky(spec.labels) or homes_of(view, label):
         return []
-    sources = _list_home_sources(view, spec)
-    copies = _find_marked_copies(view, sources, slot)
+    members = list_home_members(view, spec)
+    sources = [source for member in members for source in _list_sources(member)]
+    copies = find_marked_copies(view, spec, slot)
     # The labels of a shared home's copies are exact: `down --volumes` removes them with the data.
     if sources and (not is_shared or label in view.losses()):
         has_common_source = any(".Task.Slot" not in source for source in sources)
         copies += _find_outdated_homes(view, label, of_any_slot=has_common_source)
     return list({node.id: node for node in copies}.values())
-
-
-def list_old_volumes(view: View, spec: ServiceSpec, slot: int, node: Node) -> list[str]:
-    """The volumes that the slot or its sharers write to, and that the node has only as old copies."""
-    if not any(label.startswith(OLD_COPY) for label in node.spec.labels):
-        return []
-    names = {expand_slot(source, slot) for source in _list_home_sources(view, spec)}
-    return sorted(name for name in names if old_copy_label(name) in node.spec.labels)
 
 
 def unmark_named_copies(view: View, node: Node, labels: Mapping[str, str]) -> dict[str, str]:
@@ -284,21 +267,6 @@ def unmark_named_copies(view: View, node: Node, labels: Mapping[str, str]) -> di
         for name in list_old_volumes(view, spec, slot[1], node)
     }
     return {key: text for key, text in labels.items() if key not in marks}
-
-
-def _list_home_sources(view: View, spec: ServiceSpec) -> list[str]:
-    """The sources of the spec, and of all services that share its home."""
-    members = [spec]
-    if owner := spec.labels.get(SHARED_HOME):
-        specs = map(view.spec, view.services().values())
-        members = [other for other in specs if other.labels.get(SHARED_HOME) == owner]
-    return [source for member in members for source in _list_sources(member)]
-
-
-def _find_marked_copies(view: View, sources: Iterable[str], slot: int) -> list[Node]:
-    """Return the nodes that are labelled as having an old copy of one of the slot's sources."""
-    marks = (old_copy_label(expand_slot(source, slot)) for source in sources)
-    return [node for mark in marks for node in view.nodes_marked(mark)]
 
 
 def _find_outdated_homes(view: View, label: str, *, of_any_slot: bool) -> Iterator[Node]:

@@ -32,11 +32,12 @@ def former_home_labels(node: Node) -> set[str]:
 def marks_of(node: Node) -> set[str]:
     """Return a node's index keys: the marks above, and its old-copy and home labels.
 
-    Home labels that the node only remembers are included.
+    Home labels that the node only remembers are included, and `OLD_COPY` for any old copy.
     """
     remembered = node.description.homes if node.description else NO_CHANGES
     marks = set(filter(home_service, (*node.spec.labels, *remembered)))
-    marks.update(label for label in node.spec.labels if label.startswith(OLD_COPY))
+    if old_copies := [label for label in node.spec.labels if label.startswith(OLD_COPY)]:
+        marks.update((OLD_COPY, *old_copies))
     marks.update(former_home_mark(home_service(label)) for label in former_home_labels(node))
     if Role.MANAGER in (node.spec.role, node.role) or node.member is not None:
         marks.add(MANAGING)

@@ -13,7 +13,6 @@ from swarmd.dispatcher.scheduler.stateful import find_project_homes
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
 from swarmd.model.autoscale import scaled
 from swarmd.model.container_options import options_of
-from swarmd.model.ids import TaskID
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP_COMMAND, home_label, home_service, is_sticky
@@ -32,10 +31,10 @@ from swarmd.model.storage.volumes import (
 )
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.store.find import find_node
+from swarmd.store.old_copies import expand_source
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 from swarmd.volumes.lookups import absence, homes_of, sharers
-from swarmd.wire.container import volume_name
 
 _SLOT = re.compile(r"(.+)\.([1-9][0-9]{0,8})")
 
@@ -164,14 +163,7 @@ def volume_mounts(spec: ServiceSpec) -> Iterator[tuple[Mount, Volume]]:
 
 def expanded(source: str, spec: ServiceSpec, service: Service, slot: int, node: Node) -> str:
     """Expand the templates in a mount's source to the slot's volume name on that node."""
-    task = Task(
-        id=TaskID(""),
-        service_id=service.id,
-        spec_version=service.spec_version,
-        slot=slot,
-        node_id=node.id,
-    )
-    return volume_name(source, task, spec, node)
+    return expand_source(source, spec, service.id, slot, node)
 
 
 def _volume_names(spec: ServiceSpec, service: Service, slot: int, node: Node) -> list[str]:

@@ -17,11 +17,13 @@ from swarmd.model.settings import home_label, home_service, is_one_off, is_stick
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.homes import Lease, Leases
 from swarmd.model.storage.operation import Action, operation_id
+from swarmd.model.storage.volumes import OLD_COPY, old_copy_label
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
 from swarmd.store.homes import homes_of, is_down_since_restore, overruled, relabelled, whereabouts
 from swarmd.store.losses import record_loss, record_new_home, unmark_named_copies
+from swarmd.store.old_copies import list_old_mounts
 from swarmd.store.view import View
 
 #: The shortest lease, in heartbeat periods: it must outlast an election.
@@ -35,6 +37,7 @@ def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]
 
     Apply each change to `view` before reading on.
     """
+    yield from _unmark_written_copies(view, service, now)
     if not is_sticky(view.spec(service).labels):
         return
     yield from _correct_homes(view, service, now)
@@ -56,6 +59,19 @@ def _bind(view: View, node: Node, label: str, reason: Reason, now: Timestamp) ->
     if reason.cause is Cause.HOME_FOUND:  # the slot has returned since its copy there was marked
         labels = unmark_named_copies(view, node, labels)
     yield PutNode(record=relabelled(view, node, labels, now), reason=reason)
+
+
+def _unmark_written_copies(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
+    """Drop the old-copy label of each volume that a task writes to: no other copy has those writes.
+
+    No task is assigned to such a copy, so the task was there before the label.
+    """
+    reason = Reason(Cause.HOME_BOUND, service.name)
+    tasks = view.tasks_of(service.id).values() if any(view.nodes_marked(OLD_COPY)) else ()
+    for task in [task for task in tasks if task.is_wanted and may_run(view, task)]:
+        for name in list_old_mounts(view, task, view.nodes()[task.node_id]):
+            node = _remove_label(view, view.nodes()[task.node_id], old_copy_label(name), now)
+            yield PutNode(record=node, reason=reason)
 
 
 def _correct_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]:

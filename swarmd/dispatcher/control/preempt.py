@@ -27,7 +27,7 @@ from swarmd.dispatcher.scheduler.filters import (
 )
 from swarmd.dispatcher.scheduler.quota import waiting_for_room
 from swarmd.dispatcher.scheduler.readiness import unmet
-from swarmd.dispatcher.scheduler.stateful import held_back, homes, old_copies
+from swarmd.dispatcher.scheduler.stateful import held_back, homes, is_placed_by_slot
 from swarmd.dispatcher.scheduler.topology import neighbour_names
 from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import awaited_names
@@ -55,7 +55,7 @@ def preempt(view: View, service: Service, now: Timestamp) -> list[Change]:
         return []
     groups: dict[tuple[int, int, NodeID], list[Task]] = {}
     for task in _list_unschedulable(view, service):
-        bound_slot = task.slot if homes(view, task) or old_copies(view, task) else 0
+        bound_slot = task.slot if is_placed_by_slot(view, task) else 0
         groups.setdefault((bound_slot, task.spec_version, task.node_id), []).append(task)
     search = _VictimSearch(view, service, now)
     for group in groups.values():

@@ -24,12 +24,12 @@ from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL
 from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
-from swarmd.model.settings import home_label, is_sticky, priority
+from swarmd.model.settings import home_label, priority
 from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
 from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
 from swarmd.model.task import Task
 from swarmd.model.validation.needed_level import feature_level_needed
-from swarmd.store.losses import list_old_volumes
+from swarmd.store.old_copies import find_old_mounts
 from swarmd.store.usage import NodeUsage, reservations
 from swarmd.store.view import NO_TASKS, View
 
@@ -79,6 +79,7 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
     labels = view.spec(service).labels if service else spec.labels
     optional = (
         _home_filter(view, task) or (None if brings_data else _old_copy_filter(view, task)),
+        None if brings_data else _old_mount_filter(view, task),
         _ready_filter(),
         _feature_filter(view, spec),
         _encryption_filter(spec),
@@ -223,19 +224,24 @@ def _home_filter(view: View, task: Task) -> Filter | None:
     )
 
 
+def _old_mount_filter(view: View, task: Task) -> Filter | None:
+    """Refuse the old copies that `_old_copy_filter` leaves: the task may not be sticky, or outdated."""
+    names = find_old_mounts(view, task)
+    for node in old_copies(view, task) if names else ():
+        names.pop(node.id, None)
+    if not names:
+        return None
+    return Filter(
+        passes=lambda c: c.node.id not in names,
+        explain=lambda count: f"an old copy of its volume is on {_format_nodes(count)}",
+        tell=lambda c: refusals.old_volume(format_unmarking(names[c.node.id], c.node)),
+    )
+
+
 def _old_copy_filter(view: View, task: Task) -> Filter | None:
     node_ids = {node.id for node in old_copies(view, task)}
     if not node_ids:
         return None
-    spec = view.spec(view.services()[task.service_id])
-    if not is_sticky(spec.labels):
-        return Filter(
-            passes=lambda c: c.node.id not in node_ids,
-            explain=lambda count: f"an old copy of its volume is on {_format_nodes(count)}",
-            tell=lambda c: refusals.old_volume(
-                format_unmarking(list_old_volumes(view, spec, task.slot, c.node), c.node)
-            ),
-        )
     slot = slot_of(view, task)
     restore = advise_restore(view, [slot], None) if is_restorable(view, task) else ""
     return Filter(

@@ -21,8 +21,8 @@ from swarmd.store.losses import (
     find_mirror_node,
     find_newest_copy,
     find_returned_host,
-    list_old_volumes,
 )
+from swarmd.store.old_copies import list_old_volumes
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 

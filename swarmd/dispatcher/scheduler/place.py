@@ -37,7 +37,12 @@ from swarmd.dispatcher.scheduler.ranking import Ranking
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.dispatcher.scheduler.resources import claim
 from swarmd.dispatcher.scheduler.spread import spread
-from swarmd.dispatcher.scheduler.stateful import find_project_homes, held_back, homes, old_copies
+from swarmd.dispatcher.scheduler.stateful import (
+    find_project_homes,
+    held_back,
+    homes,
+    is_placed_by_slot,
+)
 from swarmd.model.constraints import spread_keys
 from swarmd.model.container_options import options_of
 from swarmd.model.dependencies import dependencies
@@ -152,7 +157,7 @@ def _place(
     for task in sorted(waiting, key=lambda task: (task.slot, task.id)):
         pairing = pairings.get(task.spec_version)
         if not (task.node_id or pairing):
-            bound = task.slot if homes(view, task) or old_copies(view, task) else 0
+            bound = task.slot if is_placed_by_slot(view, task) else 0
             groups.setdefault((bound, task.spec_version), []).append(task)
         elif left:
             change = (

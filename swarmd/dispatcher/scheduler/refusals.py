@@ -79,7 +79,7 @@ def old_copy(label: str, node: Node, restore: str) -> Refusal:
 
 
 def old_volume(command: str) -> Refusal:
-    """The refusal of a node with an old copy of a volume, for a service that is not sticky."""
+    """The refusal of a node with an old copy of a volume that the task writes to."""
     change = f"mount it read-only, or write to the old copy, which lacks later data (`{command}`)"
     gap = Gap("volume", "no old copy", "old copy", change, 10)
     return Refusal(text="has an old copy of a volume that the task writes to", gaps=(gap,))

@@ -27,6 +27,7 @@ from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.model.task import Task
 from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.losses import Slot, find_newest_copy, find_old_copies, keeps_data
+from swarmd.store.old_copies import find_old_mounts
 from swarmd.store.view import View
 
 _IN_USE = "waiting for the slot's previous task to stop"
@@ -59,6 +60,11 @@ def old_copies(view: View, task: Task) -> list[Node]:
     """The nodes that the task must avoid: its slot has no home, and may find old data there."""
     service = view.service(task.service_id)
     return find_old_copies(view, view.spec(service), task.slot) if service else []
+
+
+def is_placed_by_slot(view: View, task: Task) -> bool:
+    """Whether other nodes may fit the task than fit the service's other slots."""
+    return bool(homes(view, task) or old_copies(view, task) or find_old_mounts(view, task))
 
 
 def slot_of(view: View, task: Task) -> Slot:

@@ -3,6 +3,7 @@
 import pytest
 
 from swarmd.deploy.rollout import Rollout
+from swarmd.model.storage.volumes import OLD_COPY, REPLICA_SUFFIX, SHARED_HOME
 from swarmd.sim.fakes.engine_state import volume_path
 from tests.advice import find_commands
 from tests.unit.advice.conftest import ROW, Site
@@ -82,6 +83,74 @@ def test_the_label_of_a_home_names_its_copy(site: Site) -> None:
     run(site, "swarmd node update --label-rm swarmd.home.blog_db.1 h3")
     run(site, "swarmd restart")
     assert list_hosts(site) == ["h2"]
+
+
+def read_marks(site: Site) -> list[str]:
+    """The volumes that are labelled as old copies on h2."""
+    node = site.swarm.first.daemon.view().node(site.world.machines[1].node_id)
+    return sorted(key.removeprefix(OLD_COPY) for key in node.spec.labels if OLD_COPY in key)
+
+
+def create_and_move(site: Site, source: str, flags: str = "") -> list[str]:
+    """Replace the stack by the service `db`, and move that from h2.  Returns the marks."""
+    run(site, "swarmd down")
+    run(site, "swarmd node update --label-add swarmd.home.db.1=yes h2")
+    run(site, f"{create_with(source)} --name db --sticky {flags} busybox")
+    assert list_hosts(site) == ["h2"]
+    run(site, "swarmd volume move db.1 h3")
+    return read_marks(site)
+
+
+def create_with(source: str) -> str:
+    field = source.replace('"', '""')
+    return CREATE.replace("source=blog_data", f"'\"source={field}\"'")
+
+
+@pytest.mark.parametrize(
+    ("source", "flags", "count"),
+    [
+        ("{{.Service.Name}}-data", "", 1),
+        ("{{.Service.ID}}-{{ordinal .Task.Slot}}", "", 1),
+        ("data" + REPLICA_SUFFIX, f"--label {SHARED_HOME}=db --replicas 2", 2),
+    ],
+)
+def test_the_label_of_a_home_names_copies_whose_names_are_templates(
+    site: Site, source: str, flags: str, count: int
+) -> None:
+    names = create_and_move(site, source, flags)
+    assert len(names) == count
+    run(site, "swarmd node update --label-add swarmd.home.db.1=yes h2")
+    assert read_marks(site) == []
+    run(site, "swarmd node update --label-rm swarmd.home.db.1 h3")
+    run(site, "swarmd service update -d --no-resolve-image --force db")
+    site.user.wait(30)
+    assert list_hosts(site) == ["h2"]
+    run(site, "swarmd service rm db")
+    site.user.wait(30)
+    run(site, "swarmd volume rm --old-copies")
+    assert set(names) <= site.world.machines[1].engine.volumes.keys()
+
+
+@pytest.mark.parametrize("flags", ["", "--sticky", "--mode global", "--mode replicated-job"])
+def test_no_task_starts_on_an_old_copy_whose_name_is_a_template(site: Site, flags: str) -> None:
+    run(site, f"swarmd node update --label-add {OLD_COPY}web-h2=yes h2")
+    source = "{{.Service.Name}}-{{.Node.Hostname}}"
+    run(site, f"{create_with(source)} --name web --constraint node.hostname==h2 {flags} busybox")
+    site.user.wait(15)
+    assert "web-h2" not in site.world.machines[1].engine.volumes
+    assert read_marks(site) == ["web-h2"]
+    run(site, f"swarmd node update --label-rm {OLD_COPY}web-h2 h2")
+    site.user.wait(15)
+    assert "web-h2" in site.world.machines[1].engine.volumes
+
+
+@pytest.mark.parametrize("flags", ["", "--sticky"])
+def test_a_volume_that_a_task_already_writes_to_is_no_old_copy(site: Site, flags: str) -> None:
+    run(site, f"{create_with('files')} --name web --constraint node.hostname==h2 {flags} busybox")
+    site.user.wait(15)
+    run(site, f"swarmd node update --label-add {OLD_COPY}files=yes h2")
+    site.user.wait(5)
+    assert read_marks(site) == []
 
 
 def test_a_service_that_is_not_sticky_writes_to_an_old_copy_only_if_asked(site: Site) -> None:

@@ -1,0 +1,88 @@
+"""Tells which of the volumes that a spec writes to are labelled as old copies on a node.  Pure."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarmd.model.ids import NodeID, ServiceID, TaskID, Version
+from swarmd.model.node import Node
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.coverage import list_data_mounts
+from swarmd.model.storage.volumes import OLD_COPY, SHARED_HOME, old_copy_label
+from swarmd.model.task import Task
+from swarmd.store.view import View
+from swarmd.wire.container import volume_name
+
+
+def expand_source(
+    source: str, spec: ServiceSpec, service_id: ServiceID, slot: int, node: Node
+) -> str:
+    """Expand the templates in a mount's source to the slot's volume name on that node."""
+    if "{{" not in source:
+        return source
+    task = Task(
+        id=TaskID(""), service_id=service_id, spec_version=Version(0), slot=slot, node_id=node.id
+    )
+    return volume_name(source, task, spec, node)
+
+
+def list_home_members(view: View, spec: ServiceSpec) -> list[ServiceSpec]:
+    """The spec, and those of the other services that share its home."""
+    owner = spec.labels.get(SHARED_HOME)
+    specs = map(view.spec, view.services().values()) if owner else ()
+    sharers = (other for other in specs if other.labels.get(SHARED_HOME) == owner)
+    return [spec, *(other for other in sharers if other.name != spec.name)]
+
+
+def list_old_volumes(view: View, spec: ServiceSpec, slot: int, node: Node) -> list[str]:
+    """The volumes that the slot or its sharers write to, and that the node has only as old copies."""
+    if not _has_old_copies(node):
+        return []
+    names = {
+        name
+        for member in list_home_members(view, spec)
+        for name in _expand_sources(view, member, slot, node)
+    }
+    return sorted(name for name in names if old_copy_label(name) in node.spec.labels)
+
+
+def list_old_mounts(view: View, task: Task, node: Node) -> list[str]:
+    """The old copies that the task would write to on the node, by its own version of the spec."""
+    if not _has_old_copies(node):
+        return []
+    spec, placed = view.spec_of(task), replace(task, node_id=node.id)
+    names = {volume_name(source, placed, spec, node) for source in _list_sources(spec)}
+    return sorted(name for name in names if old_copy_label(name) in node.spec.labels)
+
+
+def find_old_mounts(view: View, task: Task) -> dict[NodeID, list[str]]:
+    """`list_old_mounts` of each node that has any."""
+    nodes = view.nodes_marked(OLD_COPY)
+    return {node.id: names for node in nodes if (names := list_old_mounts(view, task, node))}
+
+
+def find_marked_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
+    """The nodes that are labelled as having an old copy of one of the slot's volumes."""
+    nodes = view.nodes_marked(OLD_COPY)
+    return [node for node in nodes if list_old_volumes(view, spec, slot, node)]
+
+
+def _has_old_copies(node: Node) -> bool:
+    return any(label.startswith(OLD_COPY) for label in node.spec.labels)
+
+
+def _list_sources(spec: ServiceSpec) -> list[str]:
+    """Any driver counts, because the engine mounts an existing volume whatever the options say."""
+    return [mount.source for mount in list_data_mounts(spec) if mount.type == "volume"]
+
+
+def _expand_sources(view: View, spec: ServiceSpec, slot: int, node: Node) -> Iterator[str]:
+    """Yield the volumes that the service writes to at the slot's home.  A shared one has all replicas."""
+    service, slots = view.service_named(spec.name), {slot}
+    service_id = service.id if service else ServiceID("")
+    if spec.labels.get(SHARED_HOME):
+        tasks = view.tasks_of(service_id).values()
+        slots = {1, *range(1, spec.replicas + 1), *(task.slot for task in tasks if task.is_wanted)}
+    for source in _list_sources(spec):
+        for number in slots if ".Slot" in source else (slot,):
+            yield expand_source(source, spec, service_id, number, node)
