@@ -34,6 +34,7 @@ from benchmarks.peers import (
     form,
     hosts,
     median_ratio,
+    route_to_tasks,
     sleeper,
     swarmd_on,
     until,
@@ -300,6 +301,7 @@ def main() -> None:
         api.ask("POST", "/services/create", spec)
         until(lambda: len({answer(lab, SITE) for _ in range(4)} - {""}) == 2)
         tasks = re.findall(r"'Addresses': \['([\d.]+)/", str(api.rows("/tasks")))
+        route_to_tasks(lab, HOST, *tasks)
         with other_proxies(lab, Path(folder), tasks):
             compare(lab, Path(folder), options.seconds, options.rounds)
         compare_post_rules(lab, Path(folder), tasks, options.seconds, options.rounds)

@@ -30,7 +30,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.peers import arguments, dockerd, hosts, median_ratio, until
+from benchmarks.peers import arguments, dockerd, hosts, median_ratio, route_to_tasks, until
 from tests.real.swarm import SLEEP, RealSwarm
 
 _LARGE_BITS = 8 << 20
@@ -126,6 +126,7 @@ def routes(swarm: RealSwarm) -> dict[str, Route]:
     listed = swarm.docker(1, "service", "inspect", "-f", form, "web").strip()
     vip = dict(map(str.split, listed.splitlines()))[network_id].partition("/")[0]
     client, web = tasks
+    route_to_tasks(swarm.lab, swarm.host(1), own("ingress"))
     return {
         "plain VXLAN": Route(plain[0], plain[1], "192.0.2.2:80", 80),
         "overlay": Route(client, web, f"{own('plain')}:82", 82, "plain VXLAN"),
