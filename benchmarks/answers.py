@@ -27,10 +27,11 @@ from benchmarks.peers import (
     hosts,
     median_ratio,
     processor_s,
+    route_to_tasks,
     swarmd_on,
     until,
 )
-from benchmarks.routes import SITE, answer, measure_cpu_us, run_variant, run_wrk, update, web
+from benchmarks.routes import HOST, SITE, answer, measure_cpu_us, run_variant, run_wrk, update, web
 from tools.lab.lab import Lab
 
 
@@ -78,6 +79,7 @@ def main() -> None:
         load = partial(run_wrk, lab, "http://127.0.0.1/", max(1, options.idle // 4))
         print(f"while its proxy is under load: {measure_percent(leader, load):.2f}%", flush=True)
         tasks = re.findall(r"'Addresses': \['([\d.]+)/", str(leader.api().rows("/tasks")))
+        route_to_tasks(lab, HOST, *tasks)
         compare_rules(lab, Path(folder), tasks, options.seconds, options.rounds)
 
 
