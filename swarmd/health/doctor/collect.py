@@ -25,7 +25,7 @@ from swarmd.health.doctor.limits import limits
 from swarmd.health.doctor.nftables import read_drops
 from swarmd.linux.memory_files import proxy_root_for, vrrp_root_for
 from swarmd.model.cluster import DEFAULT_ADDR_POOL
-from swarmd.model.networking.devices import BRIDGE_PREFIX, TUNNEL
+from swarmd.model.networking.devices import BRIDGE_PREFIX, CONTAINER_BRIDGE, TUNNEL, VXLAN_PREFIX
 from swarmd.ports import Engine, EngineInfo, Kernel, Seconds
 from swarmd.ports.disk import FOLDERS
 
@@ -45,6 +45,7 @@ _NFT_FEATURES = {
     "reject in nftables (NFT_REJECT)": f"{_RULE} reject",
 }
 _LINKS, _FORWARDING = Path("/sys/class/net"), Path("/proc/sys/net/ipv4/ip_forward")
+_LINK_SETTINGS = Path("/proc/sys/net/ipv4/conf")
 _ENGINE_PID = Path("/run/docker.pid")
 #: In the engine's flags or in its daemon.json.
 _NO_IPTABLES = re.compile(r'--iptables=(false|0)|"iptables"\s*:\s*false')
@@ -121,6 +122,7 @@ async def _look(
         has_proxy=has_proxy,
         has_vrrp=has_vrrp,
         is_forwarding=info is None or _is_forwarding(),
+        has_strict_mark_filter=_has_strict_mark_filter(),
         has_route_out=await _has_route_out(kernel),
         taken=() if missing else await _taken(kernel, overlay_port),
         overlay_port=overlay_port or VXLAN_PORT,
@@ -261,6 +263,22 @@ def _is_forwarding() -> bool:
     if not any(one.name.startswith(("docker0", BRIDGE_PREFIX)) for one in _LINKS.glob("*")):
         return True
     return _FORWARDING.read_text().strip() != "0"
+
+
+def _has_strict_mark_filter() -> bool:
+    """Whether a link on which clients may arrive has `rp_filter=1` and `src_valid_mark=1`."""
+
+    def read(link: str, setting: str) -> int:
+        """The kernel takes the higher value."""
+        return max(int(_text(_LINK_SETTINGS / name / setting) or 0) for name in ("all", link))
+
+    return any(
+        read(link, "rp_filter") == 1 and read(link, "src_valid_mark")
+        for link in (path.name for path in _LINK_SETTINGS.glob("*"))
+        if link not in ("all", "default", "lo", TUNNEL)
+        and not link.startswith(("veth", VXLAN_PREFIX))
+        and not CONTAINER_BRIDGE.fullmatch(link)
+    )
 
 
 def _name_servers() -> int:

@@ -113,6 +113,8 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
     has_vrrp: bool = False
     #: the kernel passes packets on, between containers and other hosts
     is_forwarding: bool = True
+    #: a strict reverse path filter uses the packets' marks
+    has_strict_mark_filter: bool = False
     #: it has a route to IPv4 addresses outside its own networks; None = unknown
     has_route_out: bool | None = None
     taken: tuple[Taken, ...] = ()

@@ -179,6 +179,13 @@ def _kernel(facts: HostFacts) -> Iterator[Finding]:
             "Also check that no file in /etc/sysctl.d turns it off.",
             "sysctl -w net.ipv4.ip_forward=1",
         )
+    if facts.has_strict_mark_filter:
+        yield _warning(
+            "Outside clients with an address in an overlay's subnet cannot reach published ports, "
+            "because rp_filter is strict and src_valid_mark is on, as Tailscale and wg-quick set it. "
+            "Loosen the filter, and keep that setting in /etc/sysctl.d.",
+            "sysctl -w net.ipv4.conf.all.rp_filter=2",
+        )
     drops = facts.drops
     if drops.is_unreadable:
         yield _warning(

@@ -7,6 +7,7 @@ from pathlib import Path
 import dns.message
 import pytest
 
+from swarmd.health.doctor import collect
 from swarmd.health.doctor.collect import pool_holder, silent, tunnels
 from swarmd.health.doctor.echo import connects
 from swarmd.health.doctor.facts import Limit, Limits
@@ -94,3 +95,22 @@ def test_the_open_files_of_this_process_are_counted() -> None:
     files = limits().open_files
     assert files is not None
     assert 3 <= files.used < files.most
+
+
+@pytest.mark.parametrize(
+    ("links", "is_found"),
+    [
+        ({"all": (1, 1), "eth0": (0, 0)}, True),
+        ({"all": (0, 1), "eth0": (1, 0)}, True),
+        ({"all": (1, 0), "eth0": (1, 0)}, False),
+        ({"all": (2, 1), "eth0": (1, 0)}, False),
+        ({"all": (1, 1), "eth0": (2, 0), "veth1": (1, 0), "docker0": (1, 0)}, False),
+    ],
+)
+def test_a_strict_filter_counts_only_with_marks(tmp_path, monkeypatch, links, is_found):
+    for link, values in links.items():
+        (tmp_path / link).mkdir()
+        for setting, value in zip(("rp_filter", "src_valid_mark"), values, strict=True):
+            (tmp_path / link / setting).write_text(f"{value}\n")
+    monkeypatch.setattr(collect, "_LINK_SETTINGS", tmp_path)
+    assert collect._has_strict_mark_filter() is is_found

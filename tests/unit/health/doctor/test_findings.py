@@ -71,6 +71,7 @@ def of_engine(**changes: object) -> dict[str, object]:
         ({"firewalld": "public\n  services: docker-swarm", "has_vrrp": True}, "nodes on IP protocol 112 (VRRP).", "--add-protocol=112"),
         ({"rules": "-P INPUT DROP", "has_ufw": True, "has_vrrp": True}, "4789/udp, IP protocol 112", "-A ufw-before-input -p 112 -j ACCEPT"),
         ({"rules": "-A INPUT -p vrrp -j DROP", "has_vrrp": True}, "on IP protocol 112", "iptables -I INPUT -p 112 -j ACCEPT"),
+        ({"has_strict_mark_filter": True}, "cannot reach published ports", "sysctl -w net.ipv4.conf.all.rp_filter=2"),
         ({"is_forwarding": False}, "containers reach no other host", "sysctl -w net.ipv4.ip_forward=1"),
         ({"drops": Drops(names="inet filter input")}, "names do not resolve", "iifname swb* th dport 7953 accept'"),
         ({"drops": Drops(encrypted="inet filter input")}, "of encrypted networks", "iifname swg0 udp dport 4789 accept'"),
