@@ -5,9 +5,10 @@ table of its own, and routing rules lead only these packets there:
 
 - those that NAT sends to a task, and answers to connections that came from an overlay;
 - those that other nodes send, and those between the segments of an overlay;
-- those of a socket with the node's address in an overlay, or with the mark `TO_OVERLAY`;
-- HAProxy's connections to tasks, and connections to containers that may publish ports through the
-  engine, whose `docker-proxy` is an ordinary program of the host.
+- those of a socket with the node's address in an overlay, as HAProxy's, or with the mark `TO_OVERLAY`;
+- connections to tasks of an HAProxy that version 0.4.0 or earlier started, which has no such address;
+- connections to containers that may publish ports through the engine, whose `docker-proxy` is an
+  ordinary program of the host.
 
 An address does not tell a task from an outside client, so that client's connection gets a mark.
 """

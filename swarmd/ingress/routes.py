@@ -3,7 +3,7 @@
 Forward: a task elsewhere is reached through its node's bridge, so that its host sees the connection
 and can mark it.  Back: marked answers take a table of their own, whatever the client's address.
 
-Local tasks have routes too: HAProxy uses only routes to single addresses (`overlay_routes`).
+Local tasks have routes too: an older HAProxy uses only routes to single addresses (`overlay_routes`).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

@@ -184,6 +184,8 @@ class Serving(msgspec.Struct, frozen=True):
     ports: tuple[int, ...]
     #: it lacks a part of the table, so a swarmd that does not know why tries the whole again
     has_refusals: bool = False
+    #: of its connections to tasks, which keeps them in the ingress network; empty = any
+    source_address: str = ""
 
 
 class Counts(msgspec.Struct, frozen=True, gc=False):

@@ -370,7 +370,8 @@ class ProxyLoop:
         if self._refused and await self._proxy.identify_program() != self._refused_by:
             self._refused = {}
         ports = await self._free_ports()
-        wanted = Serving(f"{__version__} {published.digest}", ports, bool(self._refused))
+        digest = f"{__version__} {published.digest}"
+        wanted = Serving(digest, ports, bool(self._refused), self._find_source_address())
         now = asyncio.get_running_loop().time()
         if (wanted != self._serving or not has_room or self._wants_restart) and wanted.ports:
             if self._failed and self._failed[0] == wanted and now < self._failed[1]:
@@ -380,6 +381,13 @@ class ProxyLoop:
         if self._serving:
             self._program_warnings = await self._proxy.list_warnings()
         self._problem, self._failed = "", None
+
+    def _find_source_address(self) -> str:
+        """The node's address in the ingress network.  From loopback, no request leaves the host."""
+        plane = self._plane or DataPlane()
+        addresses = plane.ingress.node_addresses(plane.node_id) if plane.ingress else ()
+        last = self._serving.source_address if self._serving else ""
+        return next((address for address in addresses if ":" not in address), last or "127.0.0.1")
 
     async def _start_while_following(self, table: ProxyTable, wanted: Serving) -> None:
         """A start may take many seconds, in which tasks come and go."""

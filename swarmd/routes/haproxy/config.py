@@ -95,7 +95,7 @@ defaults
     option redispatch 1
     retries 3
     # Close idle connections before the task does: a POST that crosses its close would get 502.
-    default-server pool-purge-delay 250ms
+    default-server pool-purge-delay 250ms{source}
     timeout connect 2s
     timeout http-request 20s
     timeout http-keep-alive 10m
@@ -174,7 +174,7 @@ def suffix_of(slot: str) -> str:
     return slot[1:].lstrip("0123456789")
 
 
-def files(
+def files(  # noqa: PLR0913 - three are named facts of the host
     table: ProxyTable,
     servers: Servers,
     ports: Collection[int],
@@ -182,11 +182,12 @@ def files(
     *,
     has_ipv6: bool,
     lua: Lua = Lua.FILTERS,
+    source_address: str = "",
 ) -> dict[str, str]:
     """The files that must be in `folder`, by name.  Raises ProgramError."""
     if reason := describe_unsupported(table.routes, lua):
         raise ProgramError(reason)
-    lines = _build_shared_sections(table, ports, folder, lua, has_ipv6=has_ipv6)
+    lines = _build_shared_sections(table, ports, folder, lua, source_address, has_ipv6=has_ipv6)
     for route in table.routes:
         for name in backend_names(route, lua):
             lines += _backend(name, route, servers.get(route.service_id, {}), folder, lua)
@@ -232,7 +233,13 @@ def files(
 
 
 def _build_shared_sections(
-    table: ProxyTable, ports: Collection[int], folder: str, lua: Lua, *, has_ipv6: bool
+    table: ProxyTable,
+    ports: Collection[int],
+    folder: str,
+    lua: Lua,
+    source_address: str,
+    *,
+    has_ipv6: bool,
 ) -> list[str]:
     # With `lua-load` the threads share one state, whose lock was faulty in releases before 2024.
     load_lua = "" if lua is Lua.NONE else f"lua-load-per-thread {folder}/swarmd.lua"
@@ -243,6 +250,7 @@ def _build_shared_sections(
             socket=WORKER_SOCKET,
             client_s=limits.find_client_timeout(table.routes),
             load_lua=load_lua,
+            source=source_address and f" source {source_address}",
             buffer_bytes=table.max_header_bytes + 2 * _SPARE_BYTES,
             spare_bytes=_SPARE_BYTES,
         ),

@@ -138,7 +138,9 @@ class HAProxy:
         command, known = await self._find_command(), await self._generations()
         name = str(max(map(int, known), default=0) + 1)
         about = MemoryFile(name=_SERVING, data=msgspec.json.encode(serving))
-        folder = await self._write(name, table, servers, serving.ports, about)
+        folder = await self._write(
+            name, table, servers, serving.ports, about, source_address=serving.source_address
+        )
         argv = [*command, "-W", "-D", "-f", f"{folder}/{config.CONFIG}"]
         argv += ["-S", f"{folder}/{MASTER_SOCKET},mode,600"]
         if last := self._newest():
@@ -315,10 +317,13 @@ class HAProxy:
         servers: Servers,
         ports: Sequence[int],
         *more: MemoryFile,
+        source_address: str = "",
     ) -> str:
         folder = self._files.path(name)
         has_ipv6, lua = self._kernel.has_ipv6(), await self._find_lua()
-        texts = config.files(table, servers, ports, folder, has_ipv6=has_ipv6, lua=lua)
+        texts = config.files(
+            table, servers, ports, folder, has_ipv6=has_ipv6, lua=lua, source_address=source_address
+        )
         texts[health.STATE_MAP] = f"{health.build_entry(is_draining=bool(self._is_draining))}\n"
         texts[TRUSTED_FILE] = "".join(f"{network}\n" for network in self._trusted or ())
         files = [MemoryFile(name=one, data=text.encode()) for one, text in texts.items()]

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from functools import partial
 
@@ -161,6 +162,21 @@ def test_clients_reach_hosts_ports_and_routes(swarm):
 
 def test_so_does_a_client_with_the_address_of_a_task(swarm):
     check_clients(swarm, [*task_addresses(swarm, "web"), *task_addresses(swarm, "ports")])
+
+
+def test_a_request_stays_in_the_overlay_while_its_task_has_no_route(swarm):
+    """The proxy may learn of a task before the mesh does.  The stopped daemon repairs nothing."""
+    task_addresses(swarm, "web")
+    expect(swarm, "task", 1, "https://web.test", OUTSIDE[0])
+    swarm.daemons[1].end()
+    try:
+        shell(swarm, 1, "ip route flush table 5201 proto 93")
+        assert "via" not in shell(swarm, 1, "ip route show table 5201")
+        time.sleep(1)  # the proxy closes its idle connections
+        assert ask(swarm, 1, "https://web.test", OUTSIDE[0]) == "task"
+    finally:
+        swarm.start(1)
+    check_clients(swarm, OUTSIDE)
 
 
 def test_hosts_reach_machines_behind_the_router(swarm):

@@ -152,6 +152,14 @@ def test_a_route_that_the_proxy_refuses_is_closed_alone_until_an_upgrade(shop: S
     assert "refuses" not in shop.ok("service explain b")
 
 
+def test_each_proxy_connects_from_its_nodes_address_in_the_ingress_network(shop: Shop):
+    do(shop, create("web", "--route shop.test:80"))
+    for machine in shop.swarm.world.machines:
+        ingress = next(n for n in machine.daemon.networks_here() if n.is_ingress)
+        source = machine.host.proxy.serving.source_address
+        assert (source,) == ingress.node_addresses(machine.node_id)
+
+
 def test_a_node_warns_of_what_its_build_of_the_proxy_lacks(shop: Shop):
     for proxy in proxies(shop):
         proxy.warnings = ["HAProxy was built without Lua"]
