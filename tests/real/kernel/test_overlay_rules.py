@@ -2,11 +2,15 @@
 
 import subprocess
 import sys
+import textwrap
+from pathlib import Path
 
 import pytest
 
 pytestmark = pytest.mark.real
 
+ROOT = Path(__file__).parents[3]
+PRERM = ROOT / "packaging/deb/prerm"
 PRELUDE = """
 import subprocess
 from swarmd.ingress.balance import IPV4
@@ -42,7 +46,7 @@ PUBLISHED = "10.0.0.5 mark 0x5a000000"
 
 
 def run(script):
-    argv = ["unshare", "--net", sys.executable, "-c", PRELUDE + script]
+    argv = ["unshare", "--net", "--mount", sys.executable, "-c", PRELUDE + script]
     return subprocess.check_output(argv, text=True, timeout=120).split()
 
 
@@ -83,3 +87,25 @@ for change in ("add unreachable 10.0.9.9", "add blackhole 10.0.0.0/16", "del bla
     print(device("10.0.5.20"))
 """
     assert run(script) == ["eth0", "swb4096", "eth0"]
+
+
+@pytest.mark.parametrize(
+    ("version", "printed"),
+    [("0.4.0", ["stop", "swarmd.socket", "swarmd.service", "swb4096"]), ("0.10.0", ["eth0"])],
+)
+def test_the_package_moves_the_routes_back_for_a_version_that_needs_it(tmp_path, version, printed):
+    invoke = tmp_path / "deb-systemd-invoke"
+    invoke.write_text('#!/bin/sh\necho "$@" >&2\n')
+    invoke.chmod(0o755)
+    shell = (
+        "mount -t tmpfs none /run && mkdir -p /run/systemd/system && "
+        f"PATH={tmp_path}:$PATH sh {PRERM} upgrade {version} 2>&1"
+    )
+    script = f"subprocess.run({shell!r}, shell=True, check=True)\nprint(device('10.0.5.20'))"
+    assert run(script) == printed
+
+
+def test_the_manual_has_the_packages_commands():
+    manual = (ROOT / "docs/upgrading.md").read_text()
+    commands = textwrap.dedent(manual.partition("**To 0.4.0 or earlier**")[2].split("\n\n")[1])
+    assert f"{{\n{textwrap.indent(commands, '  ')}\n}}" in PRERM.read_text()
