@@ -6,7 +6,7 @@ remembers it too, and `store.homes` compares the two.  All slots of the services
 `swarmd.shared-home` have one home.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.scheduler.lost_data import (
@@ -22,8 +22,10 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.project import is_compose
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_ordered, is_sticky
+from swarmd.model.storage.migration import find_written_data
 from swarmd.model.storage.operation import Action, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot
+from swarmd.model.storage.writers import describe_source
 from swarmd.model.task import Task
 from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.losses import Slot, find_newest_copy, find_old_copies, keeps_data
@@ -91,6 +93,7 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
             if first and first < task.slot and not (task.not_before or task.replaces):
                 reasons[task.id] = "waiting for the lower slots to run"
     if is_sticky(labels):
+        reasons |= _explain_writer_waits(view, pending)
         reasons |= {
             task.id: reason
             for task in pending
@@ -113,6 +116,32 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
             if (reason := _explain_operation_wait(view, service, task))
         }
     return reasons
+
+
+def _explain_writer_waits(view: View, pending: Sequence[Task]) -> Iterator[tuple[TaskID, str]]:
+    """Yield the tasks whose data a task of its former service still writes to, as after a rename."""
+    gone = [i for i in view.services_with_tasks() if view.service(i) is None] if pending else []
+    removed = [task for i in gone for task in view.tasks_of(i).values() if may_run(view, task)]
+    for task in pending:
+        nodes = homes(view, task)
+        at_home = (other for node in nodes for other in view.tasks_on(node.id).values())
+        for other in at_home if nodes else removed:
+            if source := _find_handed_over_data(view, other, task):
+                name, data = view.spec_of(other).name, describe_source(source)
+                yield task.id, f"waiting for a task of {name} to stop, which writes to {data}"
+                break
+
+
+def _find_handed_over_data(view: View, old: Task, new: Task) -> str:
+    """What both write to, if `old` is stopping and its service has given that up; else empty."""
+    service = view.service(old.service_id)
+    if old.service_id == new.service_id or (service and old.is_wanted) or not may_run(view, old):
+        return ""
+    former, spec = view.spec_of(old), view.spec_of(new)
+    is_still_shared = service is not None and find_written_data(view.spec(service), spec)
+    if is_still_shared or not find_written_data(spec, former):
+        return ""
+    return find_written_data(former, spec)
 
 
 def _is_obsolete_successor(view: View, task: Task) -> bool:

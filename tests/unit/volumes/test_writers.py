@@ -250,3 +250,78 @@ def test_up_starts_no_new_volume_while_a_node_is_silent(user: Terminal) -> None:
     text = user.refused(user.swarm.first, UP)
     assert "h2 may have volume blog_data" in text
     user.ok(user.swarm.first, f"{UP} {text.rpartition(', add ')[2]}")
+
+
+def stop_slowly(user: Terminal, monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
+    engine = user.swarm.second.daemon._ports.engine
+
+    async def kill_slowly(container_id, _signal):
+        user.swarm.loop.call_later(seconds, user.swarm.second.engine.exited, container_id, 0)
+
+    monkeypatch.setattr(engine, "kill_container", kill_slowly)
+
+
+def watch_running(user: Terminal, seconds: int) -> list[set[str]]:
+    """The services that run on the worker, with an entry for each change."""
+    seen = [list_running(user)]
+    for _ in range(2 * seconds):
+        user.wait(0.5)
+        if (running := list_running(user)) != seen[-1]:
+            seen.append(running)
+    return seen
+
+
+def test_a_rollback_across_a_rename_waits_for_the_later_service(user, monkeypatch) -> None:
+    manager = user.swarm.first
+    user.ok(manager, UP)
+    user.ok(manager, "swarmd down")
+    Path("compose.yaml").write_text(FILE.replace("db: {", "pg: {stop_grace_period: 1m, "))
+    user.ok(manager, UP)
+    stop_slowly(user, monkeypatch, 20)
+    user.ok(manager, "swarmd stack rollback -d --no-resolve-image blog 1")
+    assert watch_running(user, 10) == [{"blog_pg"}]
+    wait = "waiting for a task of blog_pg to stop, which writes to volume blog_data"
+    assert wait in user.ok(manager, "swarmd service ps --no-trunc blog_db")
+    seen = watch_running(user, 20)
+    assert [running for running in seen if running] == [{"blog_pg"}, {"blog_db"}]
+
+
+def test_a_service_does_not_wait_for_one_that_goes_on_sharing_its_volume(user, monkeypatch) -> None:
+    manager = user.swarm.first
+    user.ok(manager, f"{CREATE} --sticky --stop-grace-period 1m --name worker busybox")
+    user.wait(10)
+    stop_slowly(user, monkeypatch, 30)
+    user.ok(manager, "swarmd service update -d --force worker")
+    user.ok(manager, f"{CREATE} --sticky --name web busybox")
+    assert watch_running(user, 10)[-1] == {"worker", "web"}
+
+
+@pytest.mark.parametrize("command", ["rm old", "update -d --mount-rm /d old"])
+def test_a_new_sticky_service_waits_for_one_that_gave_its_volume_up(user, monkeypatch, command):
+    manager = user.swarm.first
+    user.ok(manager, f"{CREATE} --sticky --stop-grace-period 1m --name old busybox")
+    user.ok(manager, "swarmd node update --label-add swarmd.home.new.1=yes h2")
+    user.wait(10)
+    if command == "rm old":  # a slot without a home waits too
+        user.ok(manager, "swarmd node update --label-rm swarmd.home.new.1 h2")
+    stop_slowly(user, monkeypatch, 20)
+    user.ok(manager, f"swarmd service {command}")
+    user.ok(manager, f"{CREATE} --sticky --name new busybox")
+    assert watch_running(user, 10) == [{"old"}]
+    assert "new" in watch_running(user, 25)[-1]
+
+
+def test_a_failed_deployment_with_a_rename_is_taken_back_with_one_writer(user, monkeypatch) -> None:
+    deploy = "swarmd stack deploy -d --resolve-image never --prune -c compose.yaml blog"
+    first = FILE.replace("name: blog", "").replace(
+        "deploy: {", "stop_grace_period: 1m, deploy: {labels: {swarmd.sticky: 'yes'}, "
+    )
+    Path("compose.yaml").write_text(first)
+    user.ok(user.swarm.first, deploy)
+    user.wait(30)
+    stop_slowly(user, monkeypatch, 20)
+    unplaceable = "  web: {image: busybox, deploy: {placement: {constraints: [node.id==none]}}}\n"
+    Path("compose.yaml").write_text(first.replace("  db:", f"{unplaceable}  pg:"))
+    user.ok(user.swarm.first, f"{deploy} --atomic --timeout 60s")
+    seen = watch_running(user, 120)
+    assert [running for running in seen if running] == [{"blog_db"}, {"blog_pg"}, {"blog_db"}]
