@@ -115,7 +115,7 @@ def _describe_bypass_ports(spec: ServiceSpec) -> Iterator[str]:
         yield (
             f"{name} reaches {spec.name} without the guards of its routes: remove the port{reset}, "
             f'or publish it on 127.0.0.1. To accept it, add `{routes.BYPASS_PORTS}: "{numbers}"` '
-            "to deploy.labels"
+            f"to deploy.labels, or give a service the flag --route-bypass-ports {numbers}"
         )
 
 

@@ -401,6 +401,7 @@ def test_a_port_that_bypasses_a_guard_is_named_until_it_is_closed_or_accepted(sh
     write(shop, guarded, ports=["8080:80"])
     plan = shop(f"up --dry-run --pull never -p shop -f {shop.folder}/shop.yml")
     assert f"port 8080 {gap}" in plan.err
+    assert "--route-bypass-ports 8080" in plan.err
     label, value = re.search(r'add `(\S+): "(\S+)"`', plan.err).groups()
     for labels, ports, is_open in (
         (guarded, ["8080:80"], True),

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -35,13 +36,18 @@ _size_option = click.option(
 
 
 @contextlib.contextmanager
-def _open_engine_root(session: Session) -> Iterator[Path]:
-    """The data directory of the engine, which has to run on this very host."""
+def _open_engine_root(session: Session, *words: str, size: int | None = None) -> Iterator[Path]:
+    """The data directory of the engine, which has to run on this very host.
+
+    `words` and `size` are the subcommand as given, which a refusal repeats.
+    """
     session.pin_host()
+    flags = () if size is None else ("--size", _format_size(size))
+    line = one_line(shlex.join(("sudo", "swarmd", "volume", "pool", *words, *flags)))
     if not session.client.host.startswith("unix://"):
-        raise PreconditionError("a pool belongs to one host: log in there, and run this command")
+        raise PreconditionError(f"a pool belongs to one host: log in there, and run `{line}`")
     if os.geteuid():
-        raise NotPermittedError("only root can see or change the pool: use sudo")
+        raise NotPermittedError(f"only root can see or change the pool: run `{line}`")
     root = Path(session.client.get("/info")["DockerRootDir"])
     if not (root / "volumes").is_dir():
         raise PreconditionError(f"the engine's directory {root} is not here: run this on its host")
@@ -49,6 +55,12 @@ def _open_engine_root(session: Session) -> Iterator[Path]:
         yield root
     except OSError as error:
         raise PreconditionError(f"could not change the pool: {error}") from error
+
+
+def _format_size(size: int) -> str:
+    """The size in the largest unit that is exact."""
+    units = (("T", 1 << 40), ("G", 1 << 30), ("M", 1 << 20))
+    return next((f"{size // unit}{name}" for name, unit in units if not size % unit), str(size))
 
 
 @command("create", "[DEVICE]", count=(0, 1))
@@ -61,7 +73,7 @@ def create(session: Session, args: list[str], *, size: int | None) -> None:
     """
     if bool(args) == (size is not None):
         raise InvalidArgumentError("name an empty device, or give --size for a file, such as 20G")
-    with _open_engine_root(session) as root:
+    with _open_engine_root(session, "create", *args, size=size) as root:
         if size is None:
             pool_setup.create_on_device(root, Path(args[0]))
         else:
@@ -74,7 +86,7 @@ def create(session: Session, args: list[str], *, size: int | None) -> None:
 @command("show")
 def show(session: Session, _args: list[str]) -> None:
     """Show this host's pool, and what it holds."""
-    with _open_engine_root(session) as root:
+    with _open_engine_root(session, "show") as root:
         _print_state(root)
         click.echo(one_line(f"Volumes: {', '.join(pool_setup.list_volumes(root)) or 'none'}"))
         slots = pool_setup.list_snapshot_slots(root)
@@ -87,7 +99,7 @@ def show(session: Session, _args: list[str]) -> None:
 @_size_option
 def grow(session: Session, _args: list[str], *, size: int | None) -> None:
     """Enlarge this host's pool while it is in use: its file to --size, or else to its whole device."""
-    with _open_engine_root(session) as root:
+    with _open_engine_root(session, "grow", size=size) as root:
         pool_setup.grow(root, size)
         _print_state(root)
 
@@ -95,7 +107,7 @@ def grow(session: Session, _args: list[str], *, size: int | None) -> None:
 @command("rm")
 def rm(session: Session, _args: list[str]) -> None:
     """Remove this host's pool, if it holds nothing."""
-    with _open_engine_root(session) as root:
+    with _open_engine_root(session, "rm") as root:
         state = session.client.get("/info")["Swarm"]["LocalNodeState"]
         pool_setup.remove(root, is_in_swarm=state != "inactive")
     click.echo("This host has no pool now.")

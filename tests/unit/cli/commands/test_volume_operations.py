@@ -1,5 +1,8 @@
 """What the commands that move and restore data ask of the daemon, and what they print."""
 
+import pytest
+
+from swarmd.cli.main import run
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 
@@ -93,3 +96,14 @@ def test_a_lost_slot_without_a_backup_is_named_and_the_others_are_restored(cli: 
 def test_a_service_with_backups_of_two_slots_needs_a_slot(cli: Cli) -> None:
     cli.answers({"GET /swarmd/backups": [BACKUP, BACKUP | {"Slot": "db.2"}]})
     assert cli("volume", "restore", "db").err == "db has backups of db.1, db.2: name one of them\n"
+
+
+@pytest.mark.parametrize(
+    "words", ["create --size 20G", "create /dev/sdb", "grow --size 1536M", "show", "rm"]
+)
+def test_a_refused_pool_command_is_repeated_with_sudo(cli, capsys, monkeypatch, words) -> None:
+    advice = f"run `sudo swarmd volume pool {words}`"
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    assert advice in cli("volume", "pool", *words.split()).err
+    assert run(["-H", "tcp://127.0.0.1:1", "volume", "pool", *words.split()]) == 1
+    assert f"log in there, and {advice}" in capsys.readouterr().err
