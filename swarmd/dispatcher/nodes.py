@@ -14,6 +14,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.assignment import SessionRequest
 from swarmd.model.features import NOTED_LEAVES_LEVEL, SPARED_LEVEL
 from swarmd.model.ids import NodeID
+from swarmd.model.names import LEFT_MESSAGE
 from swarmd.model.node import (
     MOST_OTHER_ADDRESSES,
     Node,
@@ -248,7 +249,7 @@ def left(view: View, node_id: NodeID, now: Timestamp) -> Sequence[Change]:
     status = msgspec.structs.replace(
         node.status,
         state=NodeState.DOWN,
-        message="node left the swarm",
+        message=LEFT_MESSAGE,
         since=now,
         has_left=level_of(view.cluster) >= NOTED_LEAVES_LEVEL,
         is_host_up=False,

@@ -12,6 +12,8 @@ APP_RECORD_LABEL = "io.swarmd.app"
 STACK_IMAGE_LABEL = "com.docker.stack.image"
 #: Networks that every engine has.  A container in one gets no address from the swarm, and no alias.
 PREDEFINED_NETWORKS = ("bridge", "host", "none", "default")
+#: The status message of a node that has left the swarm.
+LEFT_MESSAGE = "node left the swarm"
 #: The protocols of published ports.
 PROTOCOLS = ("tcp", "udp", "sctp")
 

@@ -172,7 +172,8 @@ class _Fleet:
         named = {
             one["ID"]: one for one in (self._client.get(path("nodes", n)) for n in self._names)
         }
-        nodes = turns.in_order(list(named.values()) or self._client.list("/nodes"), begun)
+        remote.refuse([turns.describe_left(n) for n in named.values() if turns.has_left(n)])
+        nodes = turns.in_order(list(named.values()) or self._list_members(), begun)
         known = remembered.read("logins")
         logins = [known.get(node["ID"], turns.name_of(node)) for node in nodes]
         hosts, problems = remote.survey_all(logins)
@@ -188,6 +189,13 @@ class _Fleet:
             ]
         )
         return found
+
+    def _list_members(self) -> list[Json]:
+        """The nodes that have not left the swarm.  Prints a line for each of the others."""
+        nodes = self._client.list("/nodes")
+        for node in filter(turns.has_left, nodes):
+            remote.say(f"Skipping a node: {turns.describe_left(node)}")
+        return [node for node in nodes if not turns.has_left(node)]
 
     def wait(self, trouble: Callable[[], str]) -> None:
         """Wait until `trouble()` is empty, as long as `--timeout` allows."""

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Sequence
 
 from swarmd.client.http import Json
+from swarmd.model.names import LEFT_MESSAGE
 from swarmd.model.settings import ONE_SHOT
 
 _ACCEPT = "add --allow-outage"
@@ -11,6 +12,16 @@ _ACCEPT = "add --allow-outage"
 def name_of(node: Json) -> str:
     """Its host name, or its id until it has told one."""
     return str(node.get("Description", {}).get("Hostname") or node["ID"])
+
+
+def has_left(node: Json) -> bool:
+    """Whether it has left the swarm.  Docker's API shows that only in the message."""
+    return (node["Status"]["State"], node["Status"].get("Message")) == ("down", LEFT_MESSAGE)
+
+
+def describe_left(node: Json) -> str:
+    """Says how to remove the entry, by its id: the host may have joined again under its name."""
+    return f"{name_of(node)} has left the swarm. `swarmd node rm {node['ID']}` removes its entry."
 
 
 def in_order(nodes: Sequence[Json], begun: Collection[str] = ()) -> list[Json]:

@@ -19,7 +19,9 @@ from swarmd.cli.commands.hosts.facts import Facts, Package, facts_of, head_of
 from swarmd.cli.main import run
 from swarmd.client import remembered
 from swarmd.client.http import Json
+from swarmd.client.operations import OPERATIONS
 from swarmd.errors import PreconditionError, ProgramError
+from swarmd.model.names import LEFT_MESSAGE
 from tests.unit.cli.conftest import Cli
 from tools.lab.shell import sh
 
@@ -422,3 +424,27 @@ def test_an_installation_waits_a_while_for_another_apt(locked: int, tmp_path, mo
 )
 def test_adding_fails_for_a_probe_or_a_problem_of_an_added_node(finding, fails):
     assert _is_ill({"Findings": [finding]}, {"new"}) is fails
+
+
+@pytest.mark.parametrize("verb", ["reboot", "upgrade"])
+def test_the_entry_of_a_node_that_has_left_is_skipped(cli, monkeypatch, tmp_path, verb) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    named = {"Description": {"Hostname": "h"}}
+    left = node("old", "worker") | named | {"Status": {"State": "down", "Message": LEFT_MESSAGE}}
+    cli.answers(
+        {
+            "GET /nodes": [left, node("new", "worker") | named],
+            "GET /nodes/old": left,
+            "GET /swarmd/whatif": {"Services": []},
+            f"GET {OPERATIONS}": {"Homes": []},
+        }
+    )
+    host = replace(BARE, node_id="new", version="0")
+    monkeypatch.setattr(remote, "survey_all", lambda logins: ([host] * len(logins), []))
+    monkeypatch.setattr(remote, "packages", lambda *_: DEB)
+    monkeypatch.setattr(remote, "is_older", lambda *_: False)
+    advice = "h has left the swarm. `swarmd node rm old` removes its entry."
+    ran = cli("node", verb, "--all", "--dry-run")
+    assert (ran.code, ran.out.count("h: would"), ran.out.count(advice)) == (0, 1, 1), ran
+    ran = cli("node", verb, "old")
+    assert (ran.code, ran.err.count(advice)) == (1, 1)
