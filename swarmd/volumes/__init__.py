@@ -10,7 +10,7 @@ Decide (no I/O):
     schedule    queues the backups, prunes and trial restores that are due
     passwords   saves generated secrets before the data that depends on them
     failover    grants leases, and queues the restore of a slot whose host has died
-    _departure  what becomes of the slots of a node that leaves the swarm
+    departure   what becomes of the slots of a node that leaves the swarm
     phases      takes each operation through its phases
     scratch     the service into which a dump is loaded
     orders      what the leader tells a node of an operation, and what it accepts from it

@@ -17,7 +17,7 @@ from swarmd.store.entry import Change, Kind
 from swarmd.store.sequencer import Write, nothing
 from swarmd.store.store import Store
 from swarmd.store.view import View
-from swarmd.volumes._departure import plan_departure
+from swarmd.volumes.departure import plan_departure
 from swarmd.volumes.failover import plan_failovers
 from swarmd.volumes.messages import Departure, Report, Round
 from swarmd.volumes.mirrors.plan import accept_round, plan_mirrors

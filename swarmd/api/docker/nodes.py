@@ -17,6 +17,7 @@ from swarmd.model.features import RELEASES
 from swarmd.model.node import NodeDescription, Role
 from swarmd.store.entry import level_of
 from swarmd.store.find import find_node
+from swarmd.volumes.departure import forecast_moves
 from swarmd.wire.filters import NODE_KEYS, check_node_filters, node_matches
 from swarmd.wire.node import decode_spec, encode
 
@@ -82,8 +83,9 @@ async def _await_demotion(call: Call) -> None:
 
 
 async def leave(call: Call) -> Response:
-    """Record that the node in the query has left, as the leader would.  Only for plans."""
+    """Record that the node in the query has moved its mirrored slots and left.  Only for plans."""
     node = find_node(call.view, call.request.query.get("node", ""))
+    await call.write(lambda view, now: forecast_moves(view, node, now))
     await call.write(lambda view, now: left(view, node.id, now))
     return respond.empty()
 

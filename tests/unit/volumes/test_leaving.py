@@ -2,6 +2,8 @@
 
 import pytest
 
+from swarmd.cli.commands.hosts import remote
+from swarmd.cli.commands.hosts.facts import Facts
 from swarmd.errors import ErrorCode, NotPermittedError
 from swarmd.model.node import Role
 from swarmd.volumes.loop import Operations
@@ -61,6 +63,10 @@ def test_a_forced_leave_moves_a_mirrored_slot_with_its_last_write(
     story.await_copy(story.other)
     forecast = story.user.run(story.home, f"{LEAVE} --force --dry-run")
     assert f"It would move db.1 to {story.other.name} first" in forecast.err
+    assert "--lost" not in forecast.out + forecast.err
+    if role != "worker":
+        assert f"db.1 stops on {story.home.name}, starts on {story.other.name}" in forecast.out
+        assert "does not move" not in forecast.out
     assert not story.scene.last("move")
     story.write("last row")
     left = story.user.run(story.home, f"{LEAVE} --force")
@@ -183,3 +189,23 @@ def test_a_home_that_cannot_ask_the_leader_judges_by_its_tasks(
     assert f"the data of db.1, and {reason}" in story.user.refused(story.home, LEAVE)
     left = story.user.run(story.home, f"{LEAVE} --force")
     assert (left.code, f"{reason}, so the data of db.1 stays" in left.err) == (0, True)
+
+
+def test_the_entry_that_a_reboot_skips_is_removed_without_a_loss(
+    story: MirrorStory, monkeypatch: pytest.MonkeyPatch, tmp_path
+) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    swarm, old_id = story.scene.swarm, story.home.node_id
+    story.run("swarmd node update --availability pause h3")
+    story.write("last row")
+    story.user.run(story.home, f"{LEAVE} --force")
+    story.complete(swarm.join(story.home, Role.WORKER))
+    story.user.wait(10)
+    ids = {machine.name: machine.node_id for machine in (swarm.first, story.home, story.other)}
+    monkeypatch.setattr(remote, "survey", lambda name: Facts(name, "", node_id=ids[name]))
+    plan = story.run("swarmd node reboot --all --allow-outage --dry-run")
+    assert find_commands(plan) == [f"swarmd node rm {old_id}"]
+    assert plan.count("would be drained") == 3
+    story.user.follow(swarm.first, plan)
+    assert story.await_hosts() == [story.home]
+    assert "last row" in story.scene.writes(story.home)

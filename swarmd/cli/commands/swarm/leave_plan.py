@@ -31,7 +31,7 @@ def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
         )
     forecast = check_leave(client, force=force)
     for move in forecast.get("Moves", ()):
-        click.echo(one_line(f"It would move {move} first, which the plan leaves out."), err=True)
+        click.echo(one_line(f"It would move {move} first."), err=True)
     for warning in forecast.get("Warnings", ()):
         click.echo(one_line(f"WARNING: {warning}"), err=True)
     if not is_manager:
@@ -50,7 +50,11 @@ def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
         click.echo("The other managers may lose their quorum: demote this node first.", err=True)
     planning = PlannedClient(client.host)
     planning.post("/swarm/leave", query={"node": swarm["NodeID"]})
-    return show(planning.outcome(), is_json=is_json)
+    outcome = planning.outcome()
+    for difference in outcome["Differences"] if forecast.get("Moves") else ():
+        if difference.get("IsSticky"):  # its data moves too, or a warning above says that it stays
+            difference["LeftVolumes"] = []
+    return show(outcome, is_json=is_json)
 
 
 def _local(client: Client, hostname: str) -> Json:

@@ -5,6 +5,7 @@ The other slots stay on its disk, and do not fail over.
 """
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
 from swarmd.dispatcher.scheduler.lost_data import advise_restore, list_last_mirrors
 from swarmd.errors import SwarmError
@@ -15,7 +16,8 @@ from swarmd.model.settings import home_label, move_after
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import Action, Operation, operation_id
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PutOperation
+from swarmd.store.entry import Change, PutNode, PutOperation
+from swarmd.store.homes import relabelled
 from swarmd.store.losses import Slot, list_stranded_slots
 from swarmd.store.view import View
 from swarmd.volumes.lookups import name_of
@@ -61,6 +63,22 @@ def plan_departure(
     refusal = _describe_refusal(view, node, slots)
     departure = Departure(refusal=refusal, moves=tuple(moves), warnings=tuple(warnings))
     return departure, changes if run else []
+
+
+def forecast_moves(view: View, node: Node, now: Timestamp) -> list[Change]:
+    """For a plan: give the slots that a forced leave moves their new homes at once."""
+    labels = {node.id: dict(node.spec.labels)}
+    for slot in list_stranded_slots(view, node):
+        with suppress(SwarmError):  # the slot stays
+            move = _find_move(view, slot, id_from("forecast", *slot), now)
+            if move and (target := view.node(move.node_id or planned(view, move).node_id)):
+                labels[node.id].pop(home_label(*slot), None)
+                labels.setdefault(target.id, dict(target.spec.labels))[home_label(*slot)] = "yes"
+    return [
+        PutNode(record=relabelled(view, view.nodes()[node_id], new, now))
+        for node_id, new in labels.items()
+        if new != view.nodes()[node_id].spec.labels
+    ]
 
 
 def _format_slot(slot: Slot) -> str:
