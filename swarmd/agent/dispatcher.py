@@ -33,8 +33,8 @@ class DispatcherClient(Protocol):
         """Register; the first message names the session.  Ends when the session is over."""
         ...
 
-    async def heartbeat(self, beat: Heartbeat) -> None:
-        """Prolong the session, and say whether the engine answers."""
+    async def heartbeat(self, beat: Heartbeat) -> bool:
+        """Prolong the session, and say whether the engine answers.  True means `STAYS_UP`."""
         ...
 
     async def goodbye(self, beat: Heartbeat) -> None:

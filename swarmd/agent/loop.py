@@ -365,6 +365,8 @@ class Agent:
             is_engine_reachable=self._accepts_tasks,
             on_answer=self._renew_leases,
             check_health=self._check_health,
+            is_stopping=self._is_stopping_fenced_task,
+            on_stays_up=self._extend_leases,
         )
         logs = LogServer(self._ports.engine, self._ports.clock, self._config, find_container)
         return SessionLoop(worker, self._hooks.connect, node, logs, self._config)
@@ -374,8 +376,18 @@ class Agent:
         if not self._leases.has_fences:
             self._leases.renew(sent_at)
         elif self._accepts_tasks():
-            self._leases.renew(sent_at)
-            self._bell.ring()
+            self._extend_leases(sent_at)
+
+    def _extend_leases(self, sent_at: Timestamp) -> None:
+        self._leases.renew(sent_at)
+        self._bell.ring()
+
+    def _is_stopping_fenced_task(self) -> bool:
+        if not (self.is_stop_pending() and self._watch.is_reachable):
+            return False
+        stopping = (local for local in self.tasks() if local.memory.stopping and is_working(local))
+        leases = (self._leases.find(local.spec, local.task.slot) for local in stopping)
+        return any(lease and lease.fence_id for lease in leases)
 
     def _check_health(self) -> NodeHealth:
         now = asyncio.get_running_loop().time()

@@ -59,6 +59,10 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     #: called when the leader has answered, with the time at which it was asked
     on_answer: Callable[[Timestamp], None] = lambda _: None
     check_health: Callable[[], NodeHealth | None] = lambda: None
+    #: for `Heartbeat.is_stopping`
+    is_stopping: Callable[[], bool] = lambda: False
+    #: as `on_answer`, if the answer was `STAYS_UP`
+    on_stays_up: Callable[[Timestamp], None] = lambda _: None
 
 
 class _Session:
@@ -234,14 +238,15 @@ class SessionLoop:
             await self.health.wait(session.message.heartbeat_period_s)
             sent_at = clock.now()
             async with asyncio.timeout(self._config.manager_call_s):
-                await session.client.heartbeat(self._make_heartbeat(session))
-            self._node.on_answer(sent_at)
+                stays_up = await session.client.heartbeat(self._make_heartbeat(session))
+            (self._node.on_stays_up if stays_up else self._node.on_answer)(sent_at)
 
     def _make_heartbeat(self, session: _Session) -> Heartbeat:
         return Heartbeat(
             session_id=session.id,
             engine_reachable=self._node.is_engine_reachable(),
             health=self._node.check_health(),
+            is_stopping=self._node.is_stopping(),
         )
 
     async def _follow_assignments(

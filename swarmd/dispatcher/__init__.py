@@ -8,6 +8,7 @@
     wakeups      wakes the sessions' streams
     logs         passes log lines from agents to readers
     down_checks  what is checked before a node is marked down early
+    _slow_stops  keeps a vacated node up while it stops a task with a fail-over
     host_watch   whether the host of a node that is down still answers
 
 Pure:

@@ -12,6 +12,7 @@ from functools import partial
 
 import msgspec
 
+from swarmd.dispatcher._slow_stops import SlowStops
 from swarmd.dispatcher.assignments import AssignmentFeed
 from swarmd.dispatcher.clones import Clones
 from swarmd.dispatcher.down_checks import DownChecks, Report, Witness
@@ -28,7 +29,6 @@ from swarmd.dispatcher.nodes import (
     engine_health,
     record_silent_host,
     registered,
-    without_engine,
 )
 from swarmd.dispatcher.payloads import payload_for
 from swarmd.dispatcher.reports import NodeReports
@@ -57,6 +57,7 @@ from swarmd.errors import NoLeaderError, NotPermittedError, SwarmError, Unavaila
 from swarmd.lib.bell import Bell
 from swarmd.lib.memo import Memo
 from swarmd.model.assignment import (
+    STAYS_UP,
     Assignments,
     Heartbeat,
     LogBatch,
@@ -104,7 +105,7 @@ class Dispatcher:
         #: the highest heartbeat slowdown that a node may have been sent in this term
         self._slowdown = 1
         self._sessions = Sessions(self._period_s(store.view()))
-        self._clones = Clones()
+        self._clones, self._slow_stops = Clones(), SlowStops()
         self.reports = NodeReports()
         #: called when a node is no longer silent
         self.on_heard: Callable[[], None] = lambda: None
@@ -209,9 +210,8 @@ class Dispatcher:
                 if view.node(expiry.node_id)
             ]
             self._sessions.period_s = self._period_s(view)
-            failed += [
-                (node_id, ENGINE_AWAY) for node_id in without_engine(view, self._store.now())
-            ]
+            overdue = self._slow_stops.list_overdue(view, self._store.now())
+            failed += [(node_id, ENGINE_AWAY) for node_id in overdue]
             async with asyncio.TaskGroup() as group:  # the store commits them as one batch
                 for node_id, cause in failed:
                     log.warning("marked a node down", extra={"node": node_id, "cause": cause})
@@ -335,7 +335,7 @@ class Dispatcher:
         return session_message(view, peer, session_id, self._term, self._managers_in(view))
 
     async def heartbeat(self, peer: Peer, payload: bytes) -> bytes:
-        """Extend a session: Heartbeat → empty.  After NotPermittedError, register again."""
+        """Extend a session: Heartbeat → `STAYS_UP` or empty.  After NotPermittedError, register again."""
         beat = unpack(payload, Heartbeat)
         node_id = NodeID(peer.node_id)
         was_silent = self.is_silent(node_id)
@@ -349,7 +349,8 @@ class Dispatcher:
             await self._write(
                 lambda view, now: engine_health(view, node_id, beat.engine_reachable, now)
             )
-        return b""
+        node, now = self._store.view().node(node_id), self._store.now()
+        return STAYS_UP if self._slow_stops.hold(node, now, is_wanted=beat.is_stopping) else b""
 
     async def goodbye(self, peer: Peer, payload: bytes) -> bytes:
         """Note that the agent stops and intends to return: Heartbeat → empty."""

@@ -95,6 +95,12 @@ class Heartbeat(Record, frozen=True, kw_only=True):
     session_id: str
     engine_reachable: bool
     health: NodeHealth | None = None
+    #: it is vacated, and still stops a task whose slot may fail over
+    is_stopping: bool = False
+
+
+#: The leader's answer to `Heartbeat.is_stopping`, if it has not marked the node down and will wait.
+STAYS_UP = b"up"
 
 
 class Assignments(Record, frozen=True, kw_only=True):

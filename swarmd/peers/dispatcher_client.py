@@ -7,6 +7,7 @@ from contextlib import aclosing
 from swarmd.errors import NoLeaderError, UnavailableError
 from swarmd.lib.tasks import expire
 from swarmd.model.assignment import (
+    STAYS_UP,
     Assignments,
     Heartbeat,
     LogBatch,
@@ -79,9 +80,9 @@ class RpcDispatcher:
         async for item in self._links.stream(self.address, methods.LOG_SUBSCRIPTIONS, payload):
             yield unpack(item, LogSubscription)
 
-    async def heartbeat(self, beat: Heartbeat) -> None:
+    async def heartbeat(self, beat: Heartbeat) -> bool:
         """See `DispatcherClient`."""
-        await self._call(methods.HEARTBEAT, pack(beat))
+        return await self._call(methods.HEARTBEAT, pack(beat)) == STAYS_UP
 
     async def goodbye(self, beat: Heartbeat) -> None:
         """See `DispatcherClient`."""

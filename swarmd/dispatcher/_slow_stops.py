@@ -1,0 +1,34 @@
+"""Keeps a vacated node from being marked down while it stops a task whose slot may fail over.
+
+A fail-over's delay counts from the moment at which the home is marked down.  So a node that is told
+that this has not happened may renew its leases, and give the task its whole grace period.
+"""
+
+from swarmd.dispatcher.nodes import ENGINE_GRACE, without_engine
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Node, NodeState
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+
+
+class SlowStops:
+    """What one leader has promised.  The next one has promised nothing."""
+
+    def __init__(self) -> None:
+        self._held: set[NodeID] = set()
+
+    def hold(self, node: Node | None, now: Timestamp, *, is_wanted: bool) -> bool:
+        """Return whether the node stays up until its next heartbeat, or its session's end."""
+        if node is None:
+            return False
+        # After the grace period, the write that marks it down may be under way.
+        is_in_time = node.id in self._held or now - node.status.since < ENGINE_GRACE
+        if is_wanted and is_in_time and node.status.state is NodeState.READY:
+            self._held.add(node.id)
+        else:
+            self._held.discard(node.id)
+        return node.id in self._held
+
+    def list_overdue(self, view: View, now: Timestamp) -> list[NodeID]:
+        """The nodes to mark down, because their engine has been away for too long."""
+        return [node_id for node_id in without_engine(view, now) if node_id not in self._held]
