@@ -208,7 +208,8 @@ def run_variant(
             *request_log.BACKEND_RULES,
             *request_log.UPLOAD_RULES,
         ):
-            text = text.replace(f"    {rule}\n", "")
+            if not rule.startswith("."):  # other conditional blocks end with the same line
+                text = text.replace(f"    {rule}\n", "")
         text = text.replace("unless { status -m", "if { var(txn.began) -m found } !{ status -m")
     if variant == "hop":
         text = text.replace("    use_backend", f"{_HOP_RULE}    use_backend")
