@@ -7,11 +7,9 @@ from random import Random
 
 import pytest
 
-from swarmd.dispatcher._slow_stops import SlowStops
 from swarmd.model.settings import home_label
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Phase
-from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.fakes.engine_state import POOL_PATH
 from swarmd.sim.workloads.client import answer
 from swarmd.sim.world import Machine
@@ -498,32 +496,3 @@ def test_a_copy_with_lost_writes_keeps_no_other_old_copy(story: MirrorStory) -> 
     refusal = story.user.refused(story.scene.managers[0], "swarmd volume rm --old-copies")
     assert "data-1 on h2 may be the only copy" in refusal
     assert ["data-1" in host.engine.volumes for host in (story.home, second)] == [True, False]
-
-
-@pytest.mark.parametrize("trouble", ["none", "older leader", "cut off"])
-def test_a_vacated_home_keeps_its_lease_for_a_slow_stop_only_while_it_is_up(
-    story: MirrorStory, monkeypatch, trouble
-) -> None:
-    kill, signals = SimEngine.kill_container, []
-
-    async def ignore_stop_signal(engine, container_id, signal):
-        signals.append((signal, story.world.loop.now))
-        if signal == "SIGKILL":
-            await kill(engine, container_id, signal)
-
-    story.run(f"{UPDATE} --stop-grace-period 3m db")
-    story.await_copy(story.other)
-    story.user.wait(10)
-    monkeypatch.setattr(SimEngine, "kill_container", ignore_stop_signal)
-    if trouble == "older leader":
-        monkeypatch.setattr(SlowStops, "hold", lambda *_, **__: False)
-    began = story.world.loop.now
-    while story.home in story.scene.hosts():
-        story.complete(story.home.daemon.vacate(is_engine_only=False))
-        if trouble == "cut off" and story.world.loop.now - began > 50:
-            story.scene.cut_off(story.home)
-    (stop, stopped_at), (_, killed_at) = signals[:2]
-    shortest, longest = {"none": (180, 182), "older leader": (1, 40), "cut off": (51, 90)}[trouble]
-    assert (stop, shortest <= killed_at - stopped_at <= longest) == ("SIGTERM", True), signals
-    if trouble == "cut off":
-        story.check_runs_on(story.other)

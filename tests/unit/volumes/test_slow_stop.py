@@ -1,0 +1,41 @@
+"""A mirrored slot needs longer to stop than its lease lasts, while its host shuts down."""
+
+import pytest
+
+from swarmd.dispatcher._slow_stops import SlowStops
+from swarmd.sim.fakes.engine import SimEngine
+from tests.unit.volumes import test_mirrors
+from tests.unit.volumes.story import UPDATE
+
+pytestmark = pytest.mark.slow
+
+story = test_mirrors.story
+
+
+@pytest.mark.parametrize("trouble", ["none", "older leader", "cut off"])
+def test_a_vacated_home_keeps_its_lease_for_a_slow_stop_only_while_it_is_up(
+    story, monkeypatch, trouble
+) -> None:
+    kill, signals = SimEngine.kill_container, []
+
+    async def ignore_stop_signal(engine, container_id, signal):
+        signals.append((signal, story.world.loop.now))
+        if signal == "SIGKILL":
+            await kill(engine, container_id, signal)
+
+    story.run(f"{UPDATE} --stop-grace-period 3m db")
+    story.await_copy(story.other)
+    story.user.wait(10)
+    monkeypatch.setattr(SimEngine, "kill_container", ignore_stop_signal)
+    if trouble == "older leader":
+        monkeypatch.setattr(SlowStops, "hold", lambda *_, **__: False)
+    began = story.world.loop.now
+    while story.home in story.scene.hosts():
+        story.complete(story.home.daemon.vacate(is_engine_only=False))
+        if trouble == "cut off" and story.world.loop.now - began > 50:
+            story.scene.cut_off(story.home)
+    (stop, stopped_at), (_, killed_at) = signals[:2]
+    shortest, longest = {"none": (180, 182), "older leader": (1, 40), "cut off": (51, 90)}[trouble]
+    assert (stop, shortest <= killed_at - stopped_at <= longest) == ("SIGTERM", True), signals
+    if trouble == "cut off":
+        story.check_runs_on(story.other)
