@@ -98,8 +98,7 @@ def form_swarm(host: Booted) -> None:
 
 def proxy_unit(host: Booted) -> str:
     """What systemd knows of the units in which swarmd has started HAProxy."""
-    units = host.run("systemctl", "show", "run-*.service").split("\n\n")
-    return "".join(one for one in units if "Description=Routes of the swarm" in one)
+    return host.run("systemctl", "show", "swarmd-proxy*")
 
 
 def command_line(host: Booted) -> str:
