@@ -27,11 +27,11 @@ from benchmarks.peers import (
     hosts,
     median_ratio,
     processor_s,
-    route_to_tasks,
     swarmd_on,
     until,
 )
 from benchmarks.routes import HOST, SITE, answer, measure_cpu_us, run_variant, run_wrk, update, web
+from tests.real.task_routes import route_to_tasks
 from tools.lab.lab import Lab
 
 

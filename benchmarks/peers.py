@@ -22,7 +22,6 @@ from pathlib import Path
 from typing import Protocol
 from urllib.parse import quote
 
-from swarmd.ingress.marks import OVERLAY_TABLE
 from tools.lab.lab import EngineOptions, Lab
 from tools.lab.swarmd import HostSwarmd
 
@@ -243,13 +242,6 @@ def running_hosts(api: Api, service: str) -> list[str]:
         for task in api.rows(f"/tasks?filters={wanted}")
         if _inner(task, "Status", "State") == "running"
     ]
-
-
-def route_to_tasks(lab: Lab, host: str, *addresses: str) -> None:
-    """Let all programs of a host reach these tasks, as only swarmd's own do otherwise."""
-    for address in addresses:
-        found = lab.run(host, f"ip route show table {OVERLAY_TABLE} match {address}".split())
-        lab.run(host, ["ip", "route", "add", address, "dev", found.split(" dev ")[1].split()[0]])
 
 
 def until(look: Callable[[], bool], longest_s: float = _READY_S, poll_s: float = POLL_S) -> float:

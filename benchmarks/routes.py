@@ -34,7 +34,6 @@ from benchmarks.peers import (
     form,
     hosts,
     median_ratio,
-    route_to_tasks,
     sleeper,
     swarmd_on,
     until,
@@ -43,6 +42,7 @@ from swarmd.model.routes import HTTP, ROUTE
 from swarmd.ports.proxy import ProxyRoute, ProxyTable
 from swarmd.routes.haproxy import config, request_log
 from swarmd.routes.haproxy.build import Lua
+from tests.real.task_routes import route_to_tasks
 from tools.lab.lab import Lab
 
 HOST, SITE, PORT = f"{PREFIX}1", "shop.test", 8000

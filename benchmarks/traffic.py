@@ -30,8 +30,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.peers import arguments, dockerd, hosts, median_ratio, route_to_tasks, until
+from benchmarks.peers import arguments, dockerd, hosts, median_ratio, until
 from tests.real.swarm import SLEEP, RealSwarm
+from tests.real.task_routes import route_to_tasks
 
 _LARGE_BITS = 8 << 20
 #: The fewest that give a confidence interval.

@@ -11,6 +11,7 @@ from tests.real.s3 import s3
 from tests.real.shop import Shop, opened
 from tests.real.shop_failover import await_failover, await_fence, check_ledger, run
 from tests.real.swarm import RealSwarm
+from tests.real.task_routes import route_to_tasks
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(1200)]
 
@@ -43,6 +44,7 @@ def test_the_kernel_fences_the_database_of_a_host_whose_swarmd_hangs(shop: Shop)
     (container,) = swarm.containers("shop_db")
     form = "--format={{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}"
     address = swarm.engine_docker(old, "inspect", form, container).split()[0]
+    route_to_tasks(swarm.lab, swarm.host(old), address)
 
     def is_reachable() -> bool:
         probe = f"timeout 5 bash -c ': </dev/tcp/{address}/5432' && echo open; true"
