@@ -68,7 +68,8 @@ def test_a_crash_is_found_after_twenty_deployments_and_a_power_cut(shop: Shop) -
     assert shop.ok("service logs --grep broken shop_web.1") == line
     assert shop.ok("service logs --grep broken shop_web.2") == ""
     times = [line.split()[0] for line in shop.ok("stack logs -t --since 3d shop").splitlines()]
-    assert len(times) > 20
+    # A task that is slow to stop lets the next release overtake one.
+    assert len(times) == shop.ok("history --tail all shop_web").count("started on") > 15
     assert times == sorted(times)
     shop.ok("stack rm shop")
     shop.wait(10)
