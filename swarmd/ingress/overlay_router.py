@@ -94,9 +94,11 @@ def _direct_addresses(
     parts = (part for s in plane.services if s.name == s.id for part in s.networks)
     task_ids = {*task_ids, *(backend.task_id for part in parts for backend in part.backends)}
     routed = {route.destination for route in routes if route.table == DIRECT_TABLE}
+    if not (task_ids or routed):
+        return set()
     return {
         address
-        for network in (plane.networks if task_ids or routed else ())
+        for network in plane.networks
         for endpoint in network.task_endpoints()
         if endpoint.node_id == plane.node_id
         for address in endpoint.addresses

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import os
-import shutil
 import signal
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
@@ -14,6 +13,7 @@ import msgspec
 
 from swarmd.errors import ProgramError
 from swarmd.keepalived import connections
+from swarmd.keepalived.check import find_program, run_config_test
 from swarmd.keepalived.config import CONFIG, FITNESS, RENEWED_AT, build_config, build_files
 from swarmd.linux import arp, programs
 from swarmd.linux.background import STOPS_LAST, apart, runs_replaced_code
@@ -51,7 +51,7 @@ class Keepalived:
 
     def check_installed(self) -> None:
         """See `Vrrp`."""
-        _find_program()
+        find_program()
 
     async def read_config(self) -> VrrpConfig | None:
         """See `Vrrp`."""
@@ -85,19 +85,15 @@ class Keepalived:
     def _build_command(self) -> list[str]:
         folder = self._folder
         pid_files = (f"--pid={folder}/{_PARENT_PID}", f"--vrrp_pid={folder}/{_CHILD_PID}")
-        return [_find_program(), "--vrrp", f"--use-file={folder}/{CONFIG}", *pid_files]
+        return [find_program(), "--vrrp", f"--use-file={folder}/{CONFIG}", *pid_files]
 
     async def _build_files(self, config: VrrpConfig) -> dict[str, str]:
         texts = build_files(config, self._folder, await self._files.run(_read_uptime_s))
         return texts | {_SAVED_CONFIG: msgspec.json.encode(config).decode(), _HAS_NAMED_UNIT: ""}
 
     async def _launch(self, command: Sequence[str]) -> None:
-        try:  # it would skip the lines that it does not understand
-            await self._kernel.output(*command, "--config-test")
-        except OSError as error:
-            raise ProgramError(
-                f"keepalived refuses its configuration, which needs version 2.2: {error}"
-            ) from error
+        # It would skip the lines that it does not understand.
+        await run_config_test(self._kernel, command, self._folder)
         unit = await apart(self._kernel, "Floating address of the swarm", STOPS_LAST, "keepalived")
         await self._kernel.launch(*unit, *command, timeout_s=_START_TIMEOUT_S)
         for _ in range(round(_START_TIMEOUT_S / _POLL_INTERVAL_S)):
@@ -225,10 +221,3 @@ class Keepalived:
 
 def _read_uptime_s() -> int:
     return int(Path("/proc/uptime").read_bytes().partition(b".")[0])
-
-
-def _find_program() -> str:
-    found = shutil.which("keepalived") or shutil.which("keepalived", path="/usr/sbin")
-    if found is None:
-        raise ProgramError("keepalived is not installed: install the package keepalived")
-    return found

@@ -45,8 +45,9 @@ async def depart(get_node: Callable[[], Node | None], run: str) -> Departure:
             departure = await _ask_leader(node, run)
     except UnavailableError as error:
         departure = _judge_alone(node, str(error))
-    for warning in departure.warnings if run else ():
-        log.warning("data stays behind as this node leaves", extra={"reason": warning})
+    if run:
+        for warning in departure.warnings:
+            log.warning("data stays behind as this node leaves", extra={"reason": warning})
     return departure
 
 
@@ -85,8 +86,10 @@ async def _ask_leader(node: Node, run: str) -> Departure:
 
 
 def _judge_alone(node: Node, reason: str) -> Departure:
-    """The outcome by this node's own tasks, since the leader could not be asked."""
-    if not (names := ", ".join(_list_running_slots(node))):
+    """The outcome by this node's own tasks and mirrors, since the leader could not be asked."""
+    mirrors = node.session.mirrors if node.session else ()
+    mirrored = (mirror.subject for mirror in mirrors if node.identity.node_id in mirror.node_ids)
+    if not (names := ", ".join(sorted({*_list_running_slots(node), *mirrored}))):
         return Departure()
     risk = "a fail-over would go on without the latest writes"
     return Departure(

@@ -99,7 +99,9 @@ def find_router_guards(spec: ServiceSpec) -> Iterator[tuple[routes.Route, Router
     if is_disabled(labels.get("traefik.enable", "")):
         return
     ways = [*_read_routers(replace(spec, labels=written), labels), *_read_frontends(labels)]
-    for route in routes.routes_of(spec) if ways else ():
+    if not ways:
+        return
+    for route in routes.routes_of(spec):
         if not route.redirect_to:
             selected = _select_ways(ways, route)
             found = [*(guard for way in selected for guard in way.guards), *_find_limits(selected)]

@@ -191,6 +191,14 @@ def test_a_home_that_cannot_ask_the_leader_judges_by_its_tasks(
     assert (left.code, f"{reason}, so the data of db.1 stays" in left.err) == (0, True)
 
 
+def test_a_stopped_home_and_a_mirror_need_force_without_a_leader(story: MirrorStory) -> None:
+    story.await_copy(story.other)
+    story.run("swarmd service scale db=0")
+    story.world.kill(story.scene.swarm.first, power=True)
+    for host in (story.home, story.other):
+        assert "the data of db.1, and no leader answers" in story.user.refused(host, LEAVE)
+
+
 def test_the_entry_that_a_reboot_skips_is_removed_without_a_loss(
     story: MirrorStory, monkeypatch: pytest.MonkeyPatch, tmp_path
 ) -> None:

@@ -51,8 +51,9 @@ def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
     planning = PlannedClient(client.host)
     planning.post("/swarm/leave", query={"node": swarm["NodeID"]})
     outcome = planning.outcome()
-    for difference in outcome["Differences"] if forecast.get("Moves") else ():
-        if difference.get("IsSticky"):  # its data moves too, or a warning above says that it stays
+    for difference in outcome["Differences"]:
+        # Its data moves too, or a warning above says that it stays.
+        if forecast.get("Moves") and difference.get("IsSticky"):
             difference["LeftVolumes"] = []
     return show(outcome, is_json=is_json)
 

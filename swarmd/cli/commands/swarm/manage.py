@@ -187,15 +187,17 @@ def leave(session: Session, args: list[str], *, force: bool, dry_run: bool, json
         return plan_leave(session.client, force=force, is_json=json)
     if json:
         raise InvalidArgumentError("--json requires --dry-run")
-    for move in check_leave(session.client, force=True).get("Moves", ()) if force else ():
-        click.echo(one_line(f"Moving {move} first."))
+    if force:
+        for move in check_leave(session.client, force=True).get("Moves", ()):
+            click.echo(one_line(f"Moving {move} first."))
     try:
         answer = session.client.post("/swarm/leave", query={"force": "1"} if force else None)
     except ApiError as error:
         if error.code is ErrorCode.QUORUM_AT_RISK:  # Docker's text names only --force
             raise ApiError(error.status, f"{error.message}\n{_KEEP_QUORUM}", error.code) from error
         raise
-    for warning in answer.get("Warnings", ()) if isinstance(answer, dict) else ():
+    warnings = answer.get("Warnings", ()) if isinstance(answer, dict) else ()
+    for warning in warnings:
         click.echo(one_line(f"WARNING: {warning}"), err=True)
     click.echo("Node left the swarm.")
     return 0
