@@ -153,9 +153,7 @@ class Slot:
         self._swarmd("volume", "move", "db.1", self._other.host)
 
     def _remove_source(self) -> None:
-        engine = self._home.api(_LONGEST_S)
-        engine.ask("POST", "/containers/prune")
-        engine.ask("DELETE", f"/volumes/{VOLUME}")
+        self._swarmd("volume", "rm", "--force", VOLUME)
         self._home, self._other = self._other, self._home
 
     def update(self) -> None:

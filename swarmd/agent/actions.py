@@ -14,6 +14,8 @@ from swarmd.model.base import Labels
 from swarmd.model.container_options import Hook
 from swarmd.model.rollout import PullPolicy
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.stamps import ExpectedCopy
+from swarmd.model.storage.writers import WAITING_FOR_WRITER
 from swarmd.model.task import Task
 from swarmd.ports import Container
 from swarmd.wire.task_networks import TaskNetworks
@@ -94,6 +96,8 @@ class Start(_Tagged, frozen=True, kw_only=True):
     guarded_labels: Labels | None = None
     #: the volumes of a project's folders → the versions to merge into them first
     folders: Labels = {}
+    #: `Task.copies`
+    copies: tuple[ExpectedCopy, ...] = ()
 
 
 class PrepareHook(_Tagged, frozen=True, kw_only=True):
@@ -232,9 +236,11 @@ class Lost(_Tagged, frozen=True, kw_only=True):
 
 
 class Blocked(_Tagged, frozen=True, kw_only=True):
-    """The container was not started, because a foreign one writes to its data."""
+    """The container was not started, because a foreign one writes to its data, or a stamp differs."""
 
     message: str
+    #: the task's status message
+    summary: str = WAITING_FOR_WRITER
 
 
 Outcome = (

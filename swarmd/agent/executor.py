@@ -9,7 +9,7 @@ Every call has a deadline; a call that misses it has the outcome `Lost`.
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import assert_never
 
@@ -52,6 +52,7 @@ from swarmd.errors import EngineError, PreconditionError, SwarmError, Unavailabl
 from swarmd.lib.tasks import expire
 from swarmd.model.ids import TaskID
 from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, describe_incoming_mount
+from swarmd.model.storage.stamps import WAITING_FOR_DATA, ExpectedCopy
 from swarmd.model.storage.writers import describe_wait
 from swarmd.model.task import Task
 from swarmd.ports import Engine, Seconds
@@ -71,6 +72,8 @@ _HOOK_FIRST_POLL_DELAY_S, _HOOK_POLL_INTERVAL_S = 0.05, 0.25
 
 #: Takes a container's id, and returns the context manager that surrounds its start.
 GuardStart = Callable[[str], AbstractAsyncContextManager[object]]
+#: Checks the stamps of a task's volumes, and returns why it must not start; empty if it may.
+Admit = Callable[[Sequence[ExpectedCopy]], Awaitable[str]]
 
 
 class NodeNetworks(msgspec.Struct, frozen=True, kw_only=True):
@@ -102,8 +105,9 @@ class Executor:
         place: Callable[[], ContainerHost | None],
         folders: LocalFolders | None = None,
         guard_start: GuardStart = nullcontext,
+        admit: Admit | None = None,
     ) -> None:
-        self._guard_start = guard_start
+        self._guard_start, self._admit = guard_start, admit
         self._engine, self._config, self._folders = engine, config, folders
         self._networks, self._files, self._pulls = networks, files, pulls
         #: returns None until the engine's id is known
@@ -232,7 +236,9 @@ class Executor:
             case Inspect(reference=reference):
                 return Inspected(container=await engine.inspect_container(reference))
             case Start(container_id=container_id):
-                if obstacle := await self._check_writers(action):
+                if obstacle := await self._check_writers(action) or await self._check_stamps(
+                    action
+                ):
                     return obstacle
                 async with self._guard_start(container_id):
                     if self._folders:
@@ -263,6 +269,16 @@ class Executor:
             action.container_id, action.guarded_labels, writers, host.description.hostname
         )
         return Blocked(message=message) if message else None
+
+    async def _check_stamps(self, action: Start) -> Blocked | Lost | None:
+        """Return the outcome if a volume may not be the current copy; otherwise None."""
+        if not (action.copies and self._admit):
+            return None
+        try:
+            message = await self._admit(action.copies)
+        except EngineError as error:  # that is not the task's fault
+            return Lost(message=error.message)
+        return Blocked(message=message, summary=WAITING_FOR_DATA) if message else None
 
     async def _await_data_plane(self, action: AwaitNetworks | DrainConnections) -> Outcome:
         """Wait until the task's networks are ready, or its connections are drained."""

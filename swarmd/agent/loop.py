@@ -118,6 +118,10 @@ class Agent:
         """Whether the engine answered the last check."""
         return self._watch.is_reachable
 
+    def get_engine_root(self) -> str | None:
+        """The engine's data directory; None while the engine does not answer."""
+        return self._watch.info.root_dir if self._watch.info and self._watch.is_reachable else None
+
     async def run(self) -> None:
         """Run until cancelled, leaving containers alone.  Raises OSError for unreadable state."""
         ports, config = self._ports, self._config
@@ -157,6 +161,7 @@ class Agent:
                     self._describe_host,
                     folders,
                     self._hooks.guard_start,
+                    self._hooks.admit,
                 )
                 await self._reconcile(worker, executor, clock, group)
         finally:
@@ -468,6 +473,7 @@ async def leave(
     """
     try:
         await _remove_containers(engine, cluster_id)
+        await engine.hold_volumes(())
         await LocalNetworks(engine).tidy()
     finally:
         await memory_files.clear()

@@ -40,7 +40,6 @@ from swarmd.agent.statuses import ended, with_status
 from swarmd.agent.task import KILL_AGAIN, Rules, is_alive, is_going
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.spec import SECOND
-from swarmd.model.storage.writers import WAITING_FOR_WRITER
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.ports import Container, Timestamp
 from swarmd.wire.container import CLUSTER_LABEL
@@ -92,7 +91,7 @@ def _handle_failure(
 ) -> Local:
     if isinstance(outcome, Blocked):
         if local.state is TaskState.STARTING:  # its lease may have ended it meanwhile
-            status = TaskStatus(state=local.state, message=WAITING_FOR_WRITER, err=outcome.message)
+            status = TaskStatus(state=local.state, message=outcome.summary, err=outcome.message)
             local = with_status(local, status)
         return msgspec.structs.replace(local, retry_at=now + _BLOCKED_RETRY_INTERVAL)
     if isinstance(outcome, Refused):

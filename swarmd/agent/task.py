@@ -290,7 +290,8 @@ def _start(local: Local, container: Container) -> Step:
         return _step(local, BringFiles(task=local.task, spec=local.spec))
     labels = local.spec.labels if needs_guard(local.spec) else None
     folders = list_folder_versions(local.spec)
-    return _step(local, Start(container_id=container.id, guarded_labels=labels, folders=folders))
+    start = Start(container_id=container.id, guarded_labels=labels, folders=folders)
+    return _step(local, msgspec.structs.replace(start, copies=local.task.copies))
 
 
 def _mark_removed(local: Local) -> Local:

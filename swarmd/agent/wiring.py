@@ -6,7 +6,7 @@ from contextlib import nullcontext
 import msgspec
 
 from swarmd.agent.description import NodeFacts
-from swarmd.agent.executor import GuardStart, NodeNetworks
+from swarmd.agent.executor import Admit, GuardStart, NodeNetworks
 from swarmd.agent.folders.downloads import RestoreFolder
 from swarmd.agent.presence import LocalContainer
 from swarmd.agent.pulls import FetchImage
@@ -64,3 +64,4 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     list_faults: Callable[[], Iterable[Fault]] = tuple
     guard_start: GuardStart = nullcontext
     restore_folder: RestoreFolder | None = None
+    admit: Admit | None = None

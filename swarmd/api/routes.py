@@ -212,6 +212,8 @@ _MERGED = """
     POST   /containers/create                      container_create     administer  swarm
     GET    /containers/{id}/json                   container_inspect    discover    container
     POST   /volumes/create                         volume_create        administer  swarm
+    POST   /volumes/prune                          volume_prune         administer  swarm
+    DELETE /volumes/{id}                           volume_remove        administer  swarm
     GET    /networks                               network_list         discover    own
     POST   /networks/create                        network_create       deploy      own
     POST   /networks/prune                         network_prune        administer  swarm

@@ -292,7 +292,13 @@ async def _serve(
     follower: DeferredFollower,
 ) -> None:
     info = SwarmInfo(daemon)
-    merged = Merged(upstream, info, release=swarmd.__version__, limits=limits)
+    merged = Merged(
+        upstream,
+        info,
+        release=swarmd.__version__,
+        limits=limits,
+        get_kept=lambda: daemon.node.stamps if daemon.node else None,
+    )
     known = KnownNetworks(daemon.networks_here)
     attaching = Attaching(upstream, daemon.standalone_containers)
     visits = ApiTunnels(daemon.visit, Path(f"{root_for(config.state_dir)}-nodes"))

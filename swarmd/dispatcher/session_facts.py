@@ -15,11 +15,13 @@ from swarmd.model.networking.floating import FloatingPlan, plan_floating
 from swarmd.model.node import Node, Role
 from swarmd.model.settings import is_sticky
 from swarmd.model.storage.mirror import Mirror
+from swarmd.model.storage.stamps import ExpectedCopy
 from swarmd.ports import Peer, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Kind
 from swarmd.store.homes import homes_of, recorded_changes
 from swarmd.store.view import View
+from swarmd.store.volume_records import can_stamp
 
 #: The heartbeat interval grows by one period for each this many nodes.
 NODES_PER_PERIOD = 5_000
@@ -64,6 +66,16 @@ def session_message(
             for _, mirror in sorted(view.mirrors().items())
             if node.id in (*mirror.node_ids, *mirror.former_targets)
         ),
+        copies=_list_copies(view, node) if can_stamp(view, node) else None,
+    )
+
+
+def _list_copies(view: View, node: Node) -> tuple[ExpectedCopy, ...]:
+    """What the node should have.  If two records name one of its volumes, the current one counts."""
+    records = sorted(view.volumes_on(node.id), key=lambda record: record.node_id == node.id)
+    return tuple(
+        msgspec.structs.replace(record.expect(node.id), revision=record.revision)
+        for record in {record.name: record for record in records}.values()
     )
 
 
@@ -78,6 +90,8 @@ def told_of(view: View, one: Touched) -> Iterable[NodeID]:
     """The nodes whose session or assignments a change can concern."""
     if one.kind is Kind.OPERATION and (operation := view.operations().get(one.id)):
         return operation.node_id, operation.source
+    if one.kind is Kind.VOLUME:
+        return one.copy_nodes
     if one.kind is Kind.FAILOVER:
         return [node.id for node in homes_of(view, one.id)]
     if one.kind is Kind.MIRROR:  # the record does not name the nodes that it had before

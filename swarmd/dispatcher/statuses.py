@@ -32,9 +32,11 @@ from swarmd.model.names import PROTOCOLS
 from swarmd.model.networking.devices import engine_name
 from swarmd.model.service import StoredSpec
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.volume_record import confirm
 from swarmd.model.task import PortState, Task, TaskState, TaskStatus
 from swarmd.store.entry import Change, PatchTask, PutSpec, level_of
 from swarmd.store.view import View
+from swarmd.store.volume_records import store_record
 
 #: Maximum length of an error or message; the engine's longest ones fit.
 MOST_TEXT_CHARS = 4096
@@ -42,6 +44,7 @@ MOST_TEXT_CHARS = 4096
 MOST_LOCAL_IMAGES = 32
 #: The length of a container id.
 _MAX_ID_CHARS = 64
+_STARTED = (TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE)
 _PORTS = range(1 << 16)
 _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 #: A cluster network or one of its segments, in an engine's error.
@@ -67,6 +70,15 @@ def accepted(view: View, node_id: NodeID, updates: Iterable[StatusUpdate]) -> It
             continue
         if status.state.rank >= task.state.rank and status != task.status:
             yield PatchTask(id=task.id, status=status)
+            if status.container and status.state in _STARTED:
+                yield from _confirm_stamps(view, task)
+
+
+def _confirm_stamps(view: View, task: Task) -> Iterator[Change]:
+    """Yield the changes for volumes that got their first stamp with the task's start."""
+    for expected in task.copies:
+        if record := view.volumes().get(expected.stamp.id):
+            yield from store_record(view, confirm(record, expected.stamp))
 
 
 def _must_answer(view: View, task: Task) -> bool:

@@ -9,7 +9,15 @@ generator is collected.
 
 import contextlib
 import re
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Callable,
+    Collection,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from typing import Self, TypeVar
 from urllib.parse import quote
 
@@ -318,8 +326,32 @@ class DockerEngine:
 
     async def remove_volume(self, name: str) -> None:
         """Remove a volume if it exists.  Raises EngineError 409 while a container has it."""
+        if name in await self._list_held():
+            await self.remove_container(volumes.name_holder(name))
         with _forgiving(404):
             await self._calls.call("DELETE", f"/volumes/{_quoted(name)}")
+
+    async def hold_volumes(self, names: Collection[str]) -> None:
+        """Let exactly these volumes have a container that never runs, so that no prune takes them."""
+        held, errors = await self._list_held(), []
+        for name in sorted(held.symmetric_difference(names)):
+            holder = volumes.name_holder(name)
+            try:
+                if name in held:
+                    await self.remove_container(holder)
+                elif await self.inspect_volume(name):  # or the engine would create it
+                    await self.create_container(holder, volumes.build_holder_request(name))
+            except EngineError as error:  # the other volumes still get theirs
+                if error.is_unreachable:
+                    raise
+                errors.append(error)
+        if errors:
+            raise errors[0]
+
+    async def _list_held(self) -> set[str]:
+        filters = msgspec.json.encode({"label": [volumes.HOLDER_LABEL]}).decode()
+        listed = await self._calls.call("GET", "/containers/json", {"all": "1", "filters": filters})
+        return volumes.parse_held(listed)
 
     async def list_volumes(self) -> Sequence[Volume]:
         """All volumes, with the containers that mount them."""

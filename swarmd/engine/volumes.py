@@ -15,6 +15,8 @@ from swarmd.ports import Volume
 from swarmd.ports.engine import Writer
 from swarmd.wire.container import CLUSTER_LABEL
 
+#: On a container that never runs, and keeps a prune from deleting the volume that its value names.
+HOLDER_LABEL = "swarmd.keeps"
 _ALIVE = ("running", "paused", "restarting")
 _ANONYMOUS = re.compile("[0-9a-f]{64}")
 
@@ -57,6 +59,12 @@ class _Container(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
         """Its other names are those of links, with a second slash."""
         return min(self.names or [self.id], key=lambda name: name.count("/")).removeprefix("/")
 
+    @property
+    def held_volume(self) -> str:
+        """The volume whose holder it is, if any.  An image can give any container the label."""
+        volume = (self.labels or {}).get(HOLDER_LABEL, "")
+        return volume if self.name == name_holder(volume) and self.state not in _ALIVE else ""
+
 
 class _RestartPolicy(msgspec.Struct, frozen=True, rename="pascal"):
     name: str = ""
@@ -91,6 +99,8 @@ def listed(volumes: bytes, containers: bytes) -> list[Volume]:
     stopped: defaultdict[str, list[str]] = defaultdict(list)
     targets: dict[str, str] = {}
     for container in decoded(containers, list[_Container]):
+        if container.held_volume:
+            continue
         users = running if container.state in _ALIVE else stopped
         for mount in container.mounts or ():
             users[mount.name].append(container.name)
@@ -109,6 +119,31 @@ def listed(volumes: bytes, containers: bytes) -> list[Volume]:
         )
         for seen in decoded(volumes, _Volumes).volumes or ()
     ]
+
+
+def name_holder(volume: str) -> str:
+    """The name of the container that holds a volume."""
+    return f"swarmd-keeps-{volume}"
+
+
+def build_holder_request(volume: str) -> bytes:
+    """The request for that container.  It has no image, so it keeps none from being pruned."""
+    mount = {"Type": "volume", "Source": volume, "Target": "/kept", "ReadOnly": True}
+    return msgspec.json.encode(
+        {
+            "Entrypoint": ["/never-started"],
+            "Labels": {HOLDER_LABEL: volume},
+            "HostConfig": {
+                "NetworkMode": "none",
+                "Mounts": [{**mount, "VolumeOptions": {"NoCopy": True}}],
+            },
+        }
+    )
+
+
+def parse_held(containers: bytes) -> set[str]:
+    """The volumes that have a holder, by the response of `GET /containers/json`."""
+    return {container.held_volume for container in decoded(containers, list[_Container])} - {""}
 
 
 def parse_writers(containers: bytes, cluster_id: str) -> Iterator[Writer]:

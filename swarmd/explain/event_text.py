@@ -81,6 +81,8 @@ REASONS: Mapping[Cause, str] = {
     Cause.HOME_BOUND: "a slot of {0} keeps its data there",
     Cause.HOME_FOUND: "the nodes remember where a slot of {0} ran last, and the records did not",
     Cause.HOME_DOUBTED: "the swarm was restored, and its slot may have moved since the backup",
+    Cause.DATA_FOLLOWED: "a slot of {0} follows its volumes to the node with their current copy",
+    Cause.STAMP_DIFFERS: "its node does not have the copy of a volume that it was to start on",
     Cause.HOME_KEPT: "a slot that it remembers has a newer home",
     Cause.HOME_LOST: "it was down for longer than the swarmd.move-after of {0}",
     Cause.NO_NODE: "every node refused it",

@@ -7,11 +7,13 @@ from swarmd.dispatcher.scheduler.lost_data import (
     choose_restore_command,
     summarize_loss,
 )
+from swarmd.dispatcher.scheduler.misplaced_data import describe_unusable, list_unusable
 from swarmd.dispatcher.scheduler.stateful import doubt, label_of
 from swarmd.health.problem import CERTAIN, Problem, Topic, of_service
 from swarmd.model.cluster import from_logical_time
 from swarmd.model.receiver import Severity
 from swarmd.model.settings import is_sticky, move_after
+from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.ports import Timestamp
 from swarmd.store.losses import find_newest_copy, find_returned_host, keeps_data
 from swarmd.store.view import View
@@ -40,6 +42,33 @@ def find_doubts(view: View) -> Iterator[Problem]:
                     title=f"it is in doubt where the data of {service.name}.{slot} is",
                     cause=cause,
                     command=f"swarmd service explain {service.name}",
+                )
+                yield of_service(view, service, problem)
+
+
+def unusable_key(record: VolumeRecord) -> str:
+    """The key of the problem with a volume's current copy."""
+    return f"volume/{record.id}"
+
+
+def find_unusable_volumes(view: View, now: Timestamp) -> Iterator[Problem]:
+    """Volumes of sticky slots that are gone or cannot be told, even if their services are stopped."""
+    if not any(record.condition.blocks_starts for record in view.volumes().values()):
+        return
+    sticky = (s for s in view.services().values() if is_sticky(view.spec(s).labels))
+    for service in sticky:
+        spec = view.spec(service)
+        for slot in range(1, spec.replicas + 1):
+            for record in list_unusable(view, spec, slot):
+                title, cause = describe_unusable(view, spec, slot, record, now)
+                problem = Problem(
+                    key=unusable_key(record),
+                    topic=Topic.LOST_DATA,
+                    severity=Severity.CRITICAL,
+                    title=title,
+                    cause=cause,
+                    command="swarmd volume ls",
+                    grace=CERTAIN,
                 )
                 yield of_service(view, service, problem)
 

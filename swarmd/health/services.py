@@ -11,11 +11,12 @@ from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import key_of
 from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import last_good
+from swarmd.dispatcher.scheduler.misplaced_data import list_unusable
 from swarmd.dispatcher.scheduler.readiness import waits
 from swarmd.dispatcher.scheduler.stateful import doubt, homes, label_of
 from swarmd.explain.service import refusing_nodes
 from swarmd.health.hosts import node_key
-from swarmd.health.losses import doubt_key, loss_key
+from swarmd.health.losses import doubt_key, loss_key, unusable_key
 from swarmd.health.problem import (
     BRIEF,
     CERTAIN,
@@ -36,7 +37,7 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.project import is_compose
 from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
-from swarmd.model.settings import ONE_SHOT
+from swarmd.model.settings import ONE_SHOT, is_sticky
 from swarmd.model.spec import SECOND, RestartCondition, ServiceSpec
 from swarmd.model.task import NOT_HEALTHY, UNPLACED_STATES, Task, TaskState, ending
 from swarmd.stacks.crashes import find_crashes, group_by_slot, has_ended_by_itself, is_pause
@@ -150,7 +151,7 @@ class Examiner:
         nodes = refusing_nodes(view, service, waiting) if self._diagnoses <= _DIAGNOSES else ()
         verb = f"and {len(waiting) - 1} more wait" if waiting[1:] else "waits"
         cause = f"{called(view, first)} {verb}: {phrase(nodes) or first.status.err}"
-        left = self._node_left_by(first)
+        left, spec = self._node_left_by(first), view.spec(service)
         is_held = any(one.service == service.name for one in view.open_operations().values())
         # It may wait for something that is on its way, such as a dependency.
         grace = BRIEF if self._judge.of(service).has_failed else SLOW
@@ -159,6 +160,8 @@ class Examiner:
             follows = loss_key(loss.id)
         elif doubt(view, service, first.slot):
             follows = doubt_key(label_of(view, service, first.slot))
+        elif is_sticky(spec.labels) and (records := list_unusable(view, spec, first.slot)):
+            follows = unusable_key(records[0])
         return replace(
             base,
             cause=cause.replace(f"{verb}: waiting for ", f"{verb} for ", 1),

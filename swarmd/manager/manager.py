@@ -322,6 +322,7 @@ class Manager:
             methods.ORDER: self._order,
             methods.REPORT_OPERATION: self._report_operation,
             methods.REPORT_ROUND: self._report_round,
+            methods.REPORT_STAMPS: self._report_stamps,
             methods.DEPART: self._depart,
             methods.NEEDED_IMAGES: self._needed_images,
             methods.COPY_IMAGE: self._copy_image,
@@ -402,6 +403,9 @@ class Manager:
 
     async def _report_round(self, peer: Peer, payload: bytes) -> bytes:
         return await self._loops().operations.report_round(peer, payload)
+
+    async def _report_stamps(self, peer: Peer, payload: bytes) -> bytes:
+        return await self._loops().operations.report_stamps(peer, payload)
 
     async def _depart(self, peer: Peer, payload: bytes) -> bytes:
         return await self._loops().operations.depart(peer, payload)

@@ -21,6 +21,7 @@ from swarmd.model.service import StoredSpec
 from swarmd.model.storage.homes import NO_CHANGES, NO_LEASES, HomeChanges, Leases
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
+from swarmd.model.storage.stamps import ExpectedCopy
 from swarmd.model.task import Task, TaskStatus
 from swarmd.ports import Timestamp
 
@@ -84,6 +85,8 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     resumes_planes: bool = False
     #: those in which it takes part, without what changes with each round
     mirrors: tuple[Mirror, ...] = ()
+    #: its copies of kept volumes; None while the swarm keeps no records of those
+    copies: tuple[ExpectedCopy, ...] | None = None
 
     def __repr__(self) -> str:
         return redacted(self, "gossip_keys")

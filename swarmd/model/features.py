@@ -4,7 +4,7 @@ A node says its level when it describes itself.  Imports nothing, because the co
 """
 
 #: The release of each level, without the patch number.  Levels 3 and 4 first came with level 5.
-RELEASES = {1: "0.1", 2: "0.1", 5: "0.2", 6: "0.2", 7: "0.2", 8: "0.3", 9: "0.4"}
+RELEASES = {1: "0.1", 2: "0.1", 5: "0.2", 6: "0.2", 7: "0.2", 8: "0.3", 9: "0.4", 10: "0.5"}
 
 #: The level of a node that reports none.
 FIRST_LEVEL = 1
@@ -181,3 +181,5 @@ SPARED_LEVEL = 9
 FAILOVER_LEVEL = 9
 #: Adds mirrors.  A node keeps volumes in a pool, and sends and receives snapshots.
 MIRROR_LEVEL = 9
+#: Adds the records of volumes.  A node stamps their copies, and checks the stamp at each start.
+STAMPS_LEVEL = 10

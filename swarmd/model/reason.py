@@ -68,6 +68,9 @@ class Cause(StrEnum):
     HOME_FOUND = "home-found"
     HOME_DOUBTED = "home-doubted"
     HOME_KEPT = "home-kept"
+    #: from `features.STAMPS_LEVEL` on
+    DATA_FOLLOWED = "data-followed"
+    STAMP_DIFFERS = "stamp-differs"
     NO_NODE = "no-node"
     QUOTA = "quota"
     OPERATION = "operation"

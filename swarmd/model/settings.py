@@ -5,6 +5,7 @@ tasks.  Each setting is one row here, from which come its parsing, its check, it
 docs/settings.md and its entry in the schema for editors.
 """
 
+import functools
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -435,6 +436,7 @@ def home_label(service: str, slot: int) -> str:
     return f"{_HOME}{service}.{slot}"
 
 
+@functools.lru_cache(maxsize=4096)  # each change of a node asks this of all its labels
 def home_service(label: str) -> str:
     """The service that a `home_label` names; empty for any other label."""
     return label.removeprefix(_HOME).rpartition(".")[0] if label.startswith(_HOME) else ""

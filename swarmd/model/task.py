@@ -13,6 +13,7 @@ from swarmd.model.base import Record
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.meta import Meta
 from swarmd.model.spec import Driver, GenericResource
+from swarmd.model.storage.stamps import ExpectedCopy
 from swarmd.ports import Timestamp
 
 
@@ -229,6 +230,8 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     tried_since: Timestamp = 0
     #: the leader stopped it at its job's time limit; from the same level on
     is_overdue: bool = False
+    #: what its node has to find before it starts the task; from `features.STAMPS_LEVEL` on
+    copies: tuple[ExpectedCopy, ...] = ()
 
     @property
     def held(self) -> tuple[Attachment, ...]:

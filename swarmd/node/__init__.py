@@ -4,6 +4,7 @@ node                 puts the agent, gossip, the data plane and the manager toge
 settings             what a node is started with
 facts                what it knows of itself, for its description
 faults               what is wrong on it, for its heartbeats
+_addresses           where the ports of other nodes are
 address_watch        notices that its address has changed
 identity_writer      keeps its identity on the disk
 certificate_renewal  renews its certificate

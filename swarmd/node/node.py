@@ -38,6 +38,7 @@ from swarmd.model.networking.devices import GOSSIP_PORT
 from swarmd.model.node import Node as NodeRecord
 from swarmd.net.addresses import join_address
 from swarmd.net.serve import Handler, serve
+from swarmd.node._addresses import locate_plane_node, locate_port
 from swarmd.node.address_watch import follow_address
 from swarmd.node.certificate_renewal import CertificateRenewal
 from swarmd.node.container_inventory import InventoryCache, InventorySource
@@ -51,7 +52,7 @@ from swarmd.node.manager_addresses import Relocations
 from swarmd.node.settings import NodeSettings
 from swarmd.peers import api_tunnel, methods
 from swarmd.peers.address_change import placed
-from swarmd.peers.addresses import gossip_address, port_of
+from swarmd.peers.addresses import gossip_address
 from swarmd.peers.dispatcher_client import RpcDispatcher
 from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
 from swarmd.peers.listener import PeerListener
@@ -110,13 +111,14 @@ class Node:
         )
         self.sampler = Sampler(ports, *self.planes.counters, lambda: self.agent.oom_kills.totals)
         self.collector = Collector(own, self.peers, self.sampler)
-        self.volumes = VolumeReports(ports.engine, own, self.peers, ports.volume_files)
-        self.take_overs = TakeOverCalls(ports, own, self.peers)
         self.images = Images(ports, own, self.links, self.peers, self._ask_leader)
         self._artifacts = Artifacts(ports, own, self.links, self.peers, self.images, self._records)
         calls = own().node_id, self.peers, self._ask_leader, self._export, self.images.pre_pull
         self._runner = Runner(ports, *calls, artifacts=self._artifacts, list_tasks=self._tasks)
-        self._mirrors = self._runner.mirrors
+        self._mirrors, self.stamps = self._runner.mirrors, self._runner.stamps
+        files, remove = ports.volume_files, self.stamps.remove
+        self.volumes = VolumeReports(ports.engine, own, self.peers, files, remove)
+        self.take_overs = TakeOverCalls(ports, own, self.peers, remove)
         self._faults = NodeFaults(
             ports, identity.cluster_id, self.planes, self.take_overs.own, self._mirrors.list_faults
         )
@@ -167,6 +169,7 @@ class Node:
                 list_faults=lambda: (*self._faults.list_faults(), *self.entrance.list_faults()),
                 guard_start=TaskStarts(self._ports, self._mirrors, self._tasks).guard,
                 restore_folder=self._artifacts.restore_folder,
+                admit=self.stamps.admit,
             ),
             self._settings.agent,
             node_id=self.identity.node_id,
@@ -238,6 +241,7 @@ class Node:
                     ("image pruning", self.images.prune),
                     ("volumes", self._runner.run),
                     ("mirrors", partial(self._mirrors.run, self._describe_anew)),
+                    ("stamps", partial(self.stamps.run, self.agent.get_engine_root)),
                     ("take-overs", self.take_overs.own.run),
                     ("writers", partial(self._faults.watch_writers, self._tasks)),
                     ("kept logs", self.keeper.run),
@@ -265,6 +269,7 @@ class Node:
 
     def _on_standalone(self) -> None:
         self.planes.on_standalone()
+        self.stamps.on_containers_changed()
         self._listing.on_change()
 
     def _on_manager(self, manager: "Manager | None") -> None:
@@ -375,7 +380,7 @@ class Node:
 
     async def visit(self, node: NodeRecord) -> Connection:
         """A connection to another node's API.  Raises UnavailableError."""
-        door = self._door_of(node.status.addr, node)
+        door = locate_port(self.identity, node.status.addr, node)
         try:
             return await self.peers.dial(door, methods.API, node_id=node.id)
         except UnavailableError as error:
@@ -384,7 +389,7 @@ class Node:
     async def _announce(self, host: str, announcement: LeaderAnnouncement) -> AnnouncementReply:
         view = self._records()
         there = (n for n in (view.nodes().values() if view else ()) if n.status.addr == host)
-        door = self._door_of(host, next(there, None))
+        door = locate_port(self.identity, host, next(there, None))
         answer = await self.peers.call(door, methods.SUMMON, pack(announcement), timeout_s=TOLD_S)
         # An older swarmd says nothing.
         return unpack(answer, AnnouncementReply) if answer else AnnouncementReply()
@@ -409,13 +414,8 @@ class Node:
         )
         self.keep(following(self.identity, announcement, self._ports.random.token(RAFT_KEY_BYTES)))
 
-    def _door_of(self, host: str, node: NodeRecord | None) -> Address:
-        return join_address(host, port_of(node, self.identity.advertise_address))
-
     def _address_of(self, node: PlaneNode) -> str:
-        host = node.addresses[0]
-        address = join_address(host, node.port) if node.port else self._door_of(host, None)
-        return next((m.address for m in self.identity.managers if m.node_id == node.id), address)
+        return locate_plane_node(self.identity, node)
 
     async def _call_node(self, node_id: NodeID, method: str) -> None:
         if (node := self.planes.node(node_id)) is None:
@@ -447,8 +447,7 @@ class Node:
         if message.begun_at > self.identity.begun_at:
             self._follow(LeaderAnnouncement(begun_at=message.begun_at, managers=message.managers))
         self.session = message
-        self._runner.on_session(message.operations)
-        self._mirrors.on_session(message.mirrors, message.operations)
+        self._runner.follow_session(message)
         self.entrance.on_session(message)
         self.planes.on_session(self.manager_picker.leader, message)
         identity = msgspec.structs.replace(
@@ -486,9 +485,8 @@ class Node:
         self._relocations.hear(member)
         self.planes.on_left(node_id, has_left=has_left)
         self._liveness.hear(node_id, is_alive=member.is_live)
-        manager = self.manager
-        if not member.is_live and manager is not None and manager.leading is not None:
-            manager.leading.dispatcher.suspect(node_id, has_left=has_left)
+        if not member.is_live and self.manager is not None and self.manager.leading is not None:
+            self.manager.leading.dispatcher.suspect(node_id, has_left=has_left)
 
     def _on_suspicion(self, node_id: str) -> None:
         if self.manager is not None and self.manager.leading is not None:

@@ -47,6 +47,7 @@ RESTORE_IMAGE = "artifacts.restore-image"
 ORDER = "volumes.order"
 REPORT_OPERATION = "volumes.report"
 REPORT_ROUND = "volumes.round"
+REPORT_STAMPS = "volumes.stamps"
 #: The id of a forced leave, or nothing for a forecast → Departure.
 DEPART = "volumes.depart"
 ROUTES = "routes.table"
@@ -128,6 +129,7 @@ RULES: Mapping[str, Access] = {
     ORDER: Access.NODES,
     REPORT_OPERATION: Access.NODES,
     REPORT_ROUND: Access.NODES,
+    REPORT_STAMPS: Access.NODES,
     DEPART: Access.NODES,
     COPY_VOLUME: Access.NODES,
     COPY_ARCHIVE: Access.MANAGERS,

@@ -1,6 +1,6 @@
 """The local Docker Engine, and what it says of its containers, networks and events."""
 
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 import msgspec
@@ -176,6 +176,8 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True):
     target: str = ""
     #: its mountpoint, if that is a link into the pool
     link: str = ""
+    #: the content of its stamp; only in a node's answer to a manager
+    stamp: bytes | None = None
 
     @property
     def mountpoint(self) -> str:
@@ -319,7 +321,11 @@ class Engine(Protocol):
         ...
 
     async def remove_volume(self, name: str) -> None:
-        """No error if it does not exist; 409 while a container has it."""
+        """No error if it does not exist; 409 while a container has it, other than its holder."""
+        ...
+
+    async def hold_volumes(self, names: Collection[str]) -> None:
+        """Keep exactly these volumes from being pruned, as far as a stopped container can."""
         ...
 
     async def list_volumes(self) -> Sequence[Volume]:

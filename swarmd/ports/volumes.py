@@ -38,6 +38,22 @@ class VolumeFiles(Protocol):
         """Note beside its files that it has the data which the slot's backups are of."""
         ...
 
+    async def can_stamp(self, mountpoint: str) -> bool:
+        """Whether swarmd sees the directory in which the engine keeps the volume."""
+        ...
+
+    async def read_stamp(self, mountpoint: str) -> bytes | None:
+        """The stamp beside a volume's files; None if it has none."""
+        ...
+
+    async def write_stamp(self, mountpoint: str, data: bytes) -> None:
+        """Replace that stamp, atomically and durably."""
+        ...
+
+    async def list_stamps(self, engine_root: str) -> Mapping[str, bytes | None] | None:
+        """`read_stamp` of each local volume, by name.  None if swarmd does not see them."""
+        ...
+
     async def size(self, path: str) -> int:
         """The bytes that it takes on the disk."""
         ...

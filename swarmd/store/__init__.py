@@ -4,6 +4,7 @@ entry      the format of a log entry
 apply      applies an entry, identically on every member
 view       read access to the records
 tables     write access
+_copy_on_write  copies a shared table before a write
 rows       one row per kind of object, for generic code
 find       looks objects up by id, name or prefix
 usage      the resources that each node's tasks use
@@ -11,6 +12,8 @@ marks      the keys by which nodes are indexed
 homes      compares the homes of slots with what nodes remember
 losses     records that a slot has lost its home, and finds its old copies
 old_copies  matches the volumes of specs with the labels of old copies
+volume_records  finds the records of a slot's volumes, and where they say that its data is
+volume_requests  turns labels and other decisions of users into transitions of those
 stacks     copies objects into stack revisions
 history    a bounded log of events
 recording  derives those events from entries

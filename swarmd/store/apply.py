@@ -14,6 +14,8 @@ from swarmd.model.ids import NodeID, ServiceID, Version
 from swarmd.model.meta import Meta
 from swarmd.model.node import Node
 from swarmd.model.service import Service, StoredSpec
+from swarmd.model.settings import home_service
+from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.entry import (
@@ -53,6 +55,10 @@ class Touched(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     is_deleted: bool = False
     #: a task of which only the observed status changed
     is_status: bool = False
+    #: of a volume: the nodes that have a copy, or had one before
+    copy_nodes: tuple[NodeID, ...] = ()
+    #: of a node: the home labels that it has got, if nothing else has changed
+    new_homes: tuple[str, ...] = ()
 
 
 def touches(touched: Sequence[Touched] | None, kind: Kind) -> bool:
@@ -104,8 +110,26 @@ def _put(tables: Tables, index: Version, now: Timestamp, change: Put) -> Touched
         changed = old is None or row.spec_of(old) != row.spec_of(record)
         meta = _stamp_meta(old.meta if old else None, index, now, spec=changed)
         record = msgspec.structs.replace(record, meta=meta)
+    if isinstance(record, VolumeRecord):
+        nodes = {*record.node_ids, *tables.volumes().get(record.id, record).node_ids}
+        tables.put_volume(record)
+        return Touched(kind=row.kind, id=record.id, copy_nodes=tuple(sorted(nodes)))
+    if isinstance(record, Node):
+        homes = _list_new_homes(tables.node(record.id), record)
+        tables.put_node(record)
+        return Touched(kind=row.kind, id=record.id, node_id=record.id, new_homes=homes)
     row.write(tables, record)
     return _describe_touched(row.kind, row.id_of(record), record)
+
+
+def _list_new_homes(old: Node | None, new: Node) -> tuple[str, ...]:
+    if old is None or len(new.spec.labels) <= len(old.spec.labels):
+        return ()
+    added = new.spec.labels.keys() - old.spec.labels.keys()
+    kept = {key: text for key, text in new.spec.labels.items() if key not in added}
+    spec = msgspec.structs.replace(new.spec, labels=kept)
+    rest = msgspec.structs.replace(new, spec=spec, meta=old.meta, home_changes=old.home_changes)
+    return tuple(sorted(added)) if rest == old and all(map(home_service, added)) else ()
 
 
 def _stamp_meta(old: Meta | None, index: Version, now: Timestamp, *, spec: bool) -> Meta:
@@ -152,6 +176,7 @@ def _describe_touched(
         node_id=node_id,
         is_status=is_status,
         is_deleted=is_deleted,
+        copy_nodes=record.node_ids if isinstance(record, VolumeRecord) else (),
     )
 
 

@@ -30,6 +30,7 @@ from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
+from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
 from swarmd.raft.keys import NO_KEY, NO_KEYS, Keys, parted, with_keys
@@ -37,7 +38,7 @@ from swarmd.raft.keys import NO_KEY, NO_KEYS, Keys, parted, with_keys
 #: Layout of the envelope itself.
 FORMAT = 1
 #: The newest records and fields that this code understands.  1: commit 435c6bd.
-FEATURE_LEVEL = 9
+FEATURE_LEVEL = 10
 #: The maximum size of a msgpack array header.
 ARRAY_HEAD_BYTES = 5
 #: The maximum number of bytes that one secret's key adds to a command.
@@ -67,6 +68,7 @@ class Kind(StrEnum):
     LOSS = "loss"
     FAILOVER = "failover"
     MIRROR = "mirror"
+    VOLUME = "volume"
 
 
 class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_field="change"):
@@ -212,6 +214,13 @@ class PutMirror(_Change, frozen=True, kw_only=True, tag="mi"):
     reason: Reason | None = None
 
 
+class PutVolume(_Change, frozen=True, kw_only=True, tag="vo"):
+    """A kept volume.  From `model.features.STAMPS_LEVEL` on."""
+
+    record: VolumeRecord
+    reason: Reason | None = None
+
+
 class PatchTask(_Change, frozen=True, kw_only=True, tag="x"):
     """Updates a task's desired state or observed status, in about 100 bytes."""
 
@@ -250,6 +259,7 @@ Put = (
     | PutLoss
     | PutFailover
     | PutMirror
+    | PutVolume
 )
 Change = Put | PatchTask | Delete
 C = TypeVar("C", bound=Change)

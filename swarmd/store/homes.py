@@ -1,4 +1,7 @@
-"""Compares the homes of sticky slots in the records with what the nodes remember."""
+"""Compares the homes of sticky slots with the stamps of their volumes, and with what nodes remember.
+
+A node's memory is all that there is for a slot without a kept volume, and on an older node.
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
@@ -10,10 +13,12 @@ from swarmd.model.features import HOME_CHANGES_LEVEL
 from swarmd.model.node import Node
 from swarmd.model.settings import home_service
 from swarmd.model.storage.homes import NO_CHANGES, HomeChange, HomeChanges, merged, newer
+from swarmd.model.storage.stamps import Condition
 from swarmd.ports import Timestamp
 from swarmd.store.entry import level_of
 from swarmd.store.marks import REMEMBERING
 from swarmd.store.view import View
+from swarmd.store.volume_records import find_sticky_slot, list_home_volumes, list_rivals
 
 
 class Whereabouts(NamedTuple):
@@ -21,9 +26,9 @@ class Whereabouts(NamedTuple):
 
     #: the nodes that have the slot's label; several only if the operator added one
     homes: list[Node]
-    #: those of them that remember losing the label
+    #: those of them whose stamp says so, or that remember losing the label
     outdated: list[Node]
-    #: a node without the label that remembers getting it, and no earlier than the homes did
+    #: a node without the label that has a rival copy, or remembers getting it, and no earlier than the homes did
     claimant: Node | None
 
     @property
@@ -59,7 +64,38 @@ def whereabouts(view: View, label: str) -> Whereabouts:
         key=lambda claim: (claim[0], claim[1].meta.created_at, claim[1].id),
         default=(0, None),
     )
-    return Whereabouts(homes, outdated, claimant if claimed_at >= since else None)
+    return _add_stamps(
+        view, label, Whereabouts(homes, outdated, claimant if claimed_at >= since else None)
+    )
+
+
+def _add_stamps(view: View, label: str, location: Whereabouts) -> Whereabouts:
+    """Add what the stamps say of the volumes at the slot's homes, or at the one that it has lost."""
+    records = [
+        record
+        for record in view.volumes_of_home(label)
+        if record.condition is Condition.REPLACED or any(copy.is_rival for copy in record.copies)
+    ]
+    if not records:
+        return location
+    home_ids = {node.id for node in location.homes}
+    if slot := find_sticky_slot(view, label):
+        home = next(iter(location.homes), None)
+        mounted = {volume.name for volume in list_home_volumes(view, *slot, home)}
+        records = [record for record in records if record.name in mounted]
+    if home_ids:
+        records = [record for record in records if record.node_id in home_ids]
+    elif (
+        label not in view.losses()
+    ):  # the slot goes to the current copy first, and is in doubt there
+        records = [record for record in records if view.node(record.node_id) is None]
+    rivals = {node.id: node for record in records for node in list_rivals(view, record)}
+    claimants = [node for node in rivals.values() if node.id not in home_ids]
+    if claimants[1:]:  # each may have writes that the other lacks
+        return Whereabouts(location.homes, [], claimants[-1])
+    replaced = {record.node_id for record in records if record.condition is Condition.REPLACED}
+    outdated = [node for node in location.homes if node in location.outdated or node.id in replaced]
+    return Whereabouts(location.homes, outdated, claimants[0] if claimants else location.claimant)
 
 
 def claims(node: Node) -> dict[str, Timestamp]:

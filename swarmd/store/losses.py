@@ -59,7 +59,7 @@ def find_newest_copy(view: View, slot: Slot) -> Backup | None:
     return max(copies, key=lambda copy: copy.at, default=None)
 
 
-def _parse_slots(labels: Iterable[str]) -> Iterator[Slot]:
+def parse_slots(labels: Iterable[str]) -> Iterator[Slot]:
     """Yield the slot of each valid home label, in sorted order."""
     for label in sorted(filter(home_service, labels)):
         number = label.rpartition(".")[2]
@@ -69,7 +69,7 @@ def _parse_slots(labels: Iterable[str]) -> Iterator[Slot]:
 
 def _list_sole_slots(view: View, node: Node) -> list[Slot]:
     """Return the slots whose only home is this node."""
-    slots = _parse_slots(node.spec.labels)
+    slots = parse_slots(node.spec.labels)
     return [slot for slot in slots if homes_of(view, home_label(*slot)) == [node]]
 
 
@@ -170,7 +170,7 @@ def record_removal(view: View, node: Node, now: Timestamp) -> Iterator[Change]:
     for slot in _list_sole_slots(view, node):
         yield from record_loss(view, node, slot, now, is_removed=True)
     # A user has given these slots up.  Without a record, an earlier home would pass for the last.
-    for service, number in _parse_slots(former_home_labels(node) - view.losses().keys()):
+    for service, number in parse_slots(former_home_labels(node) - view.losses().keys()):
         label = home_label(service, number)
         if _was_last_home(view, node, label) and not whereabouts(view, label).claimant:
             loss = Loss(
@@ -262,7 +262,7 @@ def unmark_named_copies(view: View, node: Node, labels: Mapping[str, str]) -> di
     named = (key for key, text in labels.items() if node.spec.labels.get(key) != text)
     marks = {
         old_copy_label(name)
-        for slot in _parse_slots(named)
+        for slot in parse_slots(named)
         if (spec := _find_sticky_spec(view, slot))
         for name in list_old_volumes(view, spec, slot[1], node)
     }

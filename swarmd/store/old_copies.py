@@ -28,9 +28,7 @@ def expand_source(
 
 def list_home_members(view: View, spec: ServiceSpec) -> list[ServiceSpec]:
     """The spec, and those of the other services that share its home."""
-    owner = spec.labels.get(SHARED_HOME)
-    specs = map(view.spec, view.services().values()) if owner else ()
-    sharers = (other for other in specs if other.labels.get(SHARED_HOME) == owner)
+    sharers = map(view.spec, view.sharers(spec.labels.get(SHARED_HOME, "")))
     return [spec, *(other for other in sharers if other.name != spec.name)]
 
 

@@ -45,6 +45,7 @@ from swarmd.store.entry import (
     PutStackObject,
     PutStackRevision,
     PutTask,
+    PutVolume,
 )
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
@@ -265,6 +266,14 @@ ROWS: tuple[Row[Any], ...] = (
         each=lambda view: view.mirrors().values(),
         write=Tables.put_mirror,
         delete=Tables.delete_mirror,
+    ),
+    Row(
+        kind=Kind.VOLUME,
+        put=PutVolume,
+        find=lambda view, object_id: view.volumes().get(object_id),
+        each=lambda view: view.volumes().values(),
+        write=Tables.put_volume,
+        delete=Tables.delete_volume,
     ),
 )
 

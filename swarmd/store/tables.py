@@ -4,12 +4,10 @@
 `control`).
 """
 
-from collections.abc import MutableMapping
-from typing import TypeVar
+from collections.abc import Mapping
 
 import msgspec
 
-from swarmd.lib.layered import fork
 from swarmd.model.certificate import Certificate
 from swarmd.model.ids import (
     ConfigID,
@@ -34,38 +32,21 @@ from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
+from swarmd.model.storage.volume_record import VolumeRecord
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import Task
+from swarmd.store._copy_on_write import CopyOnWrite
 from swarmd.store.marks import marks_of
 from swarmd.store.stacks import with_content
 from swarmd.store.usage import UNUSED, NodeUsage, reservations
 from swarmd.store.view import NO_TASKS, PortKey, View, name_of
 
-K = TypeVar("K")
-V = TypeVar("V")
-B = TypeVar("B")
-_Key = TypeVar("_Key", bound=str | PortKey)
-
 #: How many answered requests are kept: a retry within this many writes gets the first answer.
 RESULTS_KEPT = 10_000
-#: Tables that are copied instead of layered.  A layer keeps deleted records in memory, which can
-#: hold secrets.  And the scheduler reads `_nodes` for every task, which a layer would slow down.
-_COPIED_WHOLE = frozenset(
-    (
-        *("_secrets", "_configs", "_revisions", "_plans", "_certificates", "_stack_objects"),
-        *("_logins", "_receivers", "_nodes"),
-    )
-)
 
 
-class Tables(View):
+class Tables(CopyOnWrite):
     """A view that can be written.  Versions and times are stamped by `store.apply`, not here."""
-
-    def __init__(self, *, is_fork: bool = False) -> None:
-        super().__init__()
-        #: attributes that no other view has; any other table is copied before it is changed
-        self._unshared = set[str]() if is_fork else set(vars(self))
-        #: inner mappings that were copied since the last sharing, and may be changed in place
-        self._own: set[tuple[int, object]] = set()
 
     @classmethod
     def of(cls, view: View) -> "Tables":
@@ -75,25 +56,6 @@ class Tables(View):
     def view(self) -> View:
         """An immutable view of the current content; later writes do not show in it."""
         return self.shown_to(View.__new__(View))
-
-    def _mark_shared(self) -> None:
-        self._unshared, self._own = set(), set()
-
-    def _unshare(self, *names: str) -> None:
-        """Copy those of the named tables that are shared, so that they can be changed."""
-        for name in names:
-            if name not in self._unshared:
-                table = getattr(self, name)
-                setattr(self, name, table.copy() if name in _COPIED_WHOLE else fork(table))
-                self._unshared.add(name)
-
-    def _own_inner(self, table: MutableMapping[K, dict[B, V]], key: K) -> dict[B, V]:
-        """Return the inner mapping of `key`, copying it first if it may be shared."""
-        inner_key = (id(table), key)
-        if inner_key not in self._own:
-            table[key] = table.get(key, {}).copy()
-            self._own.add(inner_key)
-        return table[key]
 
     # ---- writing
 
@@ -112,7 +74,7 @@ class Tables(View):
         assert service.spec_version in self._specs[service.id], service.id
         self._free_virtual_ips(service.id)
         self._index_ports(service.id, self._published_ports(service))
-        self._index_stack(service.id, self.spec(service).labels.get(NAMESPACE_LABEL, ""))
+        self._index_groups(service.id, self.spec(service).labels)
         self._unshare("_services")
         self._services[service.id] = service
         for vip in service.virtual_ips:
@@ -194,7 +156,7 @@ class Tables(View):
         """Delete a service but not its specs and tasks."""
         self._free_virtual_ips(service_id)
         self._index_ports(service_id, set())
-        self._index_stack(service_id, "")
+        self._index_groups(service_id, {})
         self._unshare("_services", "_names")
         service = self._services.pop(service_id, None)
         if service is not None:
@@ -368,6 +330,21 @@ class Tables(View):
         self._unshare("_mirrors")
         self._mirrors.pop(identity, None)
 
+    def put_volume(self, record: VolumeRecord) -> None:
+        """Add or replace the record of a kept volume."""
+        self._index_volume(record.id, record)
+        self._volumes[record.id] = record
+
+    def delete_volume(self, identity: str) -> None:
+        """Delete the record of a kept volume."""
+        self._index_volume(identity, None)
+        self._volumes.pop(identity, None)
+
+    def _index_volume(self, identity: str, new: VolumeRecord | None) -> None:
+        self._unshare("_volumes", "_volume_index")
+        keys = _list_volume_keys(self._volumes.get(identity)), _list_volume_keys(new)
+        self._reindex(self._volume_index, identity, *keys)
+
     def put_container(self, container: StandaloneContainer) -> None:
         """Add or replace a standalone container, and hold its addresses."""
         self.delete_container(container.id)
@@ -395,17 +372,6 @@ class Tables(View):
         if self._names.get(key) != object_id:
             self._unshare("_names")
             self._names[key] = object_id
-
-    def _remove(self, table: MutableMapping[K, dict[B, V]], key: K, item: B) -> None:
-        """Remove `item` from the inner mapping of `key`, and drop that mapping if it is empty."""
-        inner = self._own_inner(table, key)
-        inner.pop(item, None)
-        if not inner:
-            self._drop_inner(table, key)
-
-    def _drop_inner(self, table: MutableMapping[K, dict[B, V]], key: K) -> None:
-        del table[key]
-        self._own.discard((id(table), key))
 
     def _hold_ips(self, network_id: NetworkID, addresses: tuple[str, ...], holder: str) -> None:
         self._unshare("_holders")
@@ -460,26 +426,17 @@ class Tables(View):
             before, after = ({entry.network_id for entry in ips} for ips in (old_ips, new_ips))
             self._reindex(self._attached, node_id, before, after)
 
-    def _reindex(
-        self, index: MutableMapping[_Key, dict[B, None]], item: B, old: set[_Key], new: set[_Key]
-    ) -> None:
-        """Move an item from the `old` keys of an index to the `new` ones."""
-        for key in sorted(old ^ new):
-            if key in new:
-                self._own_inner(index, key)[item] = None
-            else:
-                self._remove(index, key, item)
-
-    def _index_stack(self, service_id: ServiceID, stack: str) -> None:
-        """Update the index of stacks."""
-        if stack == self._stack_of.get(service_id, ""):
+    def _index_groups(self, service_id: ServiceID, labels: Mapping[str, str]) -> None:
+        """Update the indexes of stacks and of shared homes."""
+        groups = labels.get(NAMESPACE_LABEL, ""), labels.get(SHARED_HOME, "")
+        if groups == (former := self._groups_of.get(service_id, ("", ""))):
             return
-        self._unshare("_in_stack", "_stack_of")
-        if old := self._stack_of.pop(service_id, ""):
-            self._remove(self._in_stack, old, service_id)
-        if stack:
-            self._stack_of[service_id] = stack
-            self._own_inner(self._in_stack, stack)[service_id] = None
+        self._unshare("_in_stack", "_sharers", "_groups_of")
+        self._groups_of[service_id] = groups
+        if not any(groups):
+            del self._groups_of[service_id]
+        for index, old, new in zip((self._in_stack, self._sharers), former, groups, strict=True):
+            self._reindex(index, service_id, {old} - {""}, {new} - {""})
 
     def _adjust_usage(self, task: Task, sign: int) -> None:
         """Add a task to its node's usage (`sign` 1), or subtract it (-1)."""
@@ -493,3 +450,10 @@ class Tables(View):
         self._usage[node_id] = usage
         if usage == UNUSED and node_id not in self._nodes:
             del self._usage[node_id]
+
+
+def _list_volume_keys(record: VolumeRecord | None) -> set[tuple[str, str]]:
+    if record is None:
+        return set()
+    nodes = (("node", node_id) for node_id in record.node_ids)
+    return {("name", record.name), *nodes, *(("home", label) for label in record.homes)}

@@ -39,6 +39,7 @@ from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
+from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.history import NO_OBJECT_HISTORY, NO_TASK_HISTORY
@@ -106,6 +107,9 @@ class View:
         self._losses: MutableMapping[str, Loss] = {}
         self._failovers: MutableMapping[str, Failover] = {}
         self._mirrors: MutableMapping[str, Mirror] = {}
+        self._volumes: MutableMapping[str, VolumeRecord] = {}
+        #: ("name", "node" or "home", and its value) → the volumes that have it
+        self._volume_index: MutableMapping[tuple[str, str], dict[str, None]] = {}
         #: service → version → spec
         self._specs: MutableMapping[ServiceID, dict[Version, StoredSpec]] = {}
         #: service → id → task: the table of tasks
@@ -128,7 +132,10 @@ class View:
         self._ports_of: MutableMapping[ServiceID, set[PortKey]] = {}
         #: stack → services with its label
         self._in_stack: MutableMapping[str, dict[ServiceID, None]] = {}
-        self._stack_of: MutableMapping[ServiceID, str] = {}
+        #: the value of `swarmd.shared-home` → services with it
+        self._sharers: MutableMapping[str, dict[ServiceID, None]] = {}
+        #: service → its keys in those two
+        self._groups_of: MutableMapping[ServiceID, tuple[str, str]] = {}
         #: answered request → index of its entry, oldest first.  It is never copied, because newer
         #: answers do no harm in an older view
         self._results: OrderedDict[RequestID, Version] = OrderedDict()
@@ -299,6 +306,31 @@ class View:
     def mirrors(self) -> Mapping[str, Mirror]:
         """The slots that a second node copies, by home label."""
         return self._mirrors
+
+    def sharers(self, owner: str) -> list[Service]:
+        """The services whose `swarmd.shared-home` names this one, by name."""
+        services = (self._services[service_id] for service_id in self._sharers.get(owner, ()))
+        return sorted(services, key=attrgetter("name"))
+
+    def volumes(self) -> Mapping[str, VolumeRecord]:
+        """The kept volumes, by id."""
+        return self._volumes
+
+    def volumes_named(self, name: str) -> list[VolumeRecord]:
+        """The kept volumes of this name."""
+        return self._list_volumes("name", name)
+
+    def volumes_on(self, node_id: str) -> list[VolumeRecord]:
+        """The kept volumes of which the node has a copy."""
+        return self._list_volumes("node", node_id)
+
+    def volumes_of_home(self, label: str) -> list[VolumeRecord]:
+        """The kept volumes that the slot with this home label has used."""
+        return self._list_volumes("home", label)
+
+    def _list_volumes(self, field: str, value: str) -> list[VolumeRecord]:
+        ids = self._volume_index.get((field, value), ())
+        return [self._volumes[identity] for identity in sorted(ids)]
 
     # ---- specs
 

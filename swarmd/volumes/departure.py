@@ -16,7 +16,7 @@ from swarmd.model.settings import home_label, move_after
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import Action, Operation, operation_id
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, PutNode, PutOperation
+from swarmd.store.entry import Change, PutNode, PutOperation, PutVolume
 from swarmd.store.homes import relabelled
 from swarmd.store.losses import Slot, list_stranded_slots
 from swarmd.store.view import View
@@ -24,6 +24,7 @@ from swarmd.volumes.lookups import name_of
 from swarmd.volumes.messages import Departure
 from swarmd.volumes.phases import failed
 from swarmd.volumes.requests import Request, planned, requested
+from swarmd.volumes.stamps.switches import forecast_switch
 
 #: A move that has been unable to go on for this long is given up.
 _MAX_MOVE_WAIT = 60 * SECOND
@@ -68,13 +69,16 @@ def plan_departure(
 def forecast_moves(view: View, node: Node, now: Timestamp) -> list[Change]:
     """For a plan: give the slots that a forced leave moves their new homes at once."""
     labels = {node.id: dict(node.spec.labels)}
+    changes: list[Change] = []
     for slot in list_stranded_slots(view, node):
         with suppress(SwarmError):  # the slot stays
             move = _find_move(view, slot, id_from("forecast", *slot), now)
             if move and (target := view.node(move.node_id or planned(view, move).node_id)):
                 labels[node.id].pop(home_label(*slot), None)
                 labels.setdefault(target.id, dict(target.spec.labels))[home_label(*slot)] = "yes"
-    return [
+                records = forecast_switch(view, home_label(*slot), target.id)
+                changes += (PutVolume(record=record) for record in records)
+    return changes + [
         PutNode(record=relabelled(view, view.nodes()[node_id], new, now))
         for node_id, new in labels.items()
         if new != view.nodes()[node_id].spec.labels

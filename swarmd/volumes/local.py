@@ -13,6 +13,7 @@ from swarmd.lib.golang import size_text
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, Operation
 from swarmd.model.storage.pool import POOL_NAME, Snapshot
+from swarmd.model.storage.stamps import ExpectedCopy, admits, encode_stamp, parse_stamp
 from swarmd.ports import Timestamp, Volume
 from swarmd.ports.bundle import Ports
 from swarmd.volumes.mirrors.pool import LocalPool, describe_missing_files
@@ -50,8 +51,20 @@ class LocalVolumes:
                     f"volume {name} is missing: restore it from a backup with "
                     f"`swarmd volume restore {operation.subject}`"
                 )
+            await self._check_stamp(operation, volume)
             volumes.append(volume)
         return volumes
+
+    async def _check_stamp(self, operation: Operation, volume: Volume) -> None:
+        """Raise if the volume is not the copy that the operation is to read."""
+        for stamp in operation.source_stamps:
+            if stamp.name == volume.name and await self._files.can_stamp(volume.mountpoint):
+                sighting = parse_stamp(stamp.name, await self._files.read_stamp(volume.mountpoint))
+                if not admits(ExpectedCopy(stamp=stamp), sighting):
+                    raise PreconditionError(
+                        f"volume {volume.name} is not the current copy of its data: "
+                        "`swarmd status` says what to do"
+                    )
 
     async def size(self, operation: Operation) -> int:
         """Return the total size in bytes of the slot's volumes on this node."""
@@ -175,6 +188,10 @@ class LocalVolumes:
                 await self._files.mark(new.path if new.link else live.mountpoint)
             kept += [kept_name] if kept_name in existing and kept_name not in kept else []
         await self._files.rename(renames)
+        labels = {volume.name: volume.labels for volume in operation.volumes}
+        for stamp in operation.new_stamps:
+            live = await self._engine.create_volume(stamp.name, labels[stamp.name])
+            await self._files.write_stamp(live.mountpoint, encode_stamp(stamp))
         return tuple(kept)
 
     async def tidy(self, is_open: Callable[[str], bool]) -> Sequence[str]:

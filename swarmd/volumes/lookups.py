@@ -23,11 +23,7 @@ def sharers(view: View, service: Service, slot: int) -> list[Service]:
     """The service, and then the others that share the home of this slot."""
     if (view.spec(service).labels.get(SHARED_HOME), slot) != (service.name, 1):
         return [service]
-    others = (other for other in view.services().values() if other.id != service.id)
-    members = (
-        other for other in others if view.spec(other).labels.get(SHARED_HOME) == service.name
-    )
-    return [service, *sorted(members, key=lambda other: other.name)]
+    return [service, *(other for other in view.sharers(service.name) if other.id != service.id)]
 
 
 def absence(node: Node) -> str:

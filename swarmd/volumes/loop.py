@@ -11,6 +11,7 @@ from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.service import Service
 from swarmd.model.settings import failover_max_loss, home_service, mirror_interval
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.stamps import StampReport
 from swarmd.ports import Crypto, Peer, Seconds, Timestamp
 from swarmd.store.apply import Touched, touches
 from swarmd.store.entry import Change, Kind
@@ -24,6 +25,7 @@ from swarmd.volumes.mirrors.plan import accept_round, plan_mirrors
 from swarmd.volumes.orders import accepted, make_mirror_order, order_for
 from swarmd.volumes.phases import advance
 from swarmd.volumes.schedule import due
+from swarmd.volumes.stamps.reports import accept_stamps
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
@@ -130,6 +132,12 @@ class Operations:
         report, arrived_at = unpack(payload, Round), self._store.now()
         await self._commit(lambda view, _: accept_round(view, peer.node_id, report, arrived_at))
         return pack(make_mirror_order(self._store.glance(), self._crypto, peer.node_id, report.id))
+
+    async def report_stamps(self, peer: Peer, payload: bytes) -> bytes:
+        """Commit what a node's `StampReport` changes, and return an empty response."""
+        report, node_id = unpack(payload, StampReport), NodeID(peer.node_id)
+        await self._commit(lambda view, now: accept_stamps(view, node_id, report, now))
+        return b""
 
     async def depart(self, peer: Peer, payload: bytes) -> bytes:
         """Answer a node that wants to leave with a `Departure`.  The payload is its `run`."""

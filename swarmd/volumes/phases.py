@@ -63,6 +63,7 @@ from swarmd.volumes.requests import (
     volumes_for,
 )
 from swarmd.volumes.slots import find_slot, refusal, slots_at_home, tasks_in
+from swarmd.volumes.stamps.switches import accept_saved, record_switch, with_stamps
 
 #: The longest that one phase keeps a slot stopped.
 HOLD_LIMIT = HOUR
@@ -188,7 +189,7 @@ def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
             continue
         if shares_node and other.service and (is_same_kind or not operation.is_requested):
             raise _make_wait_error(operation, other)
-    return replace(operation, ahead=_list_phases(operation))
+    return replace(with_stamps(view, operation, now), ahead=_list_phases(operation))
 
 
 def _plan(view: View, operation: Operation, now: Timestamp) -> Operation:
@@ -332,10 +333,13 @@ def _enter_next_phase(view: View, operation: Operation, now: Timestamp) -> Itera
     elif operation.phase is Phase.SWITCHING:
         yield from record_lost_writes(view, operation)
         yield from restart_mirror(view, operation, now)
+        yield from record_switch(view, operation, now)
         yield from _rehome(view, operation, now)
     replaces_backup = operation.action is Action.BACKUP and operation.allows_empty
     if phase is Phase.DONE and (operation.action is Action.RESTORE or replaces_backup):
         yield from end_loss(view, home_label(operation.service, operation.slot))
+    if phase is Phase.DONE and replaces_backup:
+        yield from accept_saved(view, operation, now)
     yield PutOperation(
         record=replace(
             operation,

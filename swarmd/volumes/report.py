@@ -57,9 +57,10 @@ class VolumeReports:
         identity: Callable[[], Identity],
         peers: ConnectionPool,
         files: VolumeFiles | None = None,
+        remove: Callable[[str], Awaitable[None]] | None = None,
     ) -> None:
         self._engine, self._identity, self._peers = engine, identity, peers
-        self._files = files
+        self._files, self._remove = files, remove or engine.remove_volume
         #: Older engines refuse a second measurement at the same time.
         self._measuring = asyncio.Lock()
 
@@ -155,7 +156,7 @@ class VolumeReports:
     async def _remove_local_volume(self, name: str) -> bool:
         """Remove a volume, and return False if a container still uses it."""
         try:
-            await self._engine.remove_volume(name)
+            await self._remove(name)
         except EngineError as error:
             if error.status != HTTPStatus.CONFLICT:
                 raise
@@ -203,9 +204,16 @@ class VolumeReports:
                 volume,
                 labels={key: text for key, text in volume.labels.items() if key == NAMESPACE_LABEL},
                 size_bytes=sizes.get(volume.name),
+                stamp=await self._read_stamp(volume),
             )
             for volume in volumes
         ]
+
+    async def _read_stamp(self, volume: Volume) -> bytes | None:
+        if self._files and volume.driver == "local" and not volume.target:
+            with contextlib.suppress(OSError):  # it then counts as not seen
+                return await self._files.read_stamp(volume.mountpoint)
+        return None
 
     async def collect(
         self, view: View, *, with_sizes: bool

@@ -49,6 +49,7 @@ from swarmd.volumes.slots import (
     tasks_in,
     volume_mounts,
 )
+from swarmd.volumes.stamps.switches import check_current
 
 
 class Request(
@@ -174,6 +175,8 @@ def _plan_archive(view: View, operation: Operation) -> Operation:
         () if operation.is_unmounted else sharer_names(view, *find_slot(view, operation.subject))
     )
     service = None if operation.is_unmounted else view.service_named(operation.service)
+    if service and operation.action is Action.EXPORT:
+        check_current(view, operation, service)
     return msgspec.structs.replace(
         operation,
         source=home.id if home else NO_NODE,
@@ -321,6 +324,7 @@ def _find_home(view: View, operation: Operation, service: Service) -> Node | Non
         raise PreconditionError(f"{subject} has never run, so it has no data")
     if reason := doubt(view, service, operation.slot):
         raise WaitError(reason)
+    check_current(view, operation, service)
     if reason := absence(homes[0]):
         raise WaitError(f"{name_of(homes[0])}, which has the data of {subject}, {reason}")
     return homes[0]

@@ -18,6 +18,7 @@ from swarmd.errors import (
 )
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import convert_bugs
+from swarmd.model.assignment import SessionMessage
 from swarmd.model.ids import NodeID
 from swarmd.model.storage.operation import Action, Operation, Phase
 from swarmd.peers import methods
@@ -30,6 +31,7 @@ from swarmd.volumes.local import LocalVolumes
 from swarmd.volumes.messages import Order
 from swarmd.volumes.mirrors.keeper import MirrorKeeper
 from swarmd.volumes.repository import ArtifactBackups
+from swarmd.volumes.stamps.keeper import StampKeeper
 from swarmd.volumes.steps import Step
 from swarmd.volumes.transfer import Transfers
 from swarmd.wire.packed import pack, unpack
@@ -68,6 +70,7 @@ class Runner:
         self._operations: Sequence[Operation] | None = None
         self.transfers = Transfers(ports, peers, lambda: self._operations or ())
         self.mirrors = MirrorKeeper(ports, node_id, peers, ask_leader, pre_pull)
+        self.stamps = StampKeeper(ports, self.mirrors.rearranging, ask_leader, list_tasks)
         #: by a connection's purpose: the permission that its peer needs, and what serves it
         self.streams = {
             methods.VOLUME: (methods.COPY_VOLUME, self.transfers.serve),
@@ -77,6 +80,12 @@ class Runner:
         self._bell, self._cleanup_bell = Bell(), Bell()
         #: the operations whose first phase this process has completed
         self._prepared: set[str] = set()
+
+    def follow_session(self, message: SessionMessage) -> None:
+        """Pass the leader's latest message on to all that works on this node's volumes."""
+        self.on_session(message.operations)
+        self.mirrors.on_session(message.mirrors, message.operations)
+        self.stamps.on_session(message)
 
     def on_session(self, operations: Sequence[Operation]) -> None:
         """Store the operations from the leader's latest message."""

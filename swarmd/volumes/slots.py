@@ -35,6 +35,7 @@ from swarmd.store.old_copies import expand_source
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 from swarmd.volumes.lookups import absence, homes_of, sharers
+from swarmd.volumes.stamps.switches import forecast_switch
 
 _SLOT = re.compile(r"(.+)\.([1-9][0-9]{0,8})")
 
@@ -289,11 +290,14 @@ def assume_moved(view: View, targets: Mapping[str, str]) -> View:
     fork, running = Tables.of(view), TaskStatus(state=TaskState.RUNNING)
     for reference, target in targets.items():
         (service, slot), node = find_slot(view, reference), find_node(fork, target)
+        for record in forecast_switch(fork, home_label(service.name, slot), node.id):
+            fork.put_volume(record)
         _set_home(fork, service, slot, node)
         for member, number in slots_at_home(view, service, slot):
             for task in (task for task in tasks_in(view, member, number) if task.is_active):
                 fork.delete_task(task.id)
-                fork.put_task(msgspec.structs.replace(task, node_id=node.id, status=running))
+                moved = msgspec.structs.replace(task, node_id=node.id, status=running, copies=())
+                fork.put_task(moved)
     return fork.view()
 
 

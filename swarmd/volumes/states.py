@@ -14,10 +14,13 @@ from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.operation import KEPT_SUFFIX, Action, Mode, operation_id
+from swarmd.model.storage.stamps import Condition, CopyRole, ExpectedCopy, admits, parse_stamp
+from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import home_slot, old_copy_label
 from swarmd.ports import Volume
 from swarmd.store.homes import claims
 from swarmd.store.view import View
+from swarmd.store.volume_records import can_stamp, find_current_node, find_record_on, has_open_loss
 from swarmd.volumes.local import name_kept_copy
 from swarmd.volumes.lookups import sharers
 from swarmd.volumes.repository import last_good
@@ -91,6 +94,7 @@ def node_volumes(
     """
     index = _VolumeIndex(view)
     saved = _index_backup_times(view)
+    stamps = {(key, volume.name): volume.stamp for key in found for volume in found[key]}
     for node_id, volumes in found.items():
         node = view.nodes()[node_id]
         for volume in volumes:
@@ -102,6 +106,9 @@ def node_volumes(
                     node, msgspec.structs.replace(volume, name=name)
                 )
             has_lost_writes = state is State.OLD_COPY and _has_lost_writes(view, node, volume.name)
+            has_loss = has_lost_writes or any(reference.has_loss for reference in references)
+            if state is State.OLD_COPY and not has_loss:
+                has_loss = _lacks_successor(view, node, name, stamps)
             yield NodeVolume(
                 name=volume.name,
                 node_id=node_id,
@@ -113,11 +120,49 @@ def node_volumes(
                 is_anonymous=bool(_ANONYMOUS.fullmatch(volume.name)),
                 last_backup=saved.get((node_id, volume.name)),
                 foreign_containers=tuple(filterfalse(_TASK_CONTAINER.fullmatch, containers)),
-                has_loss=has_lost_writes or any(reference.has_loss for reference in references),
+                has_loss=has_loss,
                 has_lost_writes=has_lost_writes,
                 target=volume.target,
                 tasks=dict(_find_last_tasks(view, volume)),
             )
+
+
+def list_gone(view: View, found: Mapping[NodeID, Sequence[Volume]]) -> list[VolumeRecord]:
+    """The records whose node has lost the current copy, and to which a slot would return."""
+    names = {(node_id, volume.name) for node_id in found for volume in found[node_id]}
+    return [
+        record
+        for record in view.volumes().values()
+        if record.homes and record.node_id in found
+        if record.condition is Condition.MISSING
+        or (record.condition is Condition.STAMPED and (record.node_id, record.name) not in names)
+    ]
+
+
+def _lacks_successor(
+    view: View, node: Node, name: str, stamps: Mapping[tuple[NodeID, str], bytes | None]
+) -> bool:
+    """Whether an old copy's volume has a record, but no node has just shown its current copy."""
+    record, own = (
+        find_record_on(view, name, node.id),
+        parse_stamp(name, stamps.get((node.id, name))),
+    )
+    if record and own.stamp and own.stamp.role is CopyRole.CURRENT:
+        return own.stamp.generation > record.generation or not _was_seen(view, record, stamps)
+    records = [record] if record else view.volumes_named(name)
+    return bool(records) and not any(_was_seen(view, record, stamps) for record in records)
+
+
+def _was_seen(
+    view: View, record: VolumeRecord, stamps: Mapping[tuple[NodeID, str], bytes | None]
+) -> bool:
+    node, key = find_current_node(view, record), (record.node_id, record.name)
+    if node is None or key not in stamps or has_open_loss(view, record):
+        return False
+    if not can_stamp(view, node) or record.condition is Condition.UNCHECKED:
+        return True
+    expected = ExpectedCopy(stamp=record.expect(node.id).stamp)
+    return admits(expected, parse_stamp(record.name, stamps[key]))
 
 
 def _has_lost_writes(view: View, node: Node, name: str) -> bool:
@@ -201,8 +246,13 @@ def _classify(
         return State.IDLE, [*stopped, *waiting]
     if _INCOMING.search(volume.name) or _is_being_switched(view, node, volume.name):
         return State.IN_USE, ["a move or restore"]
-    is_old = references or is_marked or KEPT_SUFFIX.search(volume.name)
     users = [*stopped, *(reference.title for reference in references)]
+    if not is_marked and (record := find_record_on(view, volume.name, node.id)):
+        copy = record.find_copy(node.id)
+        if copy and not copy.is_rival and record.requested_node != node.id:
+            return State.OLD_COPY, users
+        return State.IDLE if references else State.ORPHAN, users
+    is_old = references or is_marked or KEPT_SUFFIX.search(volume.name)
     return State.OLD_COPY if is_old else State.ORPHAN, users
 
 

@@ -6,12 +6,13 @@ receiver's arguments cannot lead to other files.  Every program that walks a vol
 
 import asyncio
 import contextlib
+import errno
 import functools
 import os
 import stat
 import tempfile
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
@@ -21,6 +22,7 @@ from swarmd.linux.confinement import OldKernel
 from swarmd.linux.patching import patch_files
 from swarmd.linux.peer_socket import run_connected
 from swarmd.linux.trees import run_with_trees
+from swarmd.model.storage.stamps import MAX_STAMP_BYTES
 from swarmd.ports import Connection, Timestamp
 from swarmd.ports.volumes import Progress
 
@@ -57,7 +59,8 @@ _CHANGED_MEANWHILE = (23, 24)
 _ROUNDING_S = 3
 #: A large file is patched where it differs.  In a file with hard links, that would change the others.
 _FIND_PATCHABLE = ("find", ".", "-type", "f", "-links", "1", "-size", "+4M", "-print0")
-_MARK = "swarmd-known"
+_DAMAGE = (errno.EIO, errno.EUCLEAN, errno.EBADMSG, errno.EISDIR)
+_MARK, _STAMP = "swarmd-known", "swarmd-stamp"
 
 
 class HostVolumeFiles:
@@ -78,6 +81,22 @@ class HostVolumeFiles:
     async def mark(self, path: str) -> None:
         """See `VolumeFiles`.  The engine removes the file with the volume."""
         await asyncio.to_thread(Path(path).with_name(_MARK).touch)
+
+    async def can_stamp(self, mountpoint: str) -> bool:
+        """See `VolumeFiles`."""
+        return await asyncio.to_thread(Path(mountpoint).parent.is_dir)
+
+    async def read_stamp(self, mountpoint: str) -> bytes | None:
+        """See `VolumeFiles`."""
+        return await asyncio.to_thread(_read_stamp, Path(mountpoint).parent)
+
+    async def write_stamp(self, mountpoint: str, data: bytes) -> None:
+        """See `VolumeFiles`.  The engine removes the file with the volume."""
+        await asyncio.to_thread(_write_stamp, Path(mountpoint).parent, data)
+
+    async def list_stamps(self, engine_root: str) -> Mapping[str, bytes | None] | None:
+        """See `VolumeFiles`."""
+        return await asyncio.to_thread(_list_stamps, Path(engine_root, "volumes"))
 
     async def size(self, path: str) -> int:
         """See `VolumeFiles`.  `du` prints the sum even if files vanish meanwhile."""
@@ -242,9 +261,42 @@ def _rename(renames: Sequence[tuple[Path, Path]]) -> None:
             old.rename(new)
             undo.callback(new.rename, old)
         for folder in {path.parent for pair in renames for path in pair}:
-            descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-            try:
-                os.fsync(descriptor)
-            finally:
-                os.close(descriptor)
+            _sync_directory(folder)
         undo.pop_all()
+
+
+def _sync_directory(folder: Path) -> None:
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _read_stamp(folder: Path) -> bytes | None:
+    """A stamp that the disk cannot read is returned as an empty one, which counts as damaged."""
+    try:
+        with (folder / _STAMP).open("rb") as file:
+            return file.read(MAX_STAMP_BYTES)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except OSError as error:
+        if error.errno not in _DAMAGE:
+            raise
+        return b""
+
+
+def _write_stamp(folder: Path, data: bytes) -> None:
+    with (partial := folder / f"{_STAMP}.partial").open("wb") as file:
+        file.write(data)
+        file.flush()
+        os.fsync(file.fileno())
+    partial.replace(folder / _STAMP)
+    _sync_directory(folder)
+
+
+def _list_stamps(volumes: Path) -> dict[str, bytes | None] | None:
+    if not volumes.is_dir():
+        return None
+    with os.scandir(volumes) as entries:
+        return {entry.name: _read_stamp(Path(entry.path)) for entry in entries if entry.is_dir()}

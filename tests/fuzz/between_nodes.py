@@ -27,6 +27,7 @@ from swarmd.model.history import Event
 from swarmd.model.networking import standalone
 from swarmd.model.networking.dataplane_delta import PlaneChange
 from swarmd.model.node import NodeDescription
+from swarmd.model.storage.stamps import StampReport
 from swarmd.model.usage import Current, Series
 from swarmd.net import rpc
 from swarmd.net.frames import FrameDecoder, frame_header
@@ -51,6 +52,7 @@ from swarmd.store.entry import (
     PutStackObject,
     PutStackRevision,
     PutTask,
+    PutVolume,
     decode,
 )
 from swarmd.store.history import NO_TASK_HISTORY, Chunk, _Head
@@ -82,7 +84,7 @@ PAYLOADS: tuple[Any, ...] = (
         Batch,
         Lock,
     ),
-    *(PutPlan, PutStackObject, PutStackRevision, NodeDescription),
+    *(PutPlan, PutStackObject, PutStackRevision, NodeDescription, PutVolume, StampReport),
     *(Pull, bool, str, list[str], frozenset[str]),  # the `images.*` calls
     *(
         PutCertificate,

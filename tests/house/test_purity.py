@@ -112,6 +112,7 @@ IO = {
     "usage": "collector",
     "volumes": "archives catalog images local loop report runner transfer restic volume_files",
     "volumes.mirrors": "keeper pool streams",
+    "volumes.stamps": "keeper",
     "volumes.take_over": "installation runner",
 }
 

@@ -57,7 +57,7 @@ def opened(swarm: RealSwarm, folder: Path) -> Iterator["Shop"]:
 def _tidy(swarm: RealSwarm, registry: str) -> bool:
     for number in swarm.numbers:
         if volumes := swarm.engine_docker(number, "volume", "ls", "-qf", "name=shop_").split():
-            swarm.engine_docker(number, "volume", "rm", *volumes)
+            swarm.docker(number, "volume", "rm", *volumes)
         if images := set(swarm.engine_docker(number, "images", "-q", f"{registry}/*").split()):
             swarm.engine_docker(number, "rmi", "--force", *images)
     return True

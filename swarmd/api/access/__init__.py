@@ -7,6 +7,7 @@ ownership          which stacks' objects a caller sees
 slots              the same for a reference to a slot or volume
 redaction          the fields that the roles `discover` and `read` see
 writes             checks the changes of a write
+_routine           tells the updates that only scale or restart
 admission          what a spec needs beyond its own stack
 stack_needs        the same for all that a plan adds to a stack
 images             which images a caller may pull with the swarm's logins

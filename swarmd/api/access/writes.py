@@ -11,13 +11,12 @@ import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NoReturn
 
-import msgspec
 from msgspec.structs import replace
 
 from swarmd.api.access import admission, placement
+from swarmd.api.access._routine import is_routine
 from swarmd.api.access.admission import Need
 from swarmd.api.access.grants import MANAGERS, covers
-from swarmd.api.access.known_fields import without_empty
 from swarmd.api.access.ownership import Spec, stack_of, stack_of_name
 from swarmd.api.writes import swarm_secrets
 from swarmd.dispatcher.control.logins import login_for
@@ -28,13 +27,11 @@ from swarmd.model.constraints import parse, placement_excess
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.network import Network
 from swarmd.model.node import Node, Role
-from swarmd.model.payload import Payload, payload_ids, with_ids
-from swarmd.model.sameness import in_one_order
+from swarmd.model.payload import Payload
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import BACKUP, home_service
 from swarmd.model.spec import (
     ContainerSpec,
-    EndpointSpec,
     Mount,
     Placement,
     Replicated,
@@ -45,6 +42,7 @@ from swarmd.model.spec import (
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Action, Operation
+from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import MIRROR
 from swarmd.model.task import Task
 from swarmd.model.user import Caller, UserRole
@@ -58,7 +56,6 @@ from swarmd.store.rows import ROW_OF_PUT
 from swarmd.store.view import View
 from swarmd.volumes.lookups import homes_of
 from swarmd.volumes.scratch import scratch_id
-from swarmd.wire.service import with_defaults
 
 #: A longer refusal names each grant once.  The command line makes its advice of those lines.
 _MAX_FIELDS, _MAX_GRANTS = 12, 200
@@ -113,7 +110,7 @@ def check_constraints(
 def as_written(view: View, spec: ServiceSpec, caller: Caller) -> ServiceSpec:
     """The spec that a caller's request stores: within its grants, unless it only scales or restarts."""
     rights, service = caller.rights, view.service_named(spec.name)
-    if rights.role is not UserRole.DEPLOY or (service and _is_routine(view.spec(service), spec)):
+    if rights.role is not UserRole.DEPLOY or (service and is_routine(view.spec(service), spec)):
         return spec
     spec = admission.with_safe_binds(spec, rights)
     return spec if covers(rights.grants, MANAGERS) else placement.confined(spec)
@@ -155,26 +152,6 @@ def has_repository(view: View, service: Service, image: str) -> bool:
     """Whether a kept version of the service has an image of the same repository."""
     versions = view.specs_of(service.id).values()
     return repository_of(image) in {repository_of(stored.spec.image) for stored in versions}
-
-
-def _is_routine(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Whether only the replicas differ, or the tasks are to restart with the newest files."""
-    return old.mode.kind is new.mode.kind and _essence(old) == _essence(new)
-
-
-def _essence(spec: ServiceSpec) -> object:
-    spec = in_one_order(with_ids(with_defaults(spec), dict.fromkeys(payload_ids(spec), "")))
-    template, endpoint = spec.task_template, spec.endpoint_spec or EndpointSpec()
-    # A client's spec has only what the client knows of a network.
-    networks = tuple(replace(one, node_local=None, is_encrypted=False) for one in template.networks)
-    bare = replace(
-        spec,
-        mode=ServiceMode(replicated=Replicated()) if spec.mode.replicated else spec.mode,
-        task_template=replace(template, force_update=0, networks=networks),
-        endpoint_spec=replace(endpoint, mode=endpoint.mode or "vip"),
-        reads_traefik=False,
-    )
-    return without_empty(msgspec.to_builtins(bare))
 
 
 class _Check:
@@ -220,7 +197,7 @@ class _Check:
                 self._node(change.record)
             case entry.PutOperation():
                 self._operation(change.record)
-            case entry.PutLoss() | entry.PutFailover():
+            case entry.PutLoss() | entry.PutFailover() | entry.PutVolume():
                 self._loss(change.record)
             case entry.PutStackRevision() | entry.PutPlan() if self._rights.owns(
                 change.record.stack
@@ -239,7 +216,7 @@ class _Check:
         if service is not None:
             known = self._before.stored_spec(service.id, stored.version)
             old = known.spec if known else self._before.spec(service)
-            if _is_routine(old, spec):
+            if is_routine(old, spec):
                 return
             self._deploys(Kind.SERVICE, old)
         self._deploys(Kind.SERVICE, spec)
@@ -446,11 +423,17 @@ class _Check:
             ),
         )
 
-    def _loss(self, loss: Loss | Failover) -> None:
-        service = self._before.service_named(loss.service)
-        if service is None:
-            self._refuse(f"give up the data of {loss.subject}", UserRole.ADMINISTER)
-        self._deploys(Kind.SERVICE, self._before.spec(service))
+    def _loss(self, record: Loss | Failover | VolumeRecord) -> None:
+        """Whoever gives data up must be able to deploy its services, in the stack that owns it."""
+        if isinstance(record, VolumeRecord):
+            subject, owner, names = record.name, record.stack, [*map(home_service, record.homes)]
+        else:
+            subject, owner, names = record.subject, "", [record.service]
+        specs = map(self._before.spec, filter(None, map(self._before.service_named, names)))
+        if not (owned := [spec for spec in specs if owner in ("", stack_of(spec))]):
+            self._refuse(f"give up the data of {subject}", UserRole.ADMINISTER)
+        for spec in owned:
+            self._deploys(Kind.SERVICE, spec)
 
     # ---- refusals
 

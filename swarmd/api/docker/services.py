@@ -172,7 +172,7 @@ def _list_sharers_gaps(view: View, spec: ServiceSpec) -> list[str]:
     if not (owner := spec.labels.get(SHARED_HOME)):
         return []
     # Only of its stack: the caller may see no other.
-    stored = map(view.spec, view.services().values())
+    stored = map(view.spec, filter(None, (view.service_named(owner), *view.sharers(owner))))
     stack = spec.labels.get(NAMESPACE_LABEL)
     specs = {
         other.name: other for other in (*stored, spec) if other.labels.get(NAMESPACE_LABEL) == stack

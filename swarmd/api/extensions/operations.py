@@ -24,6 +24,7 @@ from swarmd.dispatcher.scheduler.lost_data import (
     describe_loss,
     is_lost,
 )
+from swarmd.dispatcher.scheduler.misplaced_data import list_unusable
 from swarmd.errors import BadRequestError, NotFoundError, PreconditionError, SwarmError
 from swarmd.model.features import ARCHIVES_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
@@ -31,12 +32,16 @@ from swarmd.model.settings import home_label
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Action, Operation, operation_id
+from swarmd.model.storage.stamps import Condition
+from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Kind, PutFailover, PutOperation
 from swarmd.store.homes import whereabouts
-from swarmd.store.losses import accept_loss, find_last_backup, find_newest_copy, keeps_data
+from swarmd.store.losses import Slot, accept_loss, find_last_backup, find_newest_copy, keeps_data
+from swarmd.store.old_copies import list_home_members
 from swarmd.store.view import View
+from swarmd.store.volume_requests import accept_copies
 from swarmd.volumes.lookups import absence
 from swarmd.volumes.phases import failed
 from swarmd.volumes.requests import Request, left_behind, planned, requested
@@ -111,16 +116,37 @@ async def accept(call: Call) -> Response:
         if record := _find_lost_writes(view, reference):
             return [PutFailover(record=msgspec.structs.replace(record, lost_writes=()))]
         loss = _find_loss(view, reference, now)
-        return accept_loss(view, loss) if loss else ()
+        if loss:
+            return accept_loss(view, loss)
+        return list(accept_copies(view, _find_unusable(view, reference)[1], now))
 
     now = await call.time()
     if _find_lost_writes(call.view, reference):
         await call.write(decide)
         return respond.json({"WasLost": True, "HasBackup": False})
     loss = _find_loss(call.view, reference, now)
+    slot, records = (
+        ((loss.service, loss.slot), []) if loss else _find_unusable(call.view, reference)
+    )
     await call.write(decide)
-    has_backup = loss and find_last_backup(call.view, (loss.service, loss.slot))
-    return respond.json({"WasLost": loss is not None, "HasBackup": bool(has_backup)})
+    was_lost = bool(loss or records)
+    has_backup = was_lost and find_last_backup(call.view, slot) is not None
+    return respond.json({"WasLost": was_lost, "HasBackup": has_backup})
+
+
+def _find_unusable(view: View, reference: str) -> tuple[Slot, list[VolumeRecord]]:
+    """The slot, and the records of its home whose current copy is gone."""
+    try:
+        service, number = find_slot(view, reference)
+    except NotFoundError:  # its service was removed
+        return split_slot(reference), []
+    records = {
+        record.id: record
+        for spec in list_home_members(view, view.spec(service))
+        for record in list_unusable(view, spec, number)
+        if record.condition is Condition.MISSING or not record.node_id
+    }
+    return (service.name, number), list(records.values())
 
 
 def _find_lost_writes(view: View, reference: str) -> Failover | None:

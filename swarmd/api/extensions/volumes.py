@@ -37,7 +37,7 @@ from swarmd.volumes.anonymous import NameOrder
 from swarmd.volumes.catalog import Catalog
 from swarmd.volumes.local import name_kept_copy
 from swarmd.volumes.report import VolumeReports
-from swarmd.volumes.states import NodeVolume, State, node_volumes
+from swarmd.volumes.states import NodeVolume, State, list_gone, node_volumes
 from swarmd.volumes.status import shown_backup
 
 #: This manager may learn of an operation later than its client.
@@ -119,6 +119,11 @@ class VolumeHandlers:
         body: dict[str, object] = {
             "Volumes": volumes,
             "Missing": missing,
+            "Gone": [
+                {"Name": record.name, "NodeID": record.node_id}
+                for record in list_gone(view, found)
+                if sees_volume(view, rights, record.name)
+            ],
             "LostSlots": [loss.subject for loss in lost],
             "UndecidedSlots": [
                 loss.subject

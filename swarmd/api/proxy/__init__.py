@@ -8,7 +8,7 @@
 
 *Merged* handlers combine the cluster's data with the engine's, which they get through `upstream`:
 
-    system info        ping, version, info, new volumes
+    system info        ping, version, info, volumes
     containers events  those of the engine and of the cluster
     networks           both kinds, using the pure `network_views` and `documents`
     network_names      replaces bridge names with the names of cluster networks

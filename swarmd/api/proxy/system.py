@@ -1,4 +1,4 @@
-"""Endpoints that both the engine and swarmd handle: ping, version, info, new volumes.
+"""Endpoints that both the engine and swarmd handle: ping, version, info, volumes.
 
 The engine's documents are kept as raw JSON per key, so that fields which swarmd does not know, now
 or in a later version, go through untouched.  While the engine is away, the last document that was
@@ -37,6 +37,14 @@ class SwarmStatus(Protocol):
         ...
 
 
+class _KeptVolumes(Protocol):
+    """The volumes that this node holds against prunes, while it is in a swarm."""
+
+    async def remove_if_kept(self, name: str) -> bool: ...
+
+    async def restore_holders(self) -> None: ...
+
+
 class _VolumeCreate(msgspec.Struct, frozen=True):
     cluster: object = msgspec.field(default=None, name="ClusterVolumeSpec")
 
@@ -51,7 +59,9 @@ class Merged:
         *,
         release: str,
         limits: Callable[[], Limits] = Limits,
+        get_kept: Callable[[], _KeptVolumes | None] = lambda: None,
     ) -> None:
+        self._get_kept = get_kept
         #: reads how close the host is to its limits
         self._limits = limits
         self._upstream = upstream
@@ -68,6 +78,8 @@ class Merged:
             "version": self.version,
             "info": self.info,
             "volume_create": self.volume_create,
+            "volume_remove": self.volume_remove,
+            "volume_prune": self.volume_prune,
         }
 
     async def ping(self, request: Request) -> Response:
@@ -147,6 +159,18 @@ class Merged:
                 "volumes of the swarm (cluster volumes) are not supported: leave out --type, "
                 "--scope, --sharing and similar flags, and each node creates its own volume"
             )
+        return await self._upstream.forward(request)
+
+    async def volume_remove(self, request: Request) -> Response:
+        """Remove a kept volume with its holder.  The engine answers for any other, and for a refusal."""
+        if (kept := self._get_kept()) and await kept.remove_if_kept(request.params["id"]):
+            return respond.empty()
+        return await self._upstream.forward(request)
+
+    async def volume_prune(self, request: Request) -> Response:
+        """Forward to the engine, once the kept volumes are held: `system prune` has just removed the holders."""
+        if kept := self._get_kept():
+            await kept.restore_holders()
         return await self._upstream.forward(request)
 
 

@@ -140,3 +140,6 @@ def _forget_homes(view: View, stack: str, now: Timestamp) -> Iterator[Change]:
             yield PutNode(record=relabelled(view, node, labels, now))
     for label in list_data_labels(view, stack, view.losses()):
         yield Delete(kind=Kind.LOSS, id=label)
+    for record in view.volumes().values():
+        if record.stack == stack and _is_stack_name(view, stack, record.name):
+            yield Delete(kind=Kind.VOLUME, id=record.id)

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from swarmd.api.cluster import Decide
+from swarmd.api.writes.transaction import Transaction
 from swarmd.ca.former import with_removed
 from swarmd.dispatcher.control.homes import evict_slots
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, list_last_mirrors
@@ -34,6 +35,7 @@ from swarmd.store.losses import (
 )
 from swarmd.store.sequencer import check_version
 from swarmd.store.view import View
+from swarmd.store.volume_requests import forget_node, record_requests
 from swarmd.wire.node import ManagerStatus
 
 Managers = Mapping[NodeID, ManagerStatus]
@@ -56,8 +58,9 @@ def update(reference: str, version: int, spec: NodeSpec, managers: Managers) -> 
         wanted = msgspec.structs.replace(spec, labels=labels)
         losses = list(record_relabelling(view, node, wanted.labels, now))
         tasks = list(evict_slots(view, node, list_switched_homes(view, node, wanted.labels), now))
-        node = relabelled(view, node, wanted.labels, now)
-        return [PutNode(record=msgspec.structs.replace(node, spec=wanted)), *losses, *tasks]
+        volumes = list(record_requests(view, node, wanted.labels))
+        node = msgspec.structs.replace(relabelled(view, node, wanted.labels, now), spec=wanted)
+        return [PutNode(record=node), *losses, *volumes, *tasks]
 
     return decide
 
@@ -131,10 +134,12 @@ def remove(reference: str, *, force: bool) -> Decide:
         _check_data(view, node, now, force=force)
         if not force:
             _check_mirrors(view, node)
-        losses = record_removal(view, node, now)
         assert view.cluster is not None
         cluster = with_removed(view.cluster, node, now).with_expired_gossip_keys(now)
-        return [PutCluster(record=cluster), Delete(kind=Kind.NODE, id=node.id), *losses]
+        write, losses = Transaction(view, now), record_removal(view, node, now)
+        write.add([PutCluster(record=cluster), Delete(kind=Kind.NODE, id=node.id), *losses])
+        write.add(forget_node(write.view, node))
+        return write.changes
 
     return decide
 

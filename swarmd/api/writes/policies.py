@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from swarmd.api.writes._data_guards import check_data_guards
 from swarmd.api.writes.backups import add_inherited_backups
 from swarmd.api.writes.quota import check_quotas
 from swarmd.model.user import Caller
@@ -16,8 +17,9 @@ from swarmd.store.view import View
 def apply_policies(
     view: View, changes: Sequence[Change], now: Timestamp, author: Author, caller: Caller | None
 ) -> Sequence[Change]:
-    """The changes with their effects on stacks and backups.  Raises SwarmError over a quota."""
+    """The changes with their effects on stacks and backups.  Raises SwarmError for a refusal."""
     check_quotas(view, changes, now)
+    check_data_guards(view, changes)
     changes = add_suspensions(view, changes, author, caller)
     changes = track_expiries(view, changes, author)
     return recorded(view, add_inherited_backups(view, changes, now), now, author)

@@ -17,7 +17,7 @@ from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.revisions import outdated
 from swarmd.dispatcher.control.versions import find_data_owner, last_good, missing, with_image_of
-from swarmd.dispatcher.scheduler.lost_data import describe_old_home
+from swarmd.dispatcher.scheduler.stateful import describe_wrong_home
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.model.autoscale import policy_of
 from swarmd.model.features import CANARY_LEVEL
@@ -262,7 +262,7 @@ class RollbackDecision:
                 self._problems.append(f"service {one.name}: {error}")
         for _, spec, _ in pending:
             slots = range(1, spec.replicas + 1) if is_sticky(spec.labels) else ()
-            self._problems += filter(None, (describe_old_home(view, spec, slot) for slot in slots))
+            self._problems += filter(None, (describe_wrong_home(view, spec, n) for n in slots))
 
     def _note(self, one: StackObject, now: ServiceSpec | None, spec: ServiceSpec) -> None:
         if now is None or now.image != spec.image:

@@ -123,7 +123,10 @@ def describe_empty_volumes(
             ]:
                 short = service.removeprefix(f"{specs.stack}_")
                 more = f" and {len(new) - 1} more" * (len(new) > 1)
-                yield f"{short} starts empty at {volume.target} (volume {new[0]}{more})"
+                if gone := swarm.names(swarm.find_gone(new[0])):
+                    yield f"{short} will wait for its data: volume {new[0]} was removed from {gone}"
+                else:
+                    yield f"{short} starts empty at {volume.target} (volume {new[0]}{more})"
 
 
 def _count_replicas(spec: Spec) -> int:

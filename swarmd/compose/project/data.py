@@ -100,6 +100,10 @@ class Swarm:
         """The volumes of that name."""
         return [copy for copy in self.volumes()["Volumes"] if copy["Name"] == name]
 
+    def find_gone(self, name: str) -> set[str]:
+        """The nodes from which the current copy of this volume was removed behind swarmd's back."""
+        return {gone["NodeID"] for gone in self.volumes().get("Gone", ()) if gone["Name"] == name}
+
     def homes(self, service: str) -> set[str]:
         """The nodes with the home label of the service's first slot."""
         return self.labelled(home_label(service, 1).__eq__)
@@ -412,8 +416,10 @@ class _Placing:
                 and home_service(label) not in self._specs.services
             )
         )
-        current = {key for key, state in states.items() if state != "old copy"}
-        found = (current | (own or former) & self._silent()) - old
+        gone = swarm.find_gone(store.name)
+        current = {key for key, state in states.items() if state != "old copy"} - gone
+        # The slot waits where its volume was, so that it can be restored.
+        found = (current | (own or former) & self._silent()) - old or gone
         if not found and (left := old & states.keys()):
             raise self._refusal(
                 store.service,

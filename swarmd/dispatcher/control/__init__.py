@@ -16,6 +16,7 @@ drain            moves tasks off a draining node
 rebalance        moves tasks to nodes that have less than their share
 preempt          stops tasks of lower priority to make room
 homes            binds the slots of sticky services to nodes
+kept_volumes     makes those homes follow the records of volumes; gives tasks their stamps
 restart          replaces tasks that ended
 spared           keeps the tasks of a node that is down, while nothing can replace them
 stopping         stops, starts and restarts a service on a user's order

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator
 
 import msgspec
 
+from swarmd.dispatcher.control.reasons import because
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.control.slots import in_version, new_task
 from swarmd.dispatcher.control.spared import find_successor
@@ -25,6 +26,7 @@ from swarmd.store.homes import homes_of, is_down_since_restore, overruled, relab
 from swarmd.store.losses import record_loss, record_new_home, unmark_named_copies
 from swarmd.store.old_copies import list_old_mounts
 from swarmd.store.view import View
+from swarmd.store.volume_requests import request_home
 
 #: The shortest lease, in heartbeat periods: it must outlast an election.
 _MIN_LEASE_PERIODS = 4
@@ -37,7 +39,8 @@ def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]
 
     Apply each change to `view` before reading on.
     """
-    yield from _unmark_written_copies(view, service, now)
+    if any(view.nodes_marked(OLD_COPY)):
+        yield from _unmark_written_copies(view, service, now)
     if not is_sticky(view.spec(service).labels):
         return
     yield from _correct_homes(view, service, now)
@@ -61,13 +64,20 @@ def _bind(view: View, node: Node, label: str, reason: Reason, now: Timestamp) ->
     yield PutNode(record=relabelled(view, node, labels, now), reason=reason)
 
 
+def move_home(view: View, label: str, node: Node, now: Timestamp) -> Iterator[Change]:
+    """Make the node that has a slot's data its only home."""
+    reason = Reason(Cause.DATA_FOLLOWED, home_service(label))
+    for former in homes_of(view, label):
+        yield PutNode(record=_remove_label(view, former, label, now), reason=reason)
+    yield from _bind(view, node, label, reason, now)
+
+
 def _unmark_written_copies(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
     """Drop the old-copy label of each volume that a task writes to: no other copy has those writes.
 
     No task is assigned to such a copy, so the task was there before the label.
     """
-    reason = Reason(Cause.HOME_BOUND, service.name)
-    tasks = view.tasks_of(service.id).values() if any(view.nodes_marked(OLD_COPY)) else ()
+    reason, tasks = Reason(Cause.HOME_BOUND, service.name), view.tasks_of(service.id).values()
     for task in [task for task in tasks if task.is_wanted and may_run(view, task)]:
         for name in list_old_mounts(view, task, view.nodes()[task.node_id]):
             node = _remove_label(view, view.nodes()[task.node_id], old_copy_label(name), now)
@@ -82,6 +92,7 @@ def _correct_homes(view: View, service: Service, now: Timestamp) -> Iterator[Cha
         label = label_of(view, service, slot)
         location = whereabouts(view, label)
         if location.heir:
+            yield from because(reason, request_home(view, label, location.heir))
             yield from _bind(view, location.heir, label, reason, now)
         if location.heir or location.outdated != location.homes:
             for node in location.outdated:
@@ -112,13 +123,17 @@ def evict_slots(
         for task in wanted:
             is_here = task.is_active and task.node_id == node.id
             if is_here and label_of(view, service, task.slot) in labels:
-                yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
-                if is_one_off(view.spec(service).labels) or find_successor(wanted, task):
-                    continue
-                # The new task is held until the old one has stopped.
-                new = successor(view, service, task, now)
-                held = msgspec.structs.replace(new, desired_state=TaskState.READY, replaces=task.id)
-                yield PutTask(record=held)
+                yield from replace_task(view, service, task, now)
+
+
+def replace_task(view: View, service: Service, task: Task, now: Timestamp) -> Iterator[Change]:
+    """Stop a task to protect its slot's data, and create one that is held until it has stopped."""
+    wanted = [other for other in view.tasks_of(service.id).values() if other.is_wanted]
+    yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
+    if not (is_one_off(view.spec(service).labels) or find_successor(wanted, task)):
+        new = successor(view, service, task, now)
+        held = msgspec.structs.replace(new, desired_state=TaskState.READY, replaces=task.id)
+        yield PutTask(record=held)
 
 
 def successor(view: View, service: Service, old: Task, now: Timestamp) -> Task:

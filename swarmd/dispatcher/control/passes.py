@@ -5,8 +5,9 @@
                    → update → prove → release_homes → end_unplaced → release → rebalance → reap
     of a job:      orphan → enforce_options → schedule → retire → expire → enforce → restart
                    → replicated | global job → prove → end_unplaced → release → reap
-    across:        allocate (networks, then services and tasks) → place → preempt → settle_spared
-                   → bind_homes → allocate (nodes) → unused revisions; dismiss_claims comes first
+    across:        allocate (networks, then services and tasks) → follow_data → place → preempt
+                   → settle_spared → expect_copies → bind_homes → allocate (nodes)
+                   → unused revisions; dismiss_claims comes first
 
 A user's order puts `stop_tasks` and `start_tasks` first.  Stopped and one-off services skip most passes.
 
@@ -33,6 +34,7 @@ from swarmd.dispatcher.control.enforce import enforce, enforce_options, orphan
 from swarmd.dispatcher.control.global_services import global_service
 from swarmd.dispatcher.control.homes import bind_homes, dismiss_claims, release_homes
 from swarmd.dispatcher.control.jobs import expire, global_job, replicated_job, retire, schedule
+from swarmd.dispatcher.control.kept_volumes import expect_copies, follow_data
 from swarmd.dispatcher.control.preempt import preempt
 from swarmd.dispatcher.control.prove import prove, prove_before_canary
 from swarmd.dispatcher.control.reap import reap, reap_gone
@@ -48,13 +50,14 @@ from swarmd.dispatcher.scheduler.filters import priority_of
 from swarmd.dispatcher.scheduler.place import needs_usage, place
 from swarmd.model.ids import NetworkID, NodeID, ServiceID
 from swarmd.model.service import Service
-from swarmd.model.settings import is_one_off
+from swarmd.model.settings import is_one_off, is_sticky
 from swarmd.model.spec import ModeKind
 from swarmd.model.task import TaskState
 from swarmd.model.usage import Usage
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
 from swarmd.store.view import Contact, View
+from swarmd.store.volume_records import keeps_records
 
 Pass = Callable[[View, Service, Timestamp], Step]
 
@@ -179,12 +182,17 @@ def _allocate_and_place(
     service = draft.after.service(service_id)
     assert service is not None
     draft.add(bind_homes(draft.after, service, now))  # the service may just have become sticky
+    keeps_data = is_sticky(draft.after.spec(service).labels) and keeps_records(draft.after)
+    if keeps_data:
+        draft.add(follow_data(draft.after, service, now))
     if usage is None and needs_usage(draft.after, service):
         return len(allocated) < CHANGE_TASKS
     placed = draft.add(place(draft.after, service, now, most=CHANGE_TASKS, usage=usage or {}))
     if placed < CHANGE_TASKS:
         draft.add(preempt(draft.after, service, now))
     draft.add(settle_spared(draft.after, service))
+    if keeps_data:
+        draft.add(expect_copies(draft.after, service, now))
     draft.add(bind_homes(draft.after, service, now))
     for node_id in _find_nodes_without_address(draft.after, service_id):
         draft.add(allocate_node(draft.after, node_id))

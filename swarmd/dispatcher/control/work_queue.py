@@ -6,14 +6,15 @@ ends.  A new leader marks everything dirty and processes it in slices.
 """
 
 import heapq
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import assert_never
 
 from swarmd.dispatcher.control.dependents import Dependents
 from swarmd.dispatcher.control.passes import DirtySet, Plan
 from swarmd.dispatcher.scheduler.filters import priority_of
 from swarmd.model.ids import ServiceID
-from swarmd.model.settings import MIN_RUNNING, REBALANCE
+from swarmd.model.settings import MIN_RUNNING, REBALANCE, home_service
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.apply import Touched
@@ -45,6 +46,9 @@ class WorkQueue:
         #: services with a priority that are waiting, or in the current round
         self._preemptors: set[ServiceID] = set()
         self._dependents = Dependents()
+        #: the services that any node's change concerns, and those changed since the last one
+        self._node_watchers: set[ServiceID] = set()
+        self._knows_watchers = False
         #: nodes or networks changed: a round is due even if no service is dirty
         self._is_due = False
 
@@ -52,7 +56,7 @@ class WorkQueue:
         """Mark every service dirty: after an election, or after a snapshot was installed."""
         ids = dict.fromkeys((*view.services(), *view.services_with_tasks()))
         self._dirty.update(ids)
-        self._is_due = True
+        self._is_due, self._knows_watchers = True, False
 
     def touched(self, view: View, touched: Sequence[Touched]) -> None:
         """Mark as dirty everything that a batch of entries affects."""
@@ -66,11 +70,13 @@ class WorkQueue:
             match change.kind:
                 case Kind.SERVICE | Kind.SPEC:
                     self._dirty[change.service_id] = None
+                    self._node_watchers.add(change.service_id)
                 case Kind.TASK:
                     self._on_task_change(view, change)
                 case Kind.NODE:
-                    for task in view.tasks_on(change.id).values():
-                        self._dirty[task.service_id] = None
+                    self._on_node_change(view, change)
+                case Kind.VOLUME:
+                    self._on_volume_change(view, change)
                 case Kind.SECRET | Kind.CONFIG:
                     self._mark_payload_users(view, change)
                 case Kind.CONTAINER | Kind.OPERATION | Kind.LOSS:
@@ -101,10 +107,10 @@ class WorkQueue:
             self.release_waiting()  # a service may have freed quota, though no task ends
         if Kind.NODE in kinds:
             self._dirty.update(self._dependents.take_all())
-            for service in view.services().values():
-                spec = view.spec(service)
-                if spec.mode.kind.is_per_node or REBALANCE in spec.labels:
-                    self._dirty[service.id] = None
+            candidates = self._node_watchers if self._knows_watchers else view.services()
+            self._node_watchers = {i for i in candidates if _watches_nodes(view, i)}
+            self._knows_watchers = True
+            self._dirty.update(dict.fromkeys(sorted(self._node_watchers)))
         if Kind.NODE in kinds or Kind.NETWORK in kinds or Kind.CLUSTER in kinds:
             self._is_due = True
             self.release_waiting()
@@ -120,6 +126,29 @@ class WorkQueue:
         payload = ROW_OF[change.kind].find(view, change.id)
         for revision in view.revisions(payload) if payload else ():
             self._dirty.update(dict.fromkeys(service for service, _ in view.users(revision)))
+
+    def _on_node_change(self, view: View, change: Touched) -> None:
+        """A new home concerns the node's other tasks only through constraints on its label."""
+        for task in view.tasks_on(change.id).values():
+            if not change.new_homes or _has_label_constraints(view.spec_of(task)):
+                self._dirty[task.service_id] = None
+        if node := view.node(change.id):
+            self._mark_homes(view, change.new_homes or node.spec.labels)
+
+    def _on_volume_change(self, view: View, change: Touched) -> None:
+        self.release_waiting()
+        if record := view.volumes().get(change.id):
+            self._mark_homes(view, record.homes)
+        for node_id in change.copy_nodes:
+            for task in view.tasks_on(node_id).values():
+                if any(copy.stamp.id == change.id for copy in task.copies):
+                    self._dirty[task.service_id] = None
+
+    def _mark_homes(self, view: View, labels: Iterable[str]) -> None:
+        """Mark the services dirty whose slots have these home labels, even without a task."""
+        for name in filter(None, map(home_service, labels)):
+            for service in filter(None, (view.service_named(name), *view.sharers(name))):
+                self._dirty[service.id] = None
 
     def _on_task_change(self, view: View, change: Touched) -> None:
         task = view.task(change.id)
@@ -189,6 +218,16 @@ class WorkQueue:
             _, service_id = heapq.heappop(self._wake_heap)
             del self._wakes[service_id]
             self._dirty[service_id] = None
+
+
+def _watches_nodes(view: View, service_id: ServiceID) -> bool:
+    service = view.service(service_id)
+    spec = view.spec(service) if service else None
+    return spec is not None and (spec.mode.kind.is_per_node or REBALANCE in spec.labels)
+
+
+def _has_label_constraints(spec: ServiceSpec) -> bool:
+    return any("node.labels." in constraint.lower() for constraint in spec.constraints)
 
 
 def _affects_preemption(view: View, change: Touched) -> bool:

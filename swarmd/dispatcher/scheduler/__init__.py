@@ -2,11 +2,13 @@
 
 place        assigns pending tasks to nodes
 filters      which nodes are eligible, with a reason for each refusal
+_engines     whether an engine has the plugins and the platform of a spec
 refusals     detailed reasons, for `service explain`
 readiness    whether the dependencies of a service are met
 partners     pairs tasks that share namespaces or volumes
 stateful     where and when tasks of sticky and ordered services may start
 lost_data    the advice for slots whose host is down or gone
+misplaced_data  why the records of a slot's volumes forbid its start, and how to decide
 quota        what services take of their stack's quota, and which tasks wait for it
 spread       divides tasks by placement preferences
 constraints  checks a node against constraints

@@ -11,11 +11,20 @@ from functools import cache, lru_cache, reduce
 import msgspec
 
 from swarmd.dispatcher.scheduler import refusals
+from swarmd.dispatcher.scheduler._engines import has_plugins, list_needed_plugins, matches_platform
 from swarmd.dispatcher.scheduler.constraints import matches, untolerated
 from swarmd.dispatcher.scheduler.lost_data import advise_restore, format_unmarking
 from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.resources import Free, can_claim, claim, unclaimed
-from swarmd.dispatcher.scheduler.stateful import homes, is_restorable, label_of, old_copies, slot_of
+from swarmd.dispatcher.scheduler.stateful import (
+    find_other_server,
+    homes,
+    is_restorable,
+    label_of,
+    list_eligible_homes,
+    old_copies,
+    slot_of,
+)
 from swarmd.dispatcher.scheduler.topology import Tally
 from swarmd.lib.memo import Memo
 from swarmd.model.constraints import Term, placement_excess, spread_keys, topology_terms
@@ -24,8 +33,9 @@ from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL
 from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
-from swarmd.model.settings import home_label, priority
-from swarmd.model.spec import Placement, Platform, Reservations, ServiceSpec
+from swarmd.model.settings import home_label, is_sticky, priority
+from swarmd.model.spec import Placement, Reservations, ServiceSpec
+from swarmd.model.storage.databases import find_database_volumes
 from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
 from swarmd.model.task import Task
 from swarmd.model.validation.needed_level import feature_level_needed
@@ -34,8 +44,6 @@ from swarmd.store.usage import NodeUsage, reservations
 from swarmd.store.view import NO_TASKS, View
 
 NO_PORTS: frozenset[tuple[str, int]] = frozenset()
-#: Architectures that have two names.
-_ARCH_ALIASES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 class Candidate(msgspec.Struct, kw_only=True):
@@ -80,6 +88,7 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
     optional = (
         _home_filter(view, task) or (None if brings_data else _old_copy_filter(view, task)),
         None if brings_data else _old_mount_filter(view, task),
+        None if brings_data else _server_filter(view, task, labels),
         _ready_filter(),
         _feature_filter(view, spec),
         _encryption_filter(spec),
@@ -213,7 +222,7 @@ def own_counts(view: View, service_id: ServiceID) -> Counter[NodeID]:
 
 
 def _home_filter(view: View, task: Task) -> Filter | None:
-    nodes = {node.id: node.hostname or node.id for node in homes(view, task)}
+    nodes = {node.id: node.hostname or node.id for node in list_eligible_homes(view, task)}
     if not nodes:
         return None
     host, label = min(nodes.values()), label_of(view, view.services()[task.service_id], task.slot)
@@ -227,8 +236,9 @@ def _home_filter(view: View, task: Task) -> Filter | None:
 def _old_mount_filter(view: View, task: Task) -> Filter | None:
     """Refuse the old copies that `_old_copy_filter` leaves: the task may not be sticky, or outdated."""
     names = find_old_mounts(view, task)
-    for node in old_copies(view, task) if names else ():
-        names.pop(node.id, None)
+    if names:
+        for node in old_copies(view, task):
+            names.pop(node.id, None)
     if not names:
         return None
     return Filter(
@@ -250,6 +260,19 @@ def _old_copy_filter(view: View, task: Task) -> Filter | None:
             f"an old copy of the data of slot {task.slot} is on {_format_nodes(count)}"
         ),
         tell=lambda c: refusals.old_copy(home_label(*slot), c.node, restore),
+    )
+
+
+def _server_filter(view: View, task: Task, labels: Mapping[str, str]) -> Filter | None:
+    """Keep a second server away from a known database's files."""
+    if not (is_sticky(labels) and find_database_volumes(view.spec_of(task))):
+        return None
+    placed: set[NodeID] = set()
+    return Filter(
+        passes=lambda c: c.node.id not in placed and not find_other_server(view, task, c.node.id),
+        explain=lambda n: f"another server has its database's files on {_format_nodes(n)}",
+        tell=lambda c: refusals.second_server(find_other_server(view, task, c.node.id)),
+        on_placed=lambda node: placed.add(node.id),
     )
 
 
@@ -345,40 +368,15 @@ def _resource_filter(spec: ServiceSpec) -> Filter | None:
 
 
 def _plugin_filter(spec: ServiceSpec) -> Filter | None:
-    needed = _needed_plugins(spec)
+    needed = list_needed_plugins(spec)
     if not needed:
         return None
 
-    def passes(c: Candidate) -> bool:
-        if c.node.description is None:
-            return True
-        installed = {(p.type, p.name) for p in c.node.description.engine.plugins}
-        has_log_plugins = any(kind == "Log" for kind, _ in installed)
-        return all(
-            (kind, name) in installed
-            or (kind, f"{name}:latest") in installed
-            or (kind == "Log" and not has_log_plugins)
-            for kind, name in needed
-        )
-
     return Filter(
-        passes=passes,
+        passes=lambda c: has_plugins(c.node, needed),
         explain=lambda n: f"missing plugin on {_format_nodes(n)}",
         tell=lambda _: refusals.no_plugin(needed),
     )
-
-
-def _needed_plugins(spec: ServiceSpec) -> set[tuple[str, str]]:
-    template = spec.task_template
-    needed: set[tuple[str, str]] = set()
-    for mount in template.container_spec.mounts if template.container_spec else ():
-        driver = mount.volume_options.driver_config if mount.volume_options else None
-        if mount.type == "volume" and driver and driver.name not in ("", "local"):
-            needed.add(("Volume", driver.name))
-    needed |= {("Network", n.node_local.driver) for n in template.networks if n.node_local}
-    if template.log_driver and template.log_driver.name not in ("", "none"):
-        needed.add(("Log", template.log_driver.name))
-    return needed
 
 
 def _constraint_filter(spec: ServiceSpec) -> Filter | None:
@@ -400,18 +398,11 @@ def _platform_filter(spec: ServiceSpec) -> Filter | None:
     platforms = (spec.task_template.placement or Placement()).platforms
     if not platforms:
         return None
-    fits = cache(lambda actual: any(_matches_platform(wanted, actual) for wanted in platforms))
+    fits = cache(lambda actual: any(matches_platform(wanted, actual) for wanted in platforms))
     return Filter(
         passes=lambda c: c.node.description is not None and fits(c.node.description.platform),
         explain=lambda n: f"unsupported platform on {_format_nodes(n)}",
         tell=lambda c: refusals.platform(platforms, c.node),
-    )
-
-
-def _matches_platform(wanted: Platform, actual: Platform) -> bool:
-    architecture = _ARCH_ALIASES.get(wanted.architecture, wanted.architecture)
-    return architecture in ("", _ARCH_ALIASES.get(actual.architecture, actual.architecture)) and (
-        wanted.os in ("", actual.os)
     )
 
 

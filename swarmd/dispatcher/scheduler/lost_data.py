@@ -54,7 +54,7 @@ def advise_restore(
             kinds = sorted({copies[slot].kind for slot in saved})
             several = f"their {' and '.join(f'{kind}s' for kind in kinds)}, the oldest"
             source = f"its {kinds[0]}" if len(saved) == 1 else several
-            when = _format_time(min(times[slot] for slot in saved), now)
+            when = format_age(min(times[slot] for slot in saved), now)
             parts.append(f"`{command}` restores {format_slots(saved)} from {source} of {when}")
     if unsaved := [slot for slot in slots if slot not in times]:
         parts.append(f"{format_slots(unsaved)} {'has' if len(unsaved) == 1 else 'have'} no backup")
@@ -73,7 +73,8 @@ def advise_if_lost(
     return advice and f"If the host is lost for good: {advice}"
 
 
-def _format_time(at: Timestamp, now: Timestamp | None) -> str:
+def format_age(at: Timestamp, now: Timestamp | None) -> str:
+    """`2h ago`; without `now` the time itself, for a text that is stored."""
     if now is None:
         return f"{rfc3339(at)[:19]}Z"
     return f"{duration_text(max(now - at, SECOND) // SECOND * SECOND)} ago"

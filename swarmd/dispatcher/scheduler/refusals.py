@@ -85,6 +85,14 @@ def old_volume(command: str) -> Refusal:
     return Refusal(text="has an old copy of a volume that the task writes to", gaps=(gap,))
 
 
+def second_server(task: str) -> Refusal:
+    """The refusal of a node on which another task is the server of a database's files."""
+    other = task or "another replica"
+    change = f"stop {other}, or give each server a volume of its own"
+    gap = Gap("volume", "no server", "a server", change, 10)
+    return Refusal(text=f"runs {other} on the database's files", gaps=(gap,))
+
+
 def too_old(node: Node) -> Refusal:
     """The refusal of a node whose swarmd lacks a feature that the service needs."""
     gap = Gap("swarmd", "newer", f"feature level {node.feature_level}", "upgrade swarmd", 2)

@@ -15,6 +15,11 @@ from swarmd.dispatcher.scheduler.lost_data import (
     describe_old_home,
     is_lost,
 )
+from swarmd.dispatcher.scheduler.misplaced_data import (
+    describe_misplaced,
+    explain_data_wait,
+    format_confirmation,
+)
 from swarmd.dispatcher.scheduler.refusals import not_ready
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
@@ -22,23 +27,31 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.project import is_compose
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_ordered, is_sticky
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.databases import find_database_volumes
 from swarmd.model.storage.migration import find_written_data
 from swarmd.model.storage.operation import Action, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.model.storage.writers import describe_source
 from swarmd.model.task import Task
 from swarmd.store.homes import homes_of, whereabouts
-from swarmd.store.losses import Slot, find_newest_copy, find_old_copies, keeps_data
+from swarmd.store.losses import Slot, find_newest_copy, find_old_copies, keeps_data, parse_slots
 from swarmd.store.old_copies import find_old_mounts
 from swarmd.store.view import View
+from swarmd.store.volume_records import (
+    find_data_node,
+    list_kept_mounts,
+    list_own_volumes,
+    make_home_label,
+    with_labels,
+)
 
 _IN_USE = "waiting for the slot's previous task to stop"
-_ANYWAY = "anyway"
 
 
 def label_of(view: View, service: Service, slot: int) -> str:
     """The node label of the home of a sticky service's slot."""
-    return home_label(*home_slot(view.spec(service).labels, service.name, slot))
+    return make_home_label(view.spec(service), slot)
 
 
 def homes(view: View, task: Task) -> list[Node]:
@@ -108,6 +121,12 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
             later = sorted(pending, key=lambda task: (task.slot, task.id))[1:]
             reason = "waiting for the first task to choose the home"
             reasons = {task.id: reason for task in later} | reasons
+    else:
+        reasons |= {
+            task.id: "waiting for the update: this version needs the slot's former home"
+            for task in pending
+            if _needs_former_home(view.spec_of(task), view.spec(service))
+        }
     reasons |= {task.id: _IN_USE for task in pending if _is_obsolete_successor(view, task)}
     if view.open_operations():
         reasons |= {
@@ -116,6 +135,14 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
             if (reason := _explain_operation_wait(view, service, task))
         }
     return reasons
+
+
+def _needs_former_home(old: ServiceSpec, current: ServiceSpec) -> bool:
+    """Whether a sticky version mounts a volume that its service gave up along with its homes."""
+    if old is current or not is_sticky(old.labels):
+        return False
+    sources = {mount.source for mount in list_kept_mounts(current)}
+    return any(mount.source not in sources for mount in list_kept_mounts(old))
 
 
 def _explain_writer_waits(view: View, pending: Sequence[Task]) -> Iterator[tuple[TaskID, str]]:
@@ -144,6 +171,19 @@ def _find_handed_over_data(view: View, old: Task, new: Task) -> str:
     return find_written_data(former, spec)
 
 
+def find_other_server(view: View, task: Task, node_id: NodeID) -> str:
+    """The task that runs a database's server on the files on which this one would; else empty."""
+    sources = set(find_database_volumes(view.spec_of(task)))
+    for other in view.tasks_on(node_id).values():
+        if other.id != task.id and other.takes_room:
+            spec = view.spec_of(other)
+            is_own_slot = (other.service_id, other.slot) == (task.service_id, task.slot)
+            if not is_own_slot and sources.intersection(find_database_volumes(spec)):
+                stacks = {s.labels.get(NAMESPACE_LABEL) for s in (spec, view.spec_of(task))}
+                return other.short_name(spec.name) if len(stacks) == 1 else "another stack's server"
+    return ""
+
+
 def _is_obsolete_successor(view: View, task: Task) -> bool:
     """Whether the task is the successor of one whose node is back; the next round removes it."""
     spared = view.task(task.replaces or "")
@@ -151,10 +191,15 @@ def _is_obsolete_successor(view: View, task: Task) -> bool:
 
 
 def _explain_operation_wait(view: View, service: Service, task: Task) -> str:
-    """Name the volume operation that blocks the task's slot; empty if none does."""
-    slot = home_slot(view.spec(service).labels, service.name, task.slot)
-    operations = (view.open_operations().get(operation_id(*slot, action)) for action in Action)
-    for operation in filter(None, operations):
+    """Name the volume operation that blocks the task's slot or its volumes; empty if none does."""
+    labels = view.spec(service).labels
+    slots = [home_slot(labels, service.name, task.slot)]
+    if is_sticky(labels):
+        spec, home = with_labels(view.spec_of(task), labels), next(iter(homes(view, task)), None)
+        records = (volume.record for volume in list_own_volumes(view, spec, task.slot, home))
+        slots += parse_slots(label for record in records if record for label in record.homes)
+    ids = (operation_id(*slot, action) for slot in slots for action in Action)
+    for operation in filter(None, map(view.open_operations().get, ids)):
         # A slot without a home would start empty, and make the restore fail.
         if operation.holds_slot or (
             operation.action in (Action.RESTORE, Action.IMPORT) and not homes(view, task)
@@ -170,12 +215,10 @@ def doubt(view: View, service: Service, slot: int) -> str:
     label = label_of(view, service, slot)
     location = whereabouts(view, label)
     if not (location.homes and location.is_in_doubt):
-        return describe_old_home(view, view.spec(service), slot)
+        return describe_wrong_home(view, view.spec(service), slot)
     home = (location.outdated or location.homes)[0]
-    # Any change of the label's value is a decision.
-    value = "yes" if home.spec.labels[label] == _ANYWAY else _ANYWAY
     name, update = home.hostname or home.id, "swarmd node update"
-    stay = f"To stay on {name}, run `{update} --label-add {label}={value} {home.id}`"
+    stay = f"To stay on {name}, run `{format_confirmation(label, home)}`"
     if location.claimant is None:
         return (
             f"the data of slot {slot} on {name} is old: the slot moved away after the backup. "
@@ -188,9 +231,37 @@ def doubt(view: View, service: Service, slot: int) -> str:
         if home.status.state is NodeState.DOWN:
             rejoined = f"{name} has joined again with the data of slot {slot}, as {other}"
             return f"{rejoined}. To start there, {go}"
+    if _is_earlier_rival(view, label, location.claimant):
+        return (
+            f"{other} has an earlier copy of slot {slot}, which may have writes that the one on "
+            f"{name} lacks. {stay}. To go back to that copy, {go}"
+        )
     return (
         f"{other} says that it has newer data of slot {slot} than {name}. To go there, {go}. {stay}"
     )
+
+
+def _is_earlier_rival(view: View, label: str, node: Node) -> bool:
+    copies = ((record, record.find_copy(node.id)) for record in view.volumes_of_home(label))
+    return any(c and c.is_rival and 0 < c.generation < record.generation for record, c in copies)
+
+
+def describe_wrong_home(view: View, spec: ServiceSpec, slot: int) -> str:
+    """Why a sticky slot's home lacks current data, unless the slot can follow that; else empty."""
+    nodes = homes_of(view, make_home_label(spec, slot))
+    if len(nodes) == 1 and find_data_node(view, spec, slot, nodes[0]):
+        return ""
+    return describe_misplaced(view, spec, slot) or describe_old_home(view, spec, slot)
+
+
+def list_eligible_homes(view: View, task: Task) -> list[Node]:
+    """The task's homes.  Of several, those with current copies, as long as one of them is ready."""
+    nodes = homes(view, task)
+    if len(nodes) > 1:
+        records = view.volumes_of_home(home_label(*slot_of(view, task)))
+        current = [node for node in nodes if any(r.node_id == node.id for r in records)]
+        return current if any(node.is_ready for node in current) else nodes
+    return nodes
 
 
 def _explain_home_wait(view: View, service: Service, task: Task) -> str:
@@ -221,4 +292,5 @@ def _explain_home_wait(view: View, service: Service, task: Task) -> str:
         for node in nodes
         for other in view.tasks_on(node.id).values()
     )
-    return _IN_USE if is_in_use else ""
+    spec = with_labels(view.spec_of(task), view.spec(service).labels)
+    return _IN_USE if is_in_use else explain_data_wait(view, spec, task.slot)

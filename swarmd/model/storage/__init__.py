@@ -5,6 +5,8 @@ Modules:
     volumes    the volumes of a spec, and uses that lose data
     per_slot   expands the mount option `per=slot`
     homes      when a node became a slot's home, or ceased to be; its lease
+    volume_record  a kept volume with its copies on all nodes, and all its transitions
+    stamps     the file that says which data a copy is of, and when a node admits a task to it
     coverage   the mounts that a dump covers, and those that no backup holds
     loss       a slot that has lost its home, and with it its data
     failover   a slot that goes on from a copy when its host dies, and the writes that it lacks
@@ -15,5 +17,6 @@ Modules:
     take_over  the messages of a take-over from Docker Compose
     folders    the volumes of a project's folders, and how to tell a database
     merge      the three-way merge of such a folder
+    databases  whether a spec starts the server of a known database
     migration  whether a version may leave data that another cannot read
 """

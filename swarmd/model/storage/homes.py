@@ -101,11 +101,11 @@ def newer(changes: HomeChanges, than: HomeChanges) -> HomeChanges:
 
 
 def merged(known: HomeChanges, more: HomeChanges) -> HomeChanges:
-    """The later change of each label, within the limits."""
+    """The later change of each label, within the limits.  Former homes are forgotten first."""
     both = {**known, **newer(more, known)}
     labels = (label for label in both if len(label) <= MOST_LABEL_CHARS)
-    kept = sorted(labels, key=lambda label: (both[label].at, label))[-MOST_CHANGES:]
-    return {label: both[label] for label in kept}
+    ranked = sorted(labels, key=lambda label: (both[label].is_home, both[label].at, label))
+    return {label: both[label] for label in ranked[-MOST_CHANGES:]}
 
 
 def check_shared_home(spec: ServiceSpec) -> None:

@@ -10,6 +10,7 @@ from enum import StrEnum
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.ids import NO_NODE, NodeID
 from swarmd.model.storage.folders import is_store
+from swarmd.model.storage.stamps import Stamp
 from swarmd.ports import Timestamp
 
 #: On a volume that an operation fills, and on its scratch service.  The value is its `run`.
@@ -171,6 +172,9 @@ class Operation(Record, frozen=True, kw_only=True):
     is_pooled: bool = False
     #: a move sends snapshots, a backup reads one, and a restore takes the mirror's; likewise
     uses_snapshots: bool = False
+    #: what the volumes that it reads must have, and what the new ones get; from `features.STAMPS_LEVEL` on
+    source_stamps: tuple[Stamp, ...] = ()
+    new_stamps: tuple[Stamp, ...] = ()
 
     @property
     def reads_mirror(self) -> bool:

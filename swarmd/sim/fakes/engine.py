@@ -5,7 +5,7 @@ import base64
 import io
 import json
 import tarfile
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Mapping, Sequence
 
 import msgspec
 
@@ -324,9 +324,15 @@ class SimEngine:
         state = await self._call()
         if any(name in sources for sources in state.sources.values()):
             raise EngineError(409, f"remove {name}: volume is in use")
+        state.held.discard(name)
         state.volumes.pop(name, None)
         state.directories.pop(state.locate(name), None)
         state.links.pop(volume_path(name), None)
+
+    async def hold_volumes(self, names: Collection[str]) -> None:
+        """As `Engine.hold_volumes`.  It takes no time, and no container stands for a holder."""
+        await self._reach()
+        self._state.held = self._state.volumes.keys() & set(names)
 
     async def volume_sizes(self) -> Mapping[str, int]:
         """As `Engine.volume_sizes`: simulated volumes are empty."""

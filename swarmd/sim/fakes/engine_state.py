@@ -171,6 +171,10 @@ class EngineState:
         #: mountpoint → the writes that it has seen
         self.directories: dict[str, tuple[str, ...]] = {}
         self.marked: set[str] = set()
+        #: by mountpoint
+        self.stamps: dict[str, bytes] = {}
+        #: the volumes that a prune spares
+        self.held: set[str] = set()
         self.has_pool = False
         #: mountpoint → the directory in the pool to which it leads
         self.links: dict[str, str] = {}
@@ -217,6 +221,7 @@ class EngineState:
             )
             self.directories[volume_path(name)] = ()
             self.marked.discard(volume_path(name))
+            self.stamps.pop(volume_path(name), None)
         return self.follow_link(self.volumes[name])
 
     def locate(self, name: str) -> str:

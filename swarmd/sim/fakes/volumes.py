@@ -15,7 +15,7 @@ from swarmd.errors import NotInBackupError, ProgramError, UnreadableSnapshotErro
 from swarmd.model.storage.folders import STORE_SUFFIX
 from swarmd.ports import Connection, Timestamp
 from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
-from swarmd.sim.fakes.engine_state import EngineState
+from swarmd.sim.fakes.engine_state import EngineState, volume_path
 from swarmd.sim.fakes.trees import open_tree, unpack_files
 
 _T = TypeVar("_T")
@@ -79,6 +79,26 @@ class SimVolumeFiles(Programs):
     async def mark(self, path: str) -> None:
         """See `VolumeFiles`."""
         self._state.marked.add(path)
+
+    async def can_stamp(self, mountpoint: str) -> bool:
+        """See `VolumeFiles`."""
+        del mountpoint
+        return True
+
+    async def read_stamp(self, mountpoint: str) -> bytes | None:
+        """See `VolumeFiles`."""
+        return self._state.stamps.get(mountpoint)
+
+    async def write_stamp(self, mountpoint: str, data: bytes) -> None:
+        """See `VolumeFiles`."""
+        if not self._is_alive():
+            raise asyncio.CancelledError
+        self._state.stamps[mountpoint] = data
+
+    async def list_stamps(self, engine_root: str) -> Mapping[str, bytes | None] | None:
+        """See `VolumeFiles`."""
+        del engine_root
+        return {name: self._state.stamps.get(volume_path(name)) for name in self._state.volumes}
 
     async def size(self, path: str) -> int:
         """See `VolumeFiles`."""

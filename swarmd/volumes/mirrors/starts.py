@@ -15,6 +15,7 @@ from swarmd.model.settings import mirror_interval
 from swarmd.model.storage.folders import STORE_SUFFIX, is_folder_volume
 from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.mirror import Mirror
+from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Seconds, Volume
 from swarmd.ports.bundle import Ports
@@ -50,7 +51,9 @@ class TaskStarts:
         wait_s = _SESSION_TIMEOUT_S if mirror_interval(local.spec.labels) else 0
         mirror = await self._keeper.find_mirror(subject, wait_s)
         async with self._keeper.rearranging:
-            if mirror:
+            # The stamps decide, but a volume may have been removed before it got its first.
+            conditions = {copy.condition for copy in local.task.copies}
+            if mirror and (not conditions or Condition.NEW in conditions):
                 await self._check_volumes(local, mirror)
             if mirror and not self._keeper.is_busy(subject):
                 await self._adopt(local, subject)

@@ -14,6 +14,7 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Peer, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.store.view import View
+from swarmd.volumes.take_over.copies import RemoveVolume
 from swarmd.volumes.take_over.runner import TakeOvers
 from swarmd.wire.packed import pack, unpack
 
@@ -24,10 +25,14 @@ class TakeOverCalls:
     """The client and the handlers of the take-over RPCs."""
 
     def __init__(
-        self, ports: Ports, identity: Callable[[], Identity], peers: ConnectionPool
+        self,
+        ports: Ports,
+        identity: Callable[[], Identity],
+        peers: ConnectionPool,
+        remove_volume: RemoveVolume | None = None,
     ) -> None:
         self._identity, self._peers = identity, peers
-        self.own = TakeOvers(ports)
+        self.own = TakeOvers(ports, remove_volume)
         self.handlers = {
             methods.INSTALLATION: self._handle_describe,
             methods.TAKE_OVER: self._handle_order,

@@ -1,6 +1,6 @@
 """Copies the mounts of Compose's containers into new volumes, which get their names when complete."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -18,6 +18,9 @@ from swarmd.volumes.take_over.installation import find_path
 #: Marks each volume that a take-over has created, with its run.  It removes no other volume.
 _RUN_LABEL = "io.swarmd.take-over"
 
+#: Removes a volume, if it exists, so that no slot waits for it.
+RemoveVolume = Callable[[str], Awaitable[None]]
+
 
 class _Transfer(NamedTuple):
     source_path: str
@@ -31,7 +34,10 @@ class _Transfer(NamedTuple):
 class Copies:
     """The copies of one take-over.  Every method raises SwarmError or OSError."""
 
-    def __init__(self, ports: Ports, order: Order) -> None:
+    def __init__(
+        self, ports: Ports, order: Order, remove_volume: RemoveVolume | None = None
+    ) -> None:
+        self._remove_volume = remove_volume or ports.engine.remove_volume
         self._ports, self._engine, self._files = ports, ports.engine, ports.volume_files
         self._order, self._labels = order, {_RUN_LABEL: order.run}
         self._transfers: list[_Transfer] = []
@@ -92,6 +98,7 @@ class Copies:
         """Move the finished copies into volumes with their final names."""
         for transfer in self._transfers:
             await self._check_unused(transfer.volume)
+            await self._remove_volume(transfer.volume)  # a slot may still wait for a former one
             if store := await self._engine.inspect_volume(transfer.volume + STORE_SUFFIX):
                 await self._files.edit([store.path], forget_record)
             labels = {**transfer.labels, **self._labels}
@@ -103,4 +110,4 @@ class Copies:
         """Remove all copies, also those from before a crash."""
         for volume in await self._engine.list_volumes():
             if volume.labels.get(_RUN_LABEL) == self._order.run:
-                await self._engine.remove_volume(volume.name)
+                await self._remove_volume(volume.name)

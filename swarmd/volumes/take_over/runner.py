@@ -21,7 +21,7 @@ from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Installation, Order
 from swarmd.ports import Container, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.ports.compose import ComposeContainer
-from swarmd.volumes.take_over.copies import Copies
+from swarmd.volumes.take_over.copies import Copies, RemoveVolume
 from swarmd.volumes.take_over.installation import LocalInstallation, capture_error
 from swarmd.wire.packed import pack, unpack
 
@@ -56,7 +56,8 @@ class _Journal(Record, frozen=True, kw_only=True):
 class TakeOvers:
     """The take-overs of one node, by project."""
 
-    def __init__(self, ports: Ports) -> None:
+    def __init__(self, ports: Ports, remove_volume: RemoveVolume | None = None) -> None:
+        self._remove_volume = remove_volume
         self._ports, self._bell, self._save_lock = ports, Bell(), asyncio.Lock()
         self._journals: dict[str, _Journal] = {}
         self._jobs: dict[str, _Job] = {}
@@ -67,7 +68,7 @@ class TakeOvers:
         stored = self._ports.disk.read(_JOURNAL_FILE)
         self._journals = unpack(stored, dict[str, _Journal]) if stored else {}
         self._jobs = {
-            project: _Job(self._ports, project, journal, self._save, is_resumed=True)
+            project: self._make_job(project, journal, is_resumed=True)
             for project, journal in self._journals.items()
         }
         async with asyncio.TaskGroup() as group:
@@ -75,6 +76,10 @@ class TakeOvers:
                 for job in self._jobs.values():
                     job.task = job.task or group.create_task(job.run())
                 await self._bell.wait()
+
+    def _make_job(self, project: str, journal: _Journal, *, is_resumed: bool) -> "_Job":
+        copies = Copies(self._ports, journal.order, self._remove_volume)
+        return _Job(self._ports, project, journal, self._save, copies=copies, is_resumed=is_resumed)
 
     async def _save(self, project: str, journal: _Journal | None) -> None:
         """Save the project's journal, or delete it if `journal` is None."""
@@ -123,7 +128,7 @@ class TakeOvers:
                 raise ConflictError(f"another take-over of {project} is under way: wait for it")
             if job and job.task:
                 job.task.cancel()
-            job = _Job(self._ports, project, _Journal(order=order), self._save, is_resumed=False)
+            job = self._make_job(project, _Journal(order=order), is_resumed=False)
             self._jobs[project] = job
             self._bell.ring()
         return await job.follow(order.goal)
@@ -143,10 +148,11 @@ class _Job:
         journal: _Journal,
         save: Callable[[str, _Journal | None], Awaitable[None]],
         *,
+        copies: Copies,
         is_resumed: bool,
     ) -> None:
         self._ports, self._project, self._journal, self._save = ports, project, journal, save
-        self._local, self._copies = LocalInstallation(ports, project), Copies(ports, journal.order)
+        self._local, self._copies = LocalInstallation(ports, project), copies
         self._goal, self._ordered_at = Phase.COPIED, ports.clock.monotonic()
         self._order_bell, self._phase_changed = Bell(), Broadcast()
         self._is_resumed = is_resumed

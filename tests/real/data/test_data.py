@@ -32,7 +32,7 @@ def swarm(hosts: RealSwarm) -> Iterator[RealSwarm]:
     yield hosts
     hosts.empty()
     for number in hosts.numbers:
-        hosts.engine_docker(number, "volume", "rm", "--force", "db-1", "forgotten")
+        hosts.docker(number, "volume", "rm", "--force", "db-1", "forgotten")
 
 
 def swarmd(swarm: RealSwarm, *argv: str) -> str:

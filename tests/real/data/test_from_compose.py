@@ -98,7 +98,7 @@ def operator(hosts: RealSwarm, engine_bin: Path, tmp_path: Path) -> Iterator[Ope
     for number in hosts.numbers:
         hosts.engine_docker(number, "rmi", "--force", IMAGE)
         if volumes := hosts.engine_docker(number, "volume", "ls", "-qf", "name=ledger_").split():
-            hosts.engine_docker(number, "volume", "rm", *volumes)
+            hosts.docker(number, "volume", "rm", *volumes)
 
 
 def take_over(operator: Operator) -> None:

@@ -44,7 +44,7 @@ def swarm(hosts: RealSwarm) -> Iterator[RealSwarm]:
     hosts.empty()
     for number in hosts.numbers:
         if volumes := hosts.engine_docker(number, "volume", "ls", "-qf", "name=moved-").split():
-            hosts.engine_docker(number, "volume", "rm", *volumes)
+            hosts.docker(number, "volume", "rm", *volumes)
 
 
 @pytest.fixture(scope="module")

@@ -47,10 +47,10 @@ def project(swarm: RealSwarm, tmp_path: Path) -> Iterator[Project]:
     for number in swarm.numbers:
         swarm.eventually(
             "its containers are gone",
-            lambda n=number: not swarm.engine_docker(n, "ps", "-aqf", "name=dirs_"),
+            lambda n=number: not swarm.engine_docker(n, "ps", "-aqf", "name=^dirs_"),
         )
         if names := swarm.engine_docker(number, "volume", "ls", "-qf", "name=dirs_").split():
-            swarm.engine_docker(number, "volume", "rm", *names)
+            swarm.docker(number, "volume", "rm", *names)
 
 
 def test_edits_and_writes_meet_through_a_rollback_and_a_move(project: Project) -> None:

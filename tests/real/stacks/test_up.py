@@ -155,7 +155,7 @@ def test_a_project_runs_unchanged_and_keeps_its_data(
     for number in swarm.numbers:
         for name in swarm.engine_docker(number, "volume", "ls", "-qf", "name=site_").split():
             assert name == "site_dir.data"
-            swarm.engine_docker(number, "volume", "rm", name)
+            swarm.docker(number, "volume", "rm", name)
 
 
 SIDECARS = """

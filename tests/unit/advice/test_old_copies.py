@@ -14,6 +14,7 @@ pytestmark = pytest.mark.slow
 
 NEW_ROW = "a row from after the move"
 ROLLBACK = "swarmd stack rollback --no-resolve-image blog"
+FOLDER = "--mount type=bind,source=/srv/uploads,target=/uploads"
 CREATE = (
     "swarmd service create -d --no-resolve-image --constraint node.role==worker "
     "--mount source=blog_data,target=/data"
@@ -33,40 +34,56 @@ def list_hosts(site: Site) -> list[str]:
     return sorted({view.node(task.node_id).hostname for task in tasks if task.is_running})
 
 
-def return_to_former_name(site: Site) -> str:
+def return_to_former_name(site: Site, flags: str = FOLDER) -> str:
     """Create `blog_db` by hand after its data has moved under another name.  Returns the status."""
     rename(site, "db", pg=mount("data"))
     move_and_write(site, "blog_pg")
     run(site, "swarmd service rm blog_pg")
-    run(site, f"{CREATE} --name blog_db --sticky busybox")
-    assert list_hosts(site) == []
-    status = site.user.run(site.swarm.first, "swarmd status")
-    assert status.code != 0
-    return status.out
+    run(site, f"{CREATE} --name blog_db --sticky {flags} busybox")
+    site.user.wait(15)
+    return site.user.run(site.swarm.first, "swarmd status").out
 
 
-def test_a_rollback_of_a_rename_leads_to_the_moved_data(site: Site) -> None:
+@pytest.mark.parametrize("removes_old_copy", [False, True])
+def test_a_rollback_of_a_rename_finds_the_moved_data(site: Site, removes_old_copy: bool) -> None:
     rename(site, "db", pg=mount("data"))
     move_and_write(site, "blog_pg")
-    refusal = site.user.refused(site.swarm.first, ROLLBACK)
-    assert "on h2, where volume blog_data is an old copy. The data went to h3" in refusal
-    for command in (*find_commands(refusal)[:2], ROLLBACK):
-        run(site, command)
+    if removes_old_copy:
+        run(site, "swarmd volume rm --old-copies")
+    run(site, ROLLBACK)
     assert list_hosts(site) == ["h3"]
     assert NEW_ROW in read(site.world.machines[2])
+    assert "follows its volumes" in run(site, "swarmd history")
+
+
+def test_a_service_of_a_former_name_finds_the_moved_data(site: Site) -> None:
+    assert "Nothing is wrong" in return_to_former_name(site, "")
+    assert list_hosts(site) == ["h3"]
 
 
 @pytest.mark.parametrize(("commands", "host"), [(slice(2), "h3"), (slice(2, 3), "h2")])
-def test_a_slot_whose_home_has_an_old_copy_waits_for_a_decision(
+def test_a_slot_whose_home_has_an_old_copy_and_a_folder_waits_for_a_decision(
     site: Site, commands: slice, host: str
 ) -> None:
     status = return_to_former_name(site)
-    assert "is an old copy" in site.user.refused(site.swarm.first, "swarmd volume backup blog_db")
+    assert list_hosts(site) == []
+    assert "blog_data is on h3" in site.user.refused(
+        site.swarm.first, "swarmd volume backup blog_db"
+    )
     site.user.run(site.swarm.first, "swarmd volume rm --old-copies")
     assert NEW_ROW in read(site.world.machines[2])
     for command in find_commands(status)[commands]:
         run(site, command)
     assert list_hosts(site) == [host]
+
+
+def test_a_home_that_is_labelled_as_old_waits_for_a_decision(site: Site) -> None:
+    run(site, "swarmd stop")
+    run(site, f"swarmd node update --label-add {OLD_COPY}blog_data=yes h2")
+    run(site, "swarmd start --wait-timeout 10", 1)
+    run(site, find_commands(site.user.run(site.swarm.first, "swarmd status").out)[2])
+    assert list_hosts(site) == ["h2"]
+    assert ROW in read(site.world.machines[1])
 
 
 def test_a_restore_at_home_replaces_the_old_copy(site: Site) -> None:

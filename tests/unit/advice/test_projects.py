@@ -91,7 +91,9 @@ def test_an_old_copy_is_used_once_it_is_named(site: Site, is_removed: bool) -> N
         site.user.ok(first, "swarmd node rm --force h3")
     else:
         del third.engine.volumes["data"]
-    site.user.follow(first, site.user.refused(first, UP), NODE="h2")
+    ran = site.user.run(first, UP)
+    assert is_removed or "db will wait for its data: volume data was removed from h3" in ran.out
+    site.user.follow(first, ran.err, NODE="h2")
     site.user.ok(first, UP)
     site.check(first, managers=1)
 
@@ -124,6 +126,11 @@ def test_all_services_of_a_home_return_to_their_host(site: Site) -> None:
     assert ROW in second.engine.directories[DATA]
 
     site.user.ok(first, "swarmd down")
+    assert "stay together on h2" in site.user.ok(first, UP)
+    site.user.ok(first, "swarmd down")
+    next(host for host in site.world.machines if "data" not in host.engine.volumes).engine.volume(
+        "data", {}
+    )
     assert "and blog_db had its home on h2: mark" in site.user.refused(first, UP)
 
 

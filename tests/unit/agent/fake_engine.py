@@ -337,6 +337,9 @@ class FakeEngine:
         )
         return made.name
 
+    async def hold_volumes(self, names) -> None:
+        assert not names
+
     async def remove_network(self, network_id: str) -> None:
         await self._enter("remove_network")
         del self.machine.networks[network_id]

@@ -215,6 +215,7 @@ def test_the_simulators_invariant_notices_a_start_on_an_old_copy(
 ) -> None:
     monkeypatch.setattr("swarmd.dispatcher.scheduler.filters.old_copies", lambda *_: [])
     monkeypatch.setattr("swarmd.dispatcher.scheduler.filters.find_old_mounts", lambda *_: {})
+    monkeypatch.setattr("swarmd.volumes.stamps.keeper.admits", lambda *_: True)
     story.lose(story.home)
     story.run("swarmd node rm --force h3")
     story.await_start(story.old)

@@ -328,6 +328,7 @@ def test_no_task_starts_empty_beside_the_copy_of_a_pruned_volume(
         story.user.follow(story.scene.managers[0], story.mirror.problem)
         story.check_runs_on(story.other)
         return
+    story.run("swarmd volume accept-loss db.1")
     story.run(f"{UPDATE} --label-rm swarmd.mirror --label-rm swarmd.failover-max-loss db")
     story.await_hosts()
     story.run(f"{UPDATE} --mirror 10s db")

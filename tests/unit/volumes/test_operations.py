@@ -152,6 +152,9 @@ def test_a_backup_rejects_a_recreated_volume_but_accepts_a_moved_one(labels: dic
         del scene.other.engine.volumes["data-1"]
         scene.checks.forget(1)
         await scene.update(labels, 1)
+        await asyncio.sleep(10)
+        assert not scene.hosts()
+        await scene.client.write("loss_accept", "DELETE", "db.1", b"")
         await scene.runs_on(scene.other)
         assert "data-1 was created anew" in (await scene.outcome("backup")).problem
         assert (await scene.outcome("backup", AllowEmpty=True)).phase is Phase.DONE

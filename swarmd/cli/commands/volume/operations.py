@@ -205,7 +205,7 @@ def _choose_lost_backup(client: Client, slot: str, at: str) -> Json:
 
 @command("accept-loss", "SLOT", count=(1, 1))
 def accept_loss(session: Session, args: list[str]) -> None:
-    """Let a sticky slot go on without the data that it has lost with its home.
+    """Let a sticky slot go on without the data that it has lost with its home or its volume.
 
     A slot that waits for its restore starts empty.  For one that has started or failed over,
     `swarmd status` stops reporting the loss.  No volume and no backup is removed.

@@ -1,0 +1,30 @@
+"""Tells the updates that the role `operate` may make: scaling and restarts.  Pure."""
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.api.access.known_fields import without_empty
+from swarmd.model.payload import payload_ids, with_ids
+from swarmd.model.sameness import in_one_order
+from swarmd.model.spec import EndpointSpec, Replicated, ServiceMode, ServiceSpec
+from swarmd.wire.service import with_defaults
+
+
+def is_routine(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Whether only the replicas differ, or the tasks are to restart with the newest files."""
+    return old.mode.kind is new.mode.kind and _essence(old) == _essence(new)
+
+
+def _essence(spec: ServiceSpec) -> object:
+    spec = in_one_order(with_ids(with_defaults(spec), dict.fromkeys(payload_ids(spec), "")))
+    template, endpoint = spec.task_template, spec.endpoint_spec or EndpointSpec()
+    # A client's spec has only what the client knows of a network.
+    networks = tuple(replace(one, node_local=None, is_encrypted=False) for one in template.networks)
+    bare = replace(
+        spec,
+        mode=ServiceMode(replicated=Replicated()) if spec.mode.replicated else spec.mode,
+        task_template=replace(template, force_update=0, networks=networks),
+        endpoint_spec=replace(endpoint, mode=endpoint.mode or "vip"),
+        reads_traefik=False,
+    )
+    return without_empty(msgspec.to_builtins(bare))

@@ -1,0 +1,69 @@
+"""Refuses specs that would write to another stack's data, or start a database twice.  Pure."""
+
+from collections.abc import Sequence
+
+from swarmd.api.access.ownership import stack_of
+from swarmd.errors import PreconditionError
+from swarmd.model.autoscale import policy_of
+from swarmd.model.settings import is_sticky
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.databases import find_database_volumes
+from swarmd.model.storage.volume_record import VolumeRecord
+from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.store.entry import Change, PutSpec
+from swarmd.store.view import View
+from swarmd.store.volume_records import list_kept_mounts, list_kept_names
+
+
+def check_data_guards(view: View, changes: Sequence[Change]) -> None:
+    """Raises PreconditionError for a write that newly does either.  What runs already may stay."""
+    for stored in [change.record for change in changes if isinstance(change, PutSpec)]:
+        container = stored.spec.task_template.container_spec
+        if container and container.mounts:
+            service = view.service(stored.service_id)
+            _check_owner(view, stored.spec)
+            _check_servers(view.spec(service) if service else None, stored.spec)
+
+
+def _check_owner(view: View, spec: ServiceSpec) -> None:
+    """A stack declares a volume as its own unless it is external."""
+    if not any(mount.stack for mount in list_kept_mounts(spec)):
+        return
+    for name, stack in list_kept_names(view, spec, 1, None).items():
+        owners = {
+            record.stack for record in view.volumes_named(name) if _is_at_home(view, record)
+        } - {""}
+        if stack and owners and stack not in owners and not _is_mounted(view, stack, name):
+            raise PreconditionError(
+                f"volume {name} has the data of another stack, so {spec.name} may not write to it: "
+                "give it another `name`, or none. Only to share that data, mark it `external: true`"
+            )
+
+
+def _is_at_home(view: View, record: VolumeRecord) -> bool:
+    """Whether a slot has had the current copy.  A node's report alone makes no owner."""
+    node = view.node(record.node_id)
+    return node is not None and not node.spec.labels.keys().isdisjoint(record.homes)
+
+
+def _is_mounted(view: View, stack: str, name: str) -> bool:
+    specs = map(view.spec, view.services_in(stack))
+    return any(list_kept_names(view, spec, 1, None).get(name) == stack_of(spec) for spec in specs)
+
+
+def _count_servers(spec: ServiceSpec) -> int:
+    """How many servers the spec may run on one database's files."""
+    if not (
+        is_sticky(spec.labels) and spec.labels.get(SHARED_HOME) and find_database_volumes(spec)
+    ):
+        return 0
+    policy = policy_of(spec)
+    return max(spec.replicas, policy.maximum if policy else 0)
+
+
+def _check_servers(old: ServiceSpec | None, spec: ServiceSpec) -> None:
+    if (count := _count_servers(spec)) > max(_count_servers(old) if old else 0, 1):
+        raise PreconditionError(
+            f"{spec.name} is a database, and {count} servers on volume "
+            f"{find_database_volumes(spec)[0]} would damage it: keep one replica"
+        )

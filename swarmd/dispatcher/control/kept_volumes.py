@@ -1,0 +1,284 @@
+"""Makes the homes of slots agree with the records of their volumes, and tells tasks what to expect.
+
+    the home has a volume without a record     it gets one; no task restarts for that
+    a person has asked for the home's copy     that begins a generation
+    all the slot's data is on another node     that node becomes the home
+    some of it is                              the slot waits (`scheduler.misplaced_data`)
+
+Both passes are for sticky services, in a swarm that keeps records.  Apply each change to `view`
+before reading on.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.control.homes import evict_slots, move_home, replace_task
+from swarmd.dispatcher.control.restart import may_run
+from swarmd.model.ids import id_from
+from swarmd.model.node import Node
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage import volume_record
+from swarmd.model.storage.operation import Action, Phase
+from swarmd.model.storage.stamps import Condition
+from swarmd.model.storage.volume_record import VolumeRecord
+from swarmd.model.storage.volumes import old_copy_label
+from swarmd.model.task import Task, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PutTask
+from swarmd.store.homes import homes_of, whereabouts
+from swarmd.store.losses import end_loss
+from swarmd.store.view import View
+from swarmd.store.volume_records import (
+    KeptVolume,
+    can_stamp,
+    find_current_node,
+    find_data_node,
+    find_record_on,
+    find_sticky_slot,
+    list_elsewhere,
+    list_home_volumes,
+    list_kept_mounts,
+    list_kept_names,
+    list_own_volumes,
+    make_home_label,
+    next_generation,
+    store_record,
+    with_labels,
+)
+
+
+def follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
+    """Settle the home of each slot, and replace the tasks that could not start there."""
+    spec = view.spec(service)
+    by_slot: dict[int, list[Task]] = {slot: [] for slot in range(1, spec.replicas + 1)}
+    for task in view.tasks_of(service.id).values():
+        if task.is_active:
+            by_slot.setdefault(task.slot, []).append(task)
+    reason = Reason(Cause.DATA_FOLLOWED, service.name)
+    for slot, tasks in sorted(by_slot.items()):
+        # One version decides where the home is, or two could pull it back and forth.
+        newest = max(tasks, key=lambda task: (task.created_at, task.id), default=None)
+        version = with_labels(view.spec_of(newest), spec.labels) if newest else spec
+        yield from _add_reason(_settle(view, version, slot, tasks, now), reason)
+    for task in [task for task in view.tasks_of(service.id).values() if _is_obsolete(view, task)]:
+        yield from _add_reason(replace_task(view, service, task, now), Reason(Cause.STAMP_DIFFERS))
+
+
+def _add_reason(changes: Iterator[Change], reason: Reason) -> Iterator[Change]:
+    """As `reasons.because`, but lazily: each change is applied before the next one is decided."""
+    return (replace(change, reason=reason) for change in changes)
+
+
+def _settle(
+    view: View, spec: ServiceSpec, slot: int, tasks: Sequence[Task], now: Timestamp
+) -> Iterator[Change]:
+    label = make_home_label(spec, slot)
+    location = whereabouts(view, label)
+    if not location.homes:
+        if not location.claimant and any(not task.node_id for task in tasks):
+            yield from _bind_to_data(view, spec, slot, now)
+        return
+    if len(location.homes) > 1 or not list_kept_mounts(spec):
+        return
+    (home,) = location.homes
+    for volume in list_own_volumes(view, spec, slot, home):
+        yield from _take_home_copy(view, volume, label, home, tasks, now)
+    volumes = list_own_volumes(view, spec, slot, home)
+    if not list_elsewhere(view, volumes, label, home):
+        is_settled = all(task.node_id in ("", home.id) for task in tasks)
+        if is_settled and not whereabouts(view, label).is_in_doubt:
+            for volume in volumes:
+                yield from _adopt(view, volume, label, home, now)
+    elif node := find_data_node(view, spec, slot, home):
+        yield from evict_slots(view, home, [label], now)
+        yield from move_home(view, label, node, now)
+
+
+def _bind_to_data(view: View, spec: ServiceSpec, slot: int, now: Timestamp) -> Iterator[Change]:
+    """Give a slot without a home the node that has its data, unless it awaits a restore of more."""
+    if (node := find_data_node(view, spec, slot, None)) is None:
+        return
+    label, volumes = make_home_label(spec, slot), list_home_volumes(view, spec, slot, None)
+    if len(list_elsewhere(view, volumes, label, None)) == len(volumes):
+        # A home that it has lost had only an old copy: the data went on under another name.
+        yield from end_loss(view, label)
+    if not ((loss := view.losses().get(label)) and loss.awaits_restore):
+        yield from move_home(view, label, node, now)
+
+
+def _take_home_copy(
+    view: View, volume: KeptVolume, label: str, home: Node, tasks: Sequence[Task], now: Timestamp
+) -> Iterator[Change]:
+    """Make the home's copy the current one, if a person has asked for it or a task writes to it."""
+    if (record := volume.record) is None:
+        return
+    former = view.node(record.node_id) if record.node_id != home.id else None
+    if record.requested_node == home.id:
+        # A label alone stops no task.  But the slot's next one must not run beside the others.
+        if former and _has_writer(view, record, former):
+            if all(task.node_id for task in tasks):
+                return
+            yield from evict_slots(view, former, [label], now)
+        yield from _begin_generation(view, record, label, home, now)
+    elif former and any(_writes_unchecked(view, task, record, home) for task in tasks):
+        chosen = volume_record.request(record, home.id)
+        is_rival = find_current_node(view, record) and not _serves_other_slot(view, record, label)
+        yield from _begin_generation(view, chosen, label, home, now)
+        if is_rival and (switched := view.volumes().get(record.id)) and switched.node_id == home.id:
+            yield from store_record(
+                view, volume_record.add_rival(switched, former.id, record.generation)
+            )
+
+
+def _has_writer(view: View, record: VolumeRecord, node: Node) -> bool:
+    return any(
+        task.is_active and record.name in list_kept_names(view, view.spec_of(task), task.slot, node)
+        for task in view.tasks_on(node.id).values()
+    )
+
+
+def _writes_unchecked(view: View, task: Task, record: VolumeRecord, home: Node) -> bool:
+    """Whether the task was placed with the home's copy before its service was sticky, or had records."""
+    names = list_kept_names(view, view.spec_of(task), task.slot, home)
+    is_unchecked = task.node_id == home.id and not task.copies
+    return is_unchecked and may_run(view, task) and record.name in names
+
+
+def _begin_generation(
+    view: View, record: VolumeRecord, label: str, node: Node, now: Timestamp
+) -> Iterator[Change]:
+    """Go on with the node's copy, which a slot that is there already may have."""
+    for other in view.volumes_named(record.name):
+        if other.node_id == node.id and other.id != record.id:
+            yield from store_record(view, volume_record.remove_home(record, label))
+            yield from store_record(view, volume_record.add_home(other, label, ""))
+            return
+    condition = Condition.CHOSEN if record.requested_node == node.id else Condition.NEW
+    if record.node_id != node.id and _serves_other_slot(view, record, label):
+        # The slots part, and each has a volume of its own from now on.
+        rest = volume_record.remove_home(volume_record.discard(record, node.id), label)
+        own = _make_record(view, KeptVolume(record.name, record.stack, None), label, node, now)
+        yield from store_record(view, rest)
+        yield from store_record(view, replace(own, condition=condition))
+        return
+    generation = next_generation(view, record, now)
+    yield from store_record(view, volume_record.switch(record, node.id, generation, condition))
+
+
+def _serves_other_slot(view: View, record: VolumeRecord, label: str) -> bool:
+    """Whether a slot with another home label is meant to run on the current copy."""
+    if (node := view.node(record.node_id)) is None:
+        return False
+    for other in record.homes:
+        if other != label and other in node.spec.labels and (slot := find_sticky_slot(view, other)):
+            spec, number = slot
+            service = view.service_named(spec.name)
+            is_wanted = service is not None and number <= view.scaled_spec(service).replicas
+            if is_wanted and any(
+                v.name == record.name for v in list_home_volumes(view, *slot, node)
+            ):
+                return True
+    return False
+
+
+def _adopt(
+    view: View, volume: KeptVolume, label: str, home: Node, now: Timestamp
+) -> Iterator[Change]:
+    """Note that the slot uses the home's volume, and give that a record if it has none."""
+    record = volume.record
+    if record and record.node_id == home.id:
+        if not record.is_full:  # or its slots would push one another out in each round
+            yield from store_record(view, volume_record.add_home(record, label, volume.stack))
+    elif not (record or old_copy_label(volume.name) in home.spec.labels) and can_stamp(view, home):
+        record = _make_record(view, volume, label, home, now)
+        for node in view.nodes_marked(old_copy_label(volume.name)):
+            if find_record_on(view, volume.name, node.id) is None:
+                record = volume_record.add_old_copy(record, node.id)
+        if rival := _find_former_target(view, volume.name, home):
+            record = volume_record.add_rival(record, rival.id)
+        yield from store_record(view, record)
+
+
+def _make_record(
+    view: View, volume: KeptVolume, label: str, node: Node, now: Timestamp
+) -> VolumeRecord:
+    return VolumeRecord(
+        id=id_from("volume", volume.name, node.id, label, now),
+        name=volume.name,
+        stack=volume.stack,
+        homes=(label,),
+        generation=next_generation(view, None, now),
+        node_id=node.id,
+    )
+
+
+def _find_former_target(view: View, name: str, home: Node) -> Node | None:
+    """The node to which the volume last went from this home, if no label has taken that back.
+
+    Before there were records, a rollback across a rename could return to the copy that had stayed.
+    """
+    switches = [
+        operation
+        for operation in view.operations().values()
+        if operation.phase is Phase.DONE
+        and operation.action in (Action.MOVE, Action.RESTORE, Action.IMPORT)
+        and any(volume.name == name for volume in operation.volumes)
+        and home.id in (operation.source, operation.node_id)
+    ]
+    last = max(switches, key=lambda operation: operation.since, default=None)
+    if last is None or last.node_id == home.id or (node := view.node(last.node_id)) is None:
+        return None
+    is_home = home_label(last.service, last.slot) in node.spec.labels
+    has_record = any(record.node_id == node.id for record in view.volumes_named(name))
+    return node if is_home and not has_record else None
+
+
+def _is_obsolete(view: View, task: Task) -> bool:
+    """Whether the task has yet to start, and its node would refuse that."""
+    if not (task.copies and task.is_active) or task.has_process:
+        return False
+    for expected in task.copies:
+        record = view.volumes().get(expected.stamp.id)
+        is_current = record is not None and record.generation == expected.stamp.generation
+        if record is None or not is_current or record.condition.blocks_starts:
+            return task.state.rank < TaskState.RUNNING.rank
+    return False
+
+
+def expect_copies(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
+    """Give each task that this round has placed the stamps that its node has to find.
+
+    A slot's first task decides for all services that share its home, so this precedes `bind_homes`.
+    """
+    labels = view.spec(service).labels
+    tasks, reason = view.tasks_of(service.id).values(), Reason(Cause.HOME_BOUND, service.name)
+    for task in [t for t in tasks if t.state is TaskState.ASSIGNED and t.observed_at == now]:
+        spec, node = with_labels(view.spec_of(task), labels), view.nodes()[task.node_id]
+        label = make_home_label(spec, task.slot)
+        list_volumes = list_own_volumes if homes_of(view, label) else list_home_volumes
+        for volume in list_volumes(view, spec, task.slot, node):
+            yield from _add_reason(_claim(view, volume, label, node, now), reason)
+        records = (volume.record for volume in list_own_volumes(view, spec, task.slot, node))
+        copies = tuple(r.expect(node.id) for r in records if r and r.node_id == node.id)
+        if copies and can_stamp(view, node):
+            yield PutTask(record=replace(task, copies=copies), reason=reason)
+
+
+def _claim(
+    view: View, volume: KeptVolume, label: str, node: Node, now: Timestamp
+) -> Iterator[Change]:
+    """Make the copy on a task's node the current one.  Whatever could forbid that has held the task."""
+    record = volume.record
+    if record and record.node_id != node.id and label in record.homes:
+        yield from _begin_generation(view, record, label, node, now)
+    elif record and record.node_id != node.id and not find_current_node(view, record):
+        record = volume_record.add_home(record, label, volume.stack)
+        yield from _begin_generation(view, record, label, node, now)
+    elif record and record.node_id == node.id:
+        yield from store_record(view, volume_record.add_home(record, label, volume.stack))
+    elif can_stamp(view, node):
+        yield from store_record(view, _make_record(view, volume, label, node, now))

@@ -1,0 +1,43 @@
+"""Whether a node's engine has the plugins and the platform that a spec needs."""
+
+from swarmd.model.node import Node
+from swarmd.model.spec import Platform, ServiceSpec
+
+#: Architectures that have two names.
+_ARCH_ALIASES = {"x86_64": "amd64", "aarch64": "arm64"}
+
+
+def list_needed_plugins(spec: ServiceSpec) -> set[tuple[str, str]]:
+    """The type and name of each plugin that the spec names."""
+    template = spec.task_template
+    needed: set[tuple[str, str]] = set()
+    for mount in template.container_spec.mounts if template.container_spec else ():
+        driver = mount.volume_options.driver_config if mount.volume_options else None
+        if mount.type == "volume" and driver and driver.name not in ("", "local"):
+            needed.add(("Volume", driver.name))
+    needed |= {("Network", n.node_local.driver) for n in template.networks if n.node_local}
+    if template.log_driver and template.log_driver.name not in ("", "none"):
+        needed.add(("Log", template.log_driver.name))
+    return needed
+
+
+def has_plugins(node: Node, needed: set[tuple[str, str]]) -> bool:
+    """Whether the node has these plugins, as far as it has said."""
+    if node.description is None:
+        return True
+    installed = {(plugin.type, plugin.name) for plugin in node.description.engine.plugins}
+    has_log_plugins = any(kind == "Log" for kind, _ in installed)
+    return all(
+        (kind, name) in installed
+        or (kind, f"{name}:latest") in installed
+        or (kind == "Log" and not has_log_plugins)
+        for kind, name in needed
+    )
+
+
+def matches_platform(wanted: Platform, actual: Platform) -> bool:
+    """Whether a node's platform is one that the spec allows."""
+    architecture = _ARCH_ALIASES.get(wanted.architecture, wanted.architecture)
+    return architecture in ("", _ARCH_ALIASES.get(actual.architecture, actual.architecture)) and (
+        wanted.os in ("", actual.os)
+    )

@@ -1,0 +1,72 @@
+"""The base of `Tables`: it copies what other views share before that is changed."""
+
+from collections.abc import MutableMapping
+from typing import TypeVar
+
+from swarmd.lib.layered import fork
+from swarmd.store.view import View
+
+K = TypeVar("K")
+V = TypeVar("V")
+B = TypeVar("B")
+_Key = TypeVar("_Key", bound=str | tuple[str, int] | tuple[str, str])
+
+#: Tables that are copied instead of layered.  A layer keeps deleted records in memory, which can
+#: hold secrets.  And the scheduler reads `_nodes` for every task, which a layer would slow down.
+_COPIED_WHOLE = frozenset(
+    (
+        *("_secrets", "_configs", "_revisions", "_plans", "_certificates", "_stack_objects"),
+        *("_logins", "_receivers", "_nodes"),
+    )
+)
+
+
+class CopyOnWrite(View):
+    """A view whose tables and indexes can be changed without changing any other view."""
+
+    def __init__(self, *, is_fork: bool = False) -> None:
+        super().__init__()
+        #: attributes that no other view has; any other table is copied before it is changed
+        self._unshared = set[str]() if is_fork else set(vars(self))
+        #: inner mappings that were copied since the last sharing, and may be changed in place
+        self._own: set[tuple[int, object]] = set()
+
+    def _mark_shared(self) -> None:
+        self._unshared, self._own = set(), set()
+
+    def _unshare(self, *names: str) -> None:
+        """Copy those of the named tables that are shared, so that they can be changed."""
+        for name in names:
+            if name not in self._unshared:
+                table = getattr(self, name)
+                setattr(self, name, table.copy() if name in _COPIED_WHOLE else fork(table))
+                self._unshared.add(name)
+
+    def _own_inner(self, table: MutableMapping[K, dict[B, V]], key: K) -> dict[B, V]:
+        """Return the inner mapping of `key`, copying it first if it may be shared."""
+        inner_key = (id(table), key)
+        if inner_key not in self._own:
+            table[key] = table.get(key, {}).copy()
+            self._own.add(inner_key)
+        return table[key]
+
+    def _remove(self, table: MutableMapping[K, dict[B, V]], key: K, item: B) -> None:
+        """Remove `item` from the inner mapping of `key`, and drop that mapping if it is empty."""
+        inner = self._own_inner(table, key)
+        inner.pop(item, None)
+        if not inner:
+            self._drop_inner(table, key)
+
+    def _drop_inner(self, table: MutableMapping[K, dict[B, V]], key: K) -> None:
+        del table[key]
+        self._own.discard((id(table), key))
+
+    def _reindex(
+        self, index: MutableMapping[_Key, dict[B, None]], item: B, old: set[_Key], new: set[_Key]
+    ) -> None:
+        """Move an item from the `old` keys of an index to the `new` ones."""
+        for key in sorted(old ^ new):
+            if key in new:
+                self._own_inner(index, key)[item] = None
+            else:
+                self._remove(index, key, item)

@@ -1,0 +1,98 @@
+"""Turns what users do to nodes into transitions of the volumes' records.  Pure.
+
+a node gets a slot's home label       its copy is asked for, once it is the only home
+the value of that label changes       likewise: whatever is there is stamped anew
+a node loses an old-copy label        likewise
+a removed service's last label goes   no slot of that name returns to the volume
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from swarmd.model.node import Node
+from swarmd.model.settings import home_service
+from swarmd.model.storage import volume_record
+from swarmd.model.storage.stamps import Condition
+from swarmd.model.storage.volume_record import VolumeRecord
+from swarmd.model.storage.volumes import OLD_COPY, old_copy_label
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change
+from swarmd.store.homes import homes_of
+from swarmd.store.view import View
+from swarmd.store.volume_records import (
+    can_stamp,
+    find_current_node,
+    find_record_on,
+    find_sticky_slot,
+    list_home_volumes,
+    next_generation,
+    store_record,
+)
+
+
+def record_requests(view: View, node: Node, labels: Mapping[str, str]) -> Iterator[Change]:
+    """The changes of records when a user gives the node these labels."""
+    requested = _list_requested(view, node, labels)
+    records = {record.id: volume_record.request(record, node.id) for record in requested}
+    for label in sorted(filter(home_service, node.spec.labels.keys() - labels.keys())):
+        is_forgotten = len(homes_of(view, label)) == 1 and not find_sticky_slot(view, label)
+        for record in view.volumes_of_home(label):
+            latest = volume_record.withdraw(records.get(record.id, record), node.id)
+            records[record.id] = (
+                volume_record.remove_home(latest, label) if is_forgotten else latest
+            )
+    for record in records.values():
+        yield from store_record(view, record)
+
+
+def _list_requested(view: View, node: Node, labels: Mapping[str, str]) -> Iterator[VolumeRecord]:
+    """Yield the records whose copy on the node the new labels ask for."""
+    old = node.spec.labels
+    for label in filter(home_service, labels):
+        if old.get(label) != labels[label]:
+            named = _list_named_records(view, node, label, labels)
+            yield from (record for record in named if record.node_id != node.id or label in old)
+    for label in sorted(old.keys() - labels.keys()):
+        # An older node does not report a removed copy, whose label `volume rm` takes off too.
+        if label.startswith(OLD_COPY) and can_stamp(view, node):
+            record = find_record_on(view, label.removeprefix(OLD_COPY), node.id)
+            if record and record.node_id != node.id:
+                yield record
+
+
+def _list_named_records(
+    view: View, node: Node, label: str, labels: Mapping[str, str]
+) -> list[VolumeRecord]:
+    """The records that a home label is about.  Without a service, it names no labelled old copy."""
+    if slot := find_sticky_slot(view, label):
+        return [volume.record for volume in list_home_volumes(view, *slot, node) if volume.record]
+    records = view.volumes_of_home(label)
+    return [record for record in records if old_copy_label(record.name) not in labels]
+
+
+def request_home(view: View, label: str, node: Node) -> Iterator[Change]:
+    """The changes that ask for the copies on a node that claims a slot.
+
+    Its claim does not count against a copy that went on elsewhere under another name.
+    """
+    for record in _list_named_records(view, node, label, {}):
+        current, copy = find_current_node(view, record), record.find_copy(node.id)
+        has_moved_on = current and label not in current.spec.labels and not (copy and copy.is_rival)
+        if record.node_id != node.id and not has_moved_on:
+            yield from store_record(view, volume_record.request(record, node.id))
+
+
+def accept_copies(view: View, records: Iterable[VolumeRecord], now: Timestamp) -> Iterator[Change]:
+    """The changes that let a slot go on with whatever is in place of these volumes."""
+    for record in records:
+        condition = Condition.CHOSEN if record.node_id else Condition.NEW
+        generation = next_generation(view, record, now)
+        yield from store_record(
+            view, volume_record.switch(record, record.node_id, generation, condition)
+        )
+
+
+def forget_node(view: View, node: Node) -> Iterator[Change]:
+    """The changes of records for a node that `view` no longer has."""
+    for record in view.volumes_on(node.id):
+        trimmed = volume_record.trim(record, lambda node_id: view.node(node_id) is not None)
+        yield from store_record(view, trimmed)

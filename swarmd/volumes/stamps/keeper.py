@@ -1,0 +1,268 @@
+"""This node's stamps: it writes those that the leader names, checks them at starts, and reports.
+
+It also has the engine hold each kept copy, so that a prune passes over it.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+
+from swarmd.agent.local import Local
+from swarmd.errors import EngineError, SwarmError
+from swarmd.lib.bell import Bell
+from swarmd.model.assignment import SessionMessage
+from swarmd.model.settings import is_sticky
+from swarmd.model.storage.operation import KEPT_SUFFIX
+from swarmd.model.storage.stamps import (
+    MAX_STAMPS,
+    Condition,
+    ExpectedCopy,
+    Sighting,
+    Stamp,
+    StampReport,
+    admits,
+    encode_stamp,
+    needs_stamp,
+    parse_stamp,
+)
+from swarmd.peers import methods
+from swarmd.ports import Seconds
+from swarmd.ports.bundle import Ports
+from swarmd.wire.packed import pack
+
+log = logging.getLogger(__name__)
+
+#: A prune tells nobody, so the stamps are read at this interval too.
+_SCAN_INTERVAL_S: Seconds = 60.0
+_RETRY_INTERVAL_S: Seconds = 2.0
+#: The pause after a scan, so that a large deployment causes few.
+_MIN_SCAN_INTERVAL_S: Seconds = 0.25
+#: The longest that a removal waits for the leader to learn of it.
+_REPORT_TIMEOUT_S: Seconds = 10.0
+
+
+class StampKeeper:
+    """Keeps one node's stamps.  `lock` is held while volumes are relocated."""
+
+    def __init__(
+        self,
+        ports: Ports,
+        lock: asyncio.Lock,
+        ask_leader: Callable[[str, bytes], Awaitable[bytes]],
+        list_tasks: Callable[[], Sequence[Local]],
+    ) -> None:
+        self._engine, self._files, self._lock = ports.engine, ports.volume_files, lock
+        self._ask_leader, self._list_tasks = ask_leader, list_tasks
+        self._get_root: Callable[[], str | None] = lambda: None
+        #: by name; None while the swarm keeps no records
+        self._expected: Mapping[str, ExpectedCopy] | None = None
+        #: the volumes that an operation works on
+        self._busy: frozenset[str] = frozenset()
+        self._session_id = ""
+        #: what the leader has, unless something has happened since that it may have ignored
+        self._reported: StampReport | None = None
+        self._removed: dict[str, None] = {}
+        #: None until the engine was told
+        self._held: set[str] | None = None
+        self._bell, self._reporting = Bell(), asyncio.Lock()
+
+    def on_session(self, message: SessionMessage) -> None:
+        """Store the copies and operations from the leader's latest message."""
+        if message.copies is None:
+            return
+        expected = {copy.stamp.name: copy for copy in message.copies}
+        busy = frozenset(v.name for operation in message.operations for v in operation.volumes)
+        if (busy, message.session_id) != (self._busy, self._session_id):
+            self._reported = None
+        if expected != self._expected or self._reported is None:
+            self._bell.ring()
+        self._expected, self._busy, self._session_id = expected, busy, message.session_id
+
+    def on_containers_changed(self) -> None:
+        """Look again, because a prune of containers may have taken the holders."""
+        if self._held:
+            self._bell.ring()
+
+    async def run(self, get_root: Callable[[], str | None]) -> None:
+        """Keep stamps and reports up to date, until cancelled.
+
+        `get_root` returns the engine's data directory; None while the engine is away.
+        """
+        self._get_root, last_error = get_root, ""
+        while self._expected is None:
+            await self._bell.wait()
+        while True:
+            try:
+                is_done = await self._synchronize()
+                last_error = ""
+            except (SwarmError, OSError) as error:
+                if isinstance(error, OSError) and str(error) != last_error:
+                    log.warning("could not stamp a volume", extra={"reason": str(error)})
+                is_done, last_error = False, str(error)
+            if not is_done:
+                await asyncio.sleep(_RETRY_INTERVAL_S)
+            elif await self._bell.wait(_SCAN_INTERVAL_S):
+                await asyncio.sleep(_MIN_SCAN_INTERVAL_S)
+            else:
+                self._reported = None  # the leader may believe now what it has ignored
+
+    async def _synchronize(self) -> bool:
+        """Write the stamps that are due, and tell the leader what differs.  False without an engine."""
+        if (root := self._get_root()) is None or self._expected is None:
+            return False
+        async with self._reporting:
+            async with self._lock:
+                expected, removed = self._expected, tuple(self._removed)
+                if (files := await self._files.list_stamps(root)) is None:
+                    return True
+                sightings = await self._scan(root, expected, files)
+            await self._hold(name for name in files if name in expected or KEPT_SUFFIX.search(name))
+            revisions = {copy.stamp.id: copy.revision for copy in expected.values()}
+            report = StampReport(sightings=sightings, revisions=revisions, removed=removed)
+            if report != self._reported and (removed or _has_news(expected, sightings)):
+                self._reported = report  # first, so that a session meanwhile can reset it
+                try:
+                    await self._ask_leader(methods.REPORT_STAMPS, pack(report))
+                except BaseException:
+                    self._reported = None
+                    raise
+            for name in removed:
+                del self._removed[name]
+        return True
+
+    async def restore_holders(self) -> None:
+        """Before a prune of volumes, bring back what a prune of containers may just have taken."""
+        if self._held:
+            async with self._reporting:
+                await self._engine.hold_volumes(self._held)
+
+    async def _hold(self, names: Iterable[str]) -> None:
+        """A failure is only logged: the stamps matter more, and the next scan tries again."""
+        wanted = set(names)
+        is_due, self._held = bool(wanted) or self._held != wanted, wanted
+        try:
+            if is_due:
+                await self._engine.hold_volumes(wanted)
+        except EngineError as error:
+            if error.is_unreachable:
+                raise
+            log.warning("could not protect a volume from prunes", extra={"reason": error.message})
+
+    async def _scan(
+        self, root: str, expected: Mapping[str, ExpectedCopy], files: Mapping[str, bytes | None]
+    ) -> dict[str, Sighting]:
+        """Interpret the stamps' files, and write the expected stamps."""
+        starting, sightings = _list_task_stamps(self._list_tasks()), {}
+        for name, copy in expected.items():
+            if (sighting := await self._interpret(name, files)) is None:
+                continue
+            if copy.condition.awaits_stamp and copy.stamp in starting and admits(copy, sighting):
+                continue  # the task's status will confirm it, at no extra cost
+            is_due = needs_stamp(copy, sighting) or await self._can_repair(copy, sighting)
+            if is_due and name in files and name not in self._busy:
+                await self._files.write_stamp(_locate(root, name), encode_stamp(copy.stamp))
+                sighting = Sighting(stamp=copy.stamp)
+            sightings[name] = sighting
+        for name in sorted(files.keys() - expected.keys()):
+            if len(sightings) < MAX_STAMPS and (found := parse_stamp(name, files[name])).stamp:
+                sightings[name] = found
+        return sightings
+
+    async def _can_repair(self, copy: ExpectedCopy, sighting: Sighting) -> bool:
+        """Whether a lost stamp's volume is proven by a sticky task that was admitted, and still runs."""
+        name = copy.stamp.name
+        if sighting.stamp or sighting.is_unchecked or copy.condition is not Condition.STAMPED:
+            return False
+        sticky = {local.task.id for local in self._list_tasks() if is_sticky(local.spec.labels)}
+        users = (v.running for v in await self._engine.list_volumes() if v.name == name)
+        if sticky.isdisjoint(user.rpartition(".")[2] for user in next(users, ())):
+            return False
+        log.warning(
+            "the stamp of a volume in use was damaged: writing it again", extra={"volume": name}
+        )
+        return True
+
+    async def _interpret(self, name: str, files: Mapping[str, bytes | None]) -> Sighting | None:
+        """What the node has under this name; None if there is no such volume."""
+        sighting = parse_stamp(name, files.get(name))
+        if sighting.stamp or sighting.is_damaged:
+            return sighting
+        volume = await self._engine.inspect_volume(name)
+        if volume is None:
+            return None
+        return Sighting(is_unchecked=volume.driver != "local" or bool(volume.options))
+
+    async def admit(self, copies: Sequence[ExpectedCopy]) -> str:
+        """Check and stamp the volumes of a task that is about to start.
+
+        Returns why it must not; empty if it may.  Raises EngineError.
+        """
+        try:
+            async with self._lock:
+                problem = await self._admit(copies)
+        except OSError as error:
+            return f"the stamp of its volume cannot be read or written ({error}): check the engine's disk"
+        if problem:
+            self._reported = None
+            self._bell.ring()
+        return problem
+
+    async def _admit(self, copies: Sequence[ExpectedCopy]) -> str:
+        unstamped = []
+        for copy in copies:
+            name = copy.stamp.name
+            volume = await self._engine.inspect_volume(name)
+            if volume is None or volume.driver != "local" or volume.options:
+                continue  # a volume goes only with its container, whose start then fails
+            if not await self._files.can_stamp(volume.mountpoint):
+                log.warning("swarmd does not see a volume's files, so it checks no stamp")
+                continue
+            sighting = parse_stamp(name, await self._files.read_stamp(volume.mountpoint))
+            if not admits(copy, sighting):
+                return f"volume {name} on this node is not the current copy of its data"
+            if needs_stamp(copy, sighting):
+                unstamped.append((volume.mountpoint, copy.stamp))
+        for mountpoint, stamp in unstamped:
+            await self._files.write_stamp(mountpoint, encode_stamp(stamp))
+        return ""
+
+    async def remove_if_kept(self, name: str) -> bool:
+        """`remove` a kept volume, and return whether that has happened."""
+        if name not in (self._expected or ()) and name not in (self._held or ()):
+            return False
+        try:
+            is_present = await self._engine.inspect_volume(name) is not None
+            await self.remove(name)
+        except EngineError:
+            return False
+        return is_present
+
+    async def remove(self, name: str) -> None:
+        """Remove a volume on a user's request, so that no slot waits for it.  Raises EngineError."""
+        async with self._reporting:
+            self._bell.ring()  # if the engine refuses, the volume needs its holder back
+            await self._engine.remove_volume(name)
+            if name not in (self._expected or ()):
+                return
+            self._removed[name] = None
+        with contextlib.suppress(SwarmError, OSError):  # the loop goes on trying
+            async with asyncio.timeout(_REPORT_TIMEOUT_S):
+                await self._synchronize()
+
+
+def _locate(root: str, name: str) -> str:
+    return f"{root}/volumes/{name}/_data"
+
+
+def _list_task_stamps(tasks: Iterable[Local]) -> set[Stamp]:
+    """The stamps that the active tasks write when they start."""
+    active = (local for local in tasks if local.is_wanted and not local.state.is_terminal)
+    return {copy.stamp for local in active for copy in local.task.copies}
+
+
+def _has_news(expected: Mapping[str, ExpectedCopy], sightings: Mapping[str, Sighting]) -> bool:
+    """Whether the records may differ from what the node has found."""
+    return bool(sightings.keys() - expected.keys()) or any(
+        not copy.is_confirmed_by(sightings.get(name)) for name, copy in expected.items()
+    )

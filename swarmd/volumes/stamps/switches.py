@@ -1,0 +1,146 @@
+"""The stamps that an operation expects and writes, and the records that it leaves.  Pure."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.scheduler.misplaced_data import (
+    describe_misplaced,
+    describe_unusable,
+    list_unusable,
+)
+from swarmd.errors import PreconditionError
+from swarmd.model.ids import NodeID, id_from
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label
+from swarmd.model.storage import volume_record
+from swarmd.model.storage.folders import is_store
+from swarmd.model.storage.operation import KEPT_SUFFIX, Action, Operation
+from swarmd.model.storage.stamps import Condition, CopyRole, Stamp
+from swarmd.model.storage.volume_record import VolumeRecord
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change
+from swarmd.store.homes import homes_of
+from swarmd.store.old_copies import list_home_members
+from swarmd.store.view import View
+from swarmd.store.volume_records import (
+    KeptVolume,
+    can_stamp,
+    find_record_on,
+    find_sticky_slot,
+    keeps_records,
+    list_home_volumes,
+    next_generation,
+    store_record,
+)
+from swarmd.store.volume_requests import accept_copies
+
+_SWITCHING = (Action.MOVE, Action.RESTORE, Action.IMPORT)
+_READING = (Action.MOVE, Action.BACKUP, Action.EXPORT)
+
+
+def _list_kept(view: View, operation: Operation) -> list[KeptVolume]:
+    """The operation's volumes that have a record, or are to get one."""
+    label = home_label(operation.service, operation.slot)
+    node = view.node(operation.source) or view.node(operation.node_id)
+    slot = None if operation.is_unmounted else find_sticky_slot(view, label)
+    known = {volume.name: volume for volume in list_home_volumes(view, *slot, node)} if slot else {}
+    kept = []
+    for volume in operation.volumes:
+        name = volume.name
+        if name in known:
+            kept.append(known[name])
+            continue
+        own = (record for record in view.volumes_named(name) if label in record.homes)
+        record = next(own, None) or find_record_on(view, name, node.id if node else "")
+        is_new = operation.is_unmounted and not (is_store(name) or KEPT_SUFFIX.search(name))
+        if record or is_new:
+            kept.append(KeptVolume(name, volume.labels.get(NAMESPACE_LABEL, ""), record))
+    return kept
+
+
+def check_current(view: View, operation: Operation, service: Service) -> None:
+    """Raise PreconditionError if the operation would pass off another copy for the current one."""
+    if operation.action not in _READING or operation.allows_empty:
+        return
+    for spec in list_home_members(view, view.spec(service)):
+        if reason := describe_misplaced(view, spec, operation.slot):
+            raise PreconditionError(reason)
+        for record in list_unusable(view, spec, operation.slot):
+            problem, remedy = describe_unusable(view, spec, operation.slot, record, None)
+            raise PreconditionError(f"{problem}: {remedy}")
+
+
+def with_stamps(view: View, operation: Operation, now: Timestamp) -> Operation:
+    """The planned operation, with the stamps of what it reads and of what it fills."""
+    if not keeps_records(view):
+        return operation
+    kept, label = _list_kept(view, operation), home_label(operation.service, operation.slot)
+    if operation.action in _READING and not operation.allows_empty:
+        reader = operation.source if operation.action is Action.MOVE else operation.node_id
+        expected = tuple(
+            record.expect(reader).stamp
+            for _, _, record in kept
+            if record and (record.node_id, record.condition) == (reader, Condition.STAMPED)
+        )
+        operation = replace(operation, source_stamps=expected)
+    if operation.action in _SWITCHING and not operation.adds_to_store:
+        new = tuple(
+            Stamp(
+                name=name,
+                id=record.id if record else id_from("volume", name, operation.run),
+                generation=next_generation(view, record, now),
+                role=CopyRole.INCOMING,
+                stack=(record and record.stack) or stack,
+                home=label,
+            )
+            for name, stack, record in kept
+        )
+        operation = replace(operation, new_stamps=new)
+    return operation
+
+
+def record_switch(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
+    """The changes that make the operation's new volumes the current copies."""
+    if not keeps_records(view) or operation.adds_to_store:
+        return
+    node, label = view.nodes()[operation.node_id], home_label(operation.service, operation.slot)
+    stamps = {stamp.name: stamp for stamp in operation.new_stamps}
+    # The swarm may have reached its level, or a volume got its record, since the operation began.
+    for name, stack, known in _list_kept(view, operation):
+        stamp, identity = stamps.get(name), id_from("volume", name, operation.run)
+        record = known or VolumeRecord(
+            id=identity, name=name, generation=1, node_id=operation.source
+        )
+        yield from _forget_set_aside(view, record, node.id)
+        if stamp and stamp.id == record.id and can_stamp(view, node):
+            generation, condition = stamp.generation, Condition.STAMPED
+        else:
+            generation, condition = next_generation(view, record, now), Condition.CHOSEN
+        switched = volume_record.switch(record, node.id, generation, condition)
+        yield from store_record(view, volume_record.add_home(switched, label, stack))
+
+
+def _forget_set_aside(view: View, record: VolumeRecord, node_id: NodeID) -> Iterator[Change]:
+    """The switch has given another name to whatever the node had under the record's."""
+    for other in view.volumes_named(record.name):
+        if other.id != record.id and node_id in other.node_ids:
+            yield from store_record(view, volume_record.discard(other, node_id))
+
+
+def accept_saved(view: View, backup: Operation, now: Timestamp) -> Iterator[Change]:
+    """The changes that go on with what a backup with `--allow-empty` has saved."""
+    records = (volume.record for volume in _list_kept(view, backup))
+    lost = (r for r in records if r and r.node_id == backup.node_id and r.condition.blocks_starts)
+    yield from accept_copies(view, lost, now)
+
+
+def forecast_switch(view: View, label: str, node_id: NodeID) -> list[VolumeRecord]:
+    """For a plan: the records of a slot's volumes after their move to this node."""
+    slot, home = find_sticky_slot(view, label), next(iter(homes_of(view, label)), None)
+    return [
+        volume_record.switch(record, node_id, record.generation + 1, Condition.STAMPED)
+        for _, _, record in (list_home_volumes(view, *slot, home) if slot else ())
+        if record
+    ]

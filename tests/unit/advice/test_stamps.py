@@ -1,0 +1,424 @@
+"""A task starts only on the copy that its volume's record names, and the advice gets it there."""
+
+import pytest
+from msgspec.structs import replace
+
+from swarmd.model.features import STAMPS_LEVEL
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.storage.homes import MOST_CHANGES, HomeChange, merged
+from swarmd.model.storage.stamps import Condition, CopyRole, encode_stamp, parse_stamp
+from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.sim.fakes.engine_state import volume_path
+from swarmd.sim.world import Machine
+from swarmd.store import store
+from swarmd.store.entry import PutVolume
+from tests.advice import find_commands
+from tests.unit.advice.conftest import ROW, Site
+from tests.unit.advice.test_backups import UP, _deploy, mount, read, rename, write  # noqa: F401
+from tests.unit.advice.test_daily import run
+from tests.unit.advice.test_old_copies import CREATE, NEW_ROW, ROLLBACK, list_hosts, move_and_write
+
+pytestmark = pytest.mark.slow
+
+PATH = volume_path("blog_data")
+POSTGRES = {**mount(), "image": "postgres:16", "volumes": ["data:/var/lib/postgresql/data"]}
+
+
+def prune(host: Machine) -> None:
+    """As `docker system prune --volumes` before engine 23, which takes the holders first."""
+    engine = host.engine
+    for container in [c for c in engine.containers.values() if c.status != "running"]:
+        engine.lose(container.id)
+    del engine.volumes["blog_data"], engine.directories[PATH]
+
+
+def read_status(site: Site) -> str:
+    return site.user.run(site.swarm.first, "swarmd status").out
+
+
+def choose(site: Site, status: str) -> None:
+    """Follow the first advice on labels."""
+    run(site, next(command for command in find_commands(status) if "--label" in command))
+
+
+def read_role(host: Machine) -> CopyRole:
+    return parse_stamp("blog_data", host.engine.stamps[PATH]).stamp.role
+
+
+def test_a_move_leaves_one_current_stamp_and_holds_both_copies(site: Site) -> None:
+    _, second, third = site.world.machines
+    move_and_write(site, "blog_db")
+    site.user.wait(2)
+    assert (read_role(second), read_role(third)) == (CopyRole.OLD, CopyRole.CURRENT)
+    assert second.engine.held == third.engine.held == {"blog_data"}
+    run(site, "swarmd volume rm --old-copies")
+    (record,) = site.swarm.first.daemon.view().volumes().values()
+    assert (record.stack, record.node_ids, second.engine.held) == ("blog", (third.node_id,), set())
+    run(site, "swarmd down --volumes")
+    assert not site.swarm.first.daemon.view().volumes()
+    run(site, UP)
+
+
+def test_a_start_writes_no_entry_of_its_own(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    entries, apply = [], store.apply
+
+    def note(tables, index, entry):
+        entries.append({type(change).__name__ for change in entry.changes})
+        return apply(tables, index, entry)
+
+    site.user.wait(5)
+    monkeypatch.setattr(store, "apply", note)
+    run(site, "swarmd restart")
+    assert not any(PutVolume.__name__ in kinds for kinds in entries)
+    write(db=mount("data"), web=mount("files"))
+    run(site, UP)
+    site.user.wait(70)
+    with_volumes = [kinds for kinds in entries if PutVolume.__name__ in kinds]
+    assert len(with_volumes) == 2
+    assert all(kinds & {"PutTask", "PatchTask"} for kinds in with_volumes)
+
+
+@pytest.mark.parametrize("noticed_after_s", [0, 70])
+@pytest.mark.parametrize(("advice", "has_row"), [(0, True), (1, False)])
+def test_a_pruned_volume_waits_for_a_restore_or_the_acceptance(
+    site: Site, advice: int, has_row: bool, noticed_after_s: int
+) -> None:
+    second = site.swarm.second
+    run(site, "swarmd volume backup blog_db")
+    run(site, "swarmd stop")
+    prune(second)
+    site.user.wait(noticed_after_s)
+    assert ("volume blog_data was removed from h2" in read_status(site)) == bool(noticed_after_s)
+    assert "was removed from h2" in run(site, "swarmd start --wait-timeout 10", 1)
+    assert site.find_hosts() == []
+    for command in ("backup blog_db", "move blog_db h3", "export blog_db rows.tar"):
+        assert "was removed from h2" in run(site, f"swarmd volume {command}", 1)
+    run(site, find_commands(read_status(site))[advice])
+    assert list_hosts(site) == ["h2"]
+    assert (ROW in read(second)) == has_row
+    assert "was removed" not in read_status(site)
+
+
+def test_no_old_copy_is_deleted_before_the_current_one_was_seen(site: Site) -> None:
+    _, second, third = site.world.machines
+    move_and_write(site, "blog_db")
+    run(site, "swarmd down")
+    prune(third)
+    third.engine.volume("blog_data", {})
+    assert "may be the only copy" in run(site, "swarmd volume rm --old-copies", 1)
+    assert "To use the old copy on h2" in run(site, f"{UP} --timeout 10s", 1)
+    for command in find_commands(read_status(site))[:2]:
+        run(site, command)
+    assert list_hosts(site) == ["h2"]
+    assert ROW in read(second)
+
+
+@pytest.mark.parametrize("content", [b"\0" * 200, None])
+def test_a_damaged_stamp_stops_nothing_that_runs(site: Site, content: bytes | None) -> None:
+    engine = site.swarm.second.engine
+    running, stamp = set(engine.containers), engine.stamps[PATH]
+    engine.stamps[PATH] = content
+    site.user.wait(70)
+    assert (set(engine.containers), engine.stamps[PATH]) == (running, stamp)
+    assert "Nothing is wrong" in read_status(site)
+
+
+def test_a_damaged_stamp_of_an_idle_volume_has_one_remedy(site: Site) -> None:
+    run(site, "swarmd stop")
+    site.swarm.second.engine.stamps[PATH] = b""
+    run(site, "swarmd start --wait-timeout 10", 1)
+    status = read_status(site)
+    assert "volume blog_data on h2 has an unreadable stamp" in status
+    choose(site, status)
+    assert list_hosts(site) == ["h2"]
+    assert ROW in read(site.swarm.second)
+    assert "Nothing is wrong" in read_status(site)
+
+
+@pytest.mark.parametrize("is_given_up", [False, True])
+def test_a_volume_that_stayed_behind_is_not_replaced_by_an_empty_one(
+    site: Site, is_given_up: bool
+) -> None:
+    write(db=mount("data", "files"))
+    run(site, UP)
+    site.swarm.second.engine.directories[volume_path("blog_files")] += ("an upload",)
+    write(db=mount("data"))
+    run(site, UP)
+    move_and_write(site, "blog_db")
+    assert "volume blog_files is on h2" in run(site, ROLLBACK, 1)
+    add = "swarmd service update -d --no-resolve-image --mount-add src=blog_files,dst=/f blog_db"
+    run(site, add)
+    assert list_hosts(site) == []
+    if is_given_up:
+        run(site, find_commands(read_status(site))[0])
+    else:
+        assert "Mount only the volumes of one node" in read_status(site)
+        run(site, "swarmd service update -d --no-resolve-image --mount-rm /data blog_db")
+        assert list_hosts(site) == ["h2"]
+        run(site, "swarmd volume move blog_db h3")
+        write(db=mount("data", "files"))
+        run(site, UP)
+    assert list_hosts(site) == ["h3"]
+    assert NEW_ROW in read(site.swarm.third)
+    assert ("an upload" in read(site.swarm.third, "blog_files")) != is_given_up
+
+
+def test_a_new_name_waits_for_the_restore_that_the_former_one_awaits(site: Site) -> None:
+    run(site, "swarmd volume backup blog_db")
+    run(site, "swarmd down")
+    site.lose(site.swarm.second)
+    run(site, "swarmd node rm --force h2")
+    owned = f"volume-label={NAMESPACE_LABEL}=blog"
+    run(site, f"{CREATE},{owned} --name blog_pg --sticky -l {NAMESPACE_LABEL}=blog busybox")
+    assert list_hosts(site) == []
+    site.user.follow(site.swarm.first, run(site, "swarmd service ps --no-trunc blog_pg"))
+    assert list_hosts(site) == ["h3"]
+
+
+def test_a_name_that_lost_its_home_finds_the_data_that_another_has_restored(site: Site) -> None:
+    owned = f"volume-label={NAMESPACE_LABEL}=blog"
+    create = f"{CREATE},{owned} --name blog_pg --sticky -l {NAMESPACE_LABEL}=blog busybox"
+    run(site, "swarmd volume backup blog_db")
+    run(site, "swarmd service scale -d blog_db=0")
+    run(site, create)
+    run(site, "swarmd service rm blog_pg")
+    site.lose(site.swarm.second)
+    run(site, "swarmd node rm --force h2")
+    assert "swarmd.home.blog_pg.1" in site.swarm.first.daemon.view().losses()
+    run(site, "swarmd volume restore blog_db.1")
+    run(site, create)
+    assert list_hosts(site) == ["h3"]
+    assert ROW in read(site.swarm.third)
+    assert not site.swarm.first.daemon.view().losses()
+
+
+def forget_homes(site: Site) -> None:
+    """Only the stamps are left to tell where the data is."""
+    for host in site.world.machines[1:]:
+        site.stop(host)
+        for name in [name for name in host.host.disk.files if "homes" in name]:
+            del host.host.disk.files[name]
+
+
+def test_the_stamps_tell_a_restored_swarm_where_the_data_went(site: Site) -> None:
+    file = site.back_up_swarm(site.swarm.first)
+    move_and_write(site, "blog_db")
+    site.user.wait(2)
+    forget_homes(site)
+    site.erase_state(site.swarm.first)
+    run(site, f"swarmd restore {file}")
+    site.start(site.swarm.second)
+    assert list_hosts(site) == []
+    assert "on h2 is old" in read_status(site)
+    site.start(site.swarm.third)
+    site.user.wait(30)
+    assert list_hosts(site) == ["h3"]
+    assert NEW_ROW in read(site.swarm.third)
+
+
+def test_two_copies_that_both_took_writes_need_a_person(site: Site) -> None:
+    first, second, _ = site.world.machines
+    run(site, "swarmd volume backup blog_db")
+    file = site.back_up_swarm(first)
+    site.lose(second)
+    run(site, "swarmd volume restore --lost")
+    forget_homes(site)
+    site.erase_state(first)
+    run(site, f"swarmd restore {file}")
+    site.start(site.swarm.third)
+    site.user.wait(20)
+    site.start(second)
+    assert list_hosts(site) == []
+    assert "Would remove" not in run(site, "swarmd volume rm --old-copies --dry-run", 1)
+    status = read_status(site)
+    assert "h3 says that it has newer data of slot 1 than h2" in status
+    choose(site, status)
+    assert list_hosts(site) == ["h3"]
+
+
+def test_a_host_without_its_state_directory_gets_its_slot_back(site: Site) -> None:
+    first, second, _ = site.world.machines
+    former = second.node_id
+    site.stop(second, power=True)
+    site.erase_state(second)
+    site.join(second, first, "worker")
+    site.wait_until_down(first, former)
+    run(site, f"swarmd node rm {former}")
+    assert list_hosts(site) == ["h2"]
+    assert ROW in read(second)
+
+
+def test_a_host_forgets_no_current_home() -> None:
+    known = {"swarmd.home.db.1": HomeChange(is_home=True, at=1)}
+    later = {f"swarmd.home.pr{n}.1": HomeChange(is_home=False, at=2) for n in range(MOST_CHANGES)}
+    assert "swarmd.home.db.1" in merged(known, later)
+
+
+def test_a_node_gets_its_stamps_with_its_upgrade_and_restarts_nothing(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    third, view = site.swarm.third, site.swarm.first.daemon.view
+    with monkeypatch.context() as patch:
+        patch.setattr("swarmd.node.facts.FEATURE_LEVEL", STAMPS_LEVEL - 1)
+        site.user.wait(30)
+        write(db=mount("data"), web=mount("files"))
+        run(site, UP)
+        move_and_write(site, "blog_db")
+        assert [(r.name, r.condition) for r in view().volumes().values()] == [
+            ("blog_data", Condition.CHOSEN)
+        ]
+    running = [set(host.engine.containers) for host in site.world.machines]
+    site.user.wait(30)
+    assert [set(host.engine.containers) for host in site.world.machines] == running
+    assert [record.condition for record in view().volumes().values()] == [Condition.STAMPED] * 2
+    assert read_role(third) is CopyRole.CURRENT
+
+
+def test_old_facts_that_contradict_each_other_make_neither_copy_old(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """0.4.0 rolled a rename back onto the old copy, and erased its label."""
+    run(site, "swarmd down --volumes")
+    with monkeypatch.context() as patch:
+        patch.setattr("swarmd.store.volume_records.STAMPS_LEVEL", STAMPS_LEVEL + 1)
+        run(site, "swarmd node update --label-add swarmd.home.blog_db.1=yes h2")
+        run(site, UP)
+        rename(site, "db", pg=mount("data"))
+        move_and_write(site, "blog_pg")
+        run(site, "swarmd node update --label-rm swarmd.old-copy.blog_data h2")
+        run(site, ROLLBACK)
+    run(site, "swarmd swarm update --task-history-limit 4")
+    assert list_hosts(site) == ["h2"]
+    assert "h3 says that it has newer data of slot 1 than h2" in read_status(site)
+    run(site, "swarmd volume rm --old-copies")
+    assert NEW_ROW in read(site.swarm.third)
+
+
+def test_another_stack_needs_external_to_write_to_a_volume(site: Site) -> None:
+    project = site.folder / "compose.yaml"
+    own = project.read_text()
+    project.write_text(own.replace('"data": {}', '"data": {"name": "blog_data"}'))
+    refusal = run(site, f"{UP} -p pr-1 --ttl 1h", 1)
+    assert "volume blog_data has the data of another stack" in refusal
+    assert run(site, "swarmd service ls --format {{.Name}}") == "blog_db\n"
+    project.write_text(own.replace('"data": {}', '"data": {"name": "blog_data", "external": true}'))
+    run(site, f"{UP} -p tools")
+    assert list_hosts(site) == ["h2"]
+
+
+def test_a_database_gets_no_second_server(site: Site) -> None:
+    write(db=POSTGRES)
+    run(site, UP)
+    for command in ("swarmd service scale blog_db=2", f"{UP} --scale db=2"):
+        assert "2 servers on volume blog_data would damage it" in run(site, command, 1)
+    run(site, "swarmd run -d --pull never --name dump db pg_dump")
+    twin = "--sticky -l swarmd.shared-home=blog_db --mount src=blog_data,dst=/var/lib/postgresql"
+    run(site, f"swarmd service create -d --no-resolve-image --name blog_twin {twin} postgres:16")
+    site.user.wait(10)
+    containers = site.swarm.second.engine.containers.values()
+    running = sorted(c.name.partition(".")[0] for c in containers if c.status == "running")
+    assert running == ["blog_db", "blog_dump"]
+    assert "stop another stack's server" in run(site, "swarmd service explain blog_twin")
+
+
+def test_a_report_of_a_stranger_moves_and_stops_nothing(site: Site) -> None:
+    _, second, third = site.world.machines
+    stamp = parse_stamp("blog_data", second.engine.stamps[PATH]).stamp
+    third.engine.volume("blog_data", {})
+    third.engine.stamps[PATH] = encode_stamp(replace(stamp, id="other", generation=1 << 61))
+    site.user.wait(70)
+    run(site, "swarmd restart")
+    assert list_hosts(site) == ["h2"]
+    assert "Nothing is wrong" in read_status(site)
+
+
+def is_quiet(site: Site) -> bool:
+    """Whether the leader has stopped writing."""
+    view = site.swarm.first.daemon.view
+    site.user.wait(20)
+    index = view().index
+    site.user.wait(20)
+    return view().index == index
+
+
+def test_a_new_swarm_prefers_no_copy_of_a_host_that_was_off_in_a_failover(site: Site) -> None:
+    first, second, third = site.world.machines
+    run(site, "swarmd volume backup blog_db")
+    site.lose(second)
+    run(site, "swarmd volume restore --lost")
+    run(site, "swarmd down")
+    for host in (third, first, second):
+        site.erase_state(host)
+    run(site, f"swarmd swarm init --advertise-addr {first.host.address}")
+    for host in (third, second):
+        site.join(host, first, "worker")
+        site.user.wait(5)
+    run(site, f"{CREATE} --name blog_db --sticky busybox")
+    assert list_hosts(site) == []
+    status = read_status(site)
+    assert "h2 has an earlier copy of slot 1" in status
+    choose(site, status)
+    assert list_hosts(site) == ["h3"]
+
+
+def test_slots_that_shared_a_volume_part_when_one_moves_after_a_death(site: Site) -> None:
+    second = site.swarm.second
+    run(site, "swarmd node update --label-add swarmd.home.cache.1=yes h2")
+    run(site, f"{CREATE} --name cache --sticky --move-after 30s busybox")
+    site.user.wait(10)
+    site.lose(second)
+    site.user.wait(60)
+    assert [c.name.partition(".")[0] for c in site.swarm.third.engine.containers.values()] == [
+        "cache"
+    ]
+    site.start(second)
+    assert is_quiet(site)
+    assert list_hosts(site) == ["h2", "h3"]
+    assert ROW in read(second)
+
+
+def test_many_slots_on_one_volume_leave_the_leader_in_peace(site: Site) -> None:
+    run(site, f"{CREATE} --name many --sticky --replicas 17 --constraint node.hostname==h2 busybox")
+    assert is_quiet(site)
+
+
+def test_a_second_home_does_not_make_a_slot_spin_on_its_missing_volume(site: Site) -> None:
+    run(site, "swarmd stop")
+    prune(site.swarm.second)
+    run(site, "swarmd start --wait-timeout 10", 1)
+    run(site, "swarmd node update --label-add swarmd.home.blog_db.1=yes h3")
+    assert is_quiet(site)
+
+
+def test_the_label_of_a_removed_old_copy_asks_for_nothing(site: Site) -> None:
+    rename(site, "db", pg=mount("data"))
+    move_and_write(site, "blog_pg")
+    site.user.wait(5)
+    prune(site.swarm.second)
+    run(site, "swarmd node update --label-rm swarmd.old-copy.blog_data h2")
+    site.user.wait(5)
+    run(site, ROLLBACK)
+    assert list_hosts(site) == ["h3"]
+
+
+def test_a_sharer_that_only_reads_leads_the_home_to_the_data(site: Site) -> None:
+    move_and_write(site, "blog_db")
+    run(site, "swarmd down")
+    labels = f"--sticky -l {NAMESPACE_LABEL}=blog -l {SHARED_HOME}=blog_pg"
+    owned = f"volume-label={NAMESPACE_LABEL}=blog"
+    run(site, f"{CREATE},{owned} --name blog_pg --replicas 0 {labels} busybox")
+    run(site, f"{CREATE},{owned},readonly --name blog_reader {labels} busybox")
+    run(site, "swarmd service scale -d blog_pg=1")
+    assert list_hosts(site) == ["h3"]
+
+
+def test_a_former_home_cannot_hold_a_slot_up(site: Site) -> None:
+    second = site.swarm.second
+    move_and_write(site, "blog_db")
+    site.user.wait(5)
+    stamp = parse_stamp("blog_data", site.swarm.third.engine.stamps[PATH]).stamp
+    second.engine.stamps[PATH] = encode_stamp(replace(stamp, generation=stamp.generation + 1))
+    site.user.wait(70)
+    run(site, "swarmd restart")
+    assert list_hosts(site) == ["h3"]
+    assert "may be the only copy" in run(site, "swarmd volume rm --old-copies", 1)
