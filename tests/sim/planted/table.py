@@ -4,6 +4,7 @@ import itertools
 
 from tests.sim.planted import (
     alarms,
+    data,
     deployments,
     disk,
     fleet,
@@ -28,6 +29,7 @@ FAMILIES = (
     released,
     traffic,
     fleet,
+    data,
     deployments,
     previews,
     quotas,

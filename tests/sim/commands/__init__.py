@@ -1,0 +1,8 @@
+"""Random sequences of the real commands on a simulated swarm, while a database takes rows.
+
+judge      reads the rows on the hosts, and never swarmd's records
+user       types one step's commands, and tells the judge what they have allowed
+sequences  draws a sequence from a seed, runs it, and shrinks one that fails
+
+`python -m tests.sim.commands FIRST LAST` runs those seeds.
+"""

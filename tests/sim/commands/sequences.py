@@ -1,0 +1,131 @@
+"""Draws a sequence of steps from a seed, runs it on a new swarm, and shrinks one that fails."""
+
+import contextlib
+import gc
+import io
+import itertools
+import random
+import re
+import tempfile
+from collections.abc import Sequence
+
+import pytest
+
+from tests import advice
+from tests.sim.commands.user import InterruptibleTerminal, User
+from tests.unit.daemon.swarm import Swarm
+
+#: With their weights.  `{db}` is the database's present name, and `a|b` is one of the two.
+STEPS = {
+    "swarmd {up}": 4,
+    "edit": 2,
+    "rename remove|remove|keep": 6,
+    "layout apart|together|plain": 2,
+    "swarmd down": 2,
+    "swarmd down --volumes": 0.3,
+    "swarmd stack rollback --no-resolve-image --detach blog": 6,
+    "swarmd service rollback --detach blog_{db}": 1,
+    "swarmd service update --detach --no-resolve-image --force blog_{db}": 1,
+    "swarmd service rm blog_{db}|blog_web": 1,
+    "swarmd stack rm blog": 0.5,
+    "swarmd stop": 3,
+    "swarmd start --wait-timeout 20": 3,
+    "swarmd restart --wait-timeout 20": 1,
+    "swarmd service scale --detach blog_{db}=0|blog_{db}=1|blog_{db}=2": 2,
+    "swarmd run -d --pull never --name once {db} migrate": 1,
+    "swarmd {up} -p pr-1 --ttl 1m": 1,
+    "import": 0.5,
+    "move db|db|db|web": 8,
+    "swarmd volume backup blog_{db}": 3,
+    "swarmd volume restore blog_{db}|--lost": 2,
+    "swarmd volume cancel blog_{db}": 0.5,
+    "swarmd volume rm --old-copies": 3,
+    "drain home|other --move-data|--move-data|": 2,
+    "rejoin home|other": 1,
+    "replace home|other": 0.7,
+    "prune home|home|other system|volume": 4,
+    "interrupt 2|5|8|12|18|25": 3,
+    "kill home|home|other": 2,
+    "cut": 1,
+    "revive": 1,
+    "wait 70": 2,
+    "save_swarm": 1.5,
+    "restore_swarm": 1.5,
+    "advice 0|0|1|2": 4,
+}
+LENGTH = 16
+_MAX_TRIES = 10
+#: The commands that `User` types for the other steps, and when it follows advice.
+TYPED = (
+    *("up", "backup", "restore", "swarm join", "swarm leave", "node drain", "node rm"),
+    *("node update", "volume move", "volume import", "volume accept-loss"),
+)
+
+
+def draw(seed: int) -> list[str]:
+    chance = random.Random(seed)
+    patterns = chance.choices(list(STEPS), list(STEPS.values()), k=LENGTH)
+    words = ([chance.choice(word.split("|")) for word in pattern.split()] for pattern in patterns)
+    return [" ".join(step).strip() for step in words]
+
+
+def run(seed: int, steps: Sequence[str], only: str = "") -> str:
+    """The first broken rule, of those that match `only`; empty if all hold.  Prints the commands."""
+    swarm = Swarm(seed)
+    has_mirror = seed % 4 == 0
+    for host in swarm.world.machines[1:]:
+        host.engine.has_pool = has_mirror
+    gc.disable()  # the moment of a collection must not change the run
+    try:
+        swarm.loop.run_until_complete(swarm.found())
+        with tempfile.TemporaryDirectory() as folder, pytest.MonkeyPatch.context() as patch:
+            patch.setattr("os.urandom", random.Random(seed).randbytes)
+            patch.setattr(advice, "Terminal", InterruptibleTerminal)
+            patch.chdir(folder)
+            patch.setenv("DOCKER_CONFIG", folder)
+            with advice.terminal(swarm) as terminal:
+                return _take_steps(User(terminal, has_mirror=has_mirror), steps, only)
+    finally:
+        gc.enable()
+        swarm.end()
+
+
+def _take_steps(user: User, steps: Sequence[str], only: str) -> str:
+    def find_failure() -> str:
+        return next((text for text in user.judge.failures if re.search(only, text)), "")
+
+    user.begin()
+    for step in steps:
+        user.take(step)
+        if failure := find_failure():
+            return failure
+    user.finish()
+    return find_failure()
+
+
+def run_quietly(seed: int, steps: Sequence[str], only: str = "") -> str:
+    with contextlib.redirect_stdout(io.StringIO()):
+        return run(seed, steps, only)
+
+
+def search(pattern: str, only: str) -> str:
+    """The first such failure among the seeds whose steps, joined by `;`, match the pattern."""
+    seeds = (seed for seed in itertools.count(1) if re.search(pattern, ";".join(draw(seed))))
+    failures = (run_quietly(seed, draw(seed), only) for seed in itertools.islice(seeds, _MAX_TRIES))
+    return next(filter(None, failures), "")
+
+
+def _classify(failure: str) -> str:
+    return re.search("lacks|deleted|two servers|advice|$", failure)[0]
+
+
+def shrink(seed: int, steps: Sequence[str], failure: str) -> list[str]:
+    """Drop steps, many at first, for as long as the same rule breaks."""
+    steps, size = list(steps), len(steps) // 2
+    while size:
+        for start in reversed(range(0, len(steps), size)):
+            fewer = steps[:start] + steps[start + size :]
+            if _classify(run_quietly(seed, fewer)) == _classify(failure):
+                steps = fewer
+        size //= 2
+    return steps

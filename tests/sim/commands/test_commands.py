@@ -1,0 +1,79 @@
+"""Seeds of the real commands.  `python -m tests.sim.commands FIRST LAST` runs others."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.house.tree import ROOT
+from tests.real.versions import LATEST, SOURCE, unpacked
+from tests.sim.commands import sequences
+from tests.sim.commands.sequences import draw, run, shrink
+
+pytestmark = pytest.mark.data
+
+#: The faults of 0.4.0: the steps that each needs, so that hopeless seeds are skipped, and its words.
+RELEASED_FAULTS = {
+    "a rollback across a rename starts on an old copy": (
+        "^[^;]*rename remove;move db;swarmd stack rollback",
+        "lacks row .* of blog_data",
+    ),
+    "a pruned database starts empty": (
+        "^swarmd (stop|down);prune home system;swarmd .up.",
+        "lacks row 00000 of blog_data",
+    ),
+    "a preview writes to production's volume": ("-p pr-1", "two servers.*pr-1_db"),
+}
+
+_ROLLBACK = "swarmd stack rollback --no-resolve-image --detach blog"
+_RUN = "swarmd run -d --pull never --name once {db} migrate"
+#: What other seeds have found, shrunk, each with a seed that shows it.
+FOUND = {
+    "a waiting server starts in the other's move": (
+        1,
+        f"rename keep;swarmd {{up}};{_ROLLBACK};move db",
+    ),
+    "a host remembers a former name": (
+        1,
+        f"rename remove;{_ROLLBACK};move db;rejoin other;rename keep",
+    ),
+    "a version with a volume outlives its home": (
+        81,
+        f"move db;{_RUN};move db;swarmd start --wait-timeout 20;kill home;layout plain",
+    ),
+}
+
+
+@pytest.mark.parametrize("seed", range(1, 9))
+def test_no_sequence_loses_a_row(seed: int) -> None:
+    assert run(seed, draw(seed)) == ""
+
+
+@pytest.mark.parametrize(("seed", "steps"), FOUND.values(), ids=FOUND)
+def test_a_sequence_that_has_lost_rows(seed: int, steps: str) -> None:
+    assert run(seed, steps.split(";")) == ""
+
+
+@pytest.mark.parametrize(("pattern", "words"), RELEASED_FAULTS.values(), ids=RELEASED_FAULTS)
+def test_the_seeds_find_a_fault_of_the_release(pattern: str, words: str, tmp_path: Path) -> None:
+    code = unpacked(LATEST / SOURCE, tmp_path)
+    program = "import sys; from tests.sim.commands.sequences import search; sys.exit(search(*sys.argv[1:]) or 2)"
+    done = subprocess.run(
+        [sys.executable, "-c", program, pattern, words],
+        cwd=code,
+        env=os.environ | {"PYTHONPATH": f"{code}:{ROOT}"},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert "blog_data" in done.stderr.splitlines()[-1], done.stderr
+
+
+def test_a_failure_shrinks_to_the_steps_that_cause_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(_seed: int, steps: list[str]) -> str:
+        return "lacks a row" if {"c", "f"} <= set(steps) else "two servers" * ("c" in steps)
+
+    monkeypatch.setattr(sequences, "run_quietly", fail)
+    assert shrink(1, list("abcdefgh"), "lacks a row") == ["c", "f"]

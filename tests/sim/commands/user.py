@@ -1,0 +1,346 @@
+"""A user with one project.  Each step is a line of text, which makes sense in any state."""
+
+import io
+import json
+import re
+import tarfile
+from pathlib import Path
+
+from swarmd.sim.fakes.engine_state import volume_path
+from swarmd.sim.workloads.client import Client
+from swarmd.sim.workloads.data import set_up_backups
+from swarmd.sim.world import Machine
+from tests.advice import Terminal, find_commands
+from tests.sim.commands.judge import DATA, DATABASE, FILES, Judge
+
+UP = "up -d --pull never --timeout 20s --remove-orphans"
+_MAX_LOSS_S = 120
+_SETTLE_S = 4
+#: While a host is dead, most commands only wait.
+_MAX_DEAD_STEPS = 4
+#: The commands after which the newest rows may be gone, by the user's word.
+_GIVES_UP = re.compile(
+    r"accept-loss|--label-add swarmd\.home|--label-rm swarmd\.old|import|--volumes"
+)
+
+
+class InterruptibleTerminal(Terminal):
+    """Ctrl-C strikes the next command after `calls_left` of its requests."""
+
+    calls_left: int | None = None
+
+    def _call(self, *args, **options):
+        if self.calls_left is not None:
+            self.calls_left -= 1
+            if self.calls_left < 0:
+                self.calls_left = None
+                raise KeyboardInterrupt
+        return super()._call(*args, **options)
+
+
+class User:
+    def __init__(self, terminal: InterruptibleTerminal, *, has_mirror: bool) -> None:
+        self._terminal, self._world = terminal, terminal.swarm.world
+        self._loop, self._manager = terminal.swarm.loop, terminal.swarm.first
+        self.judge = Judge(self._world)
+        self._has_mirror = has_mirror
+        self._name, self._layout, self._edits = "db", "apart", 0
+        self._dead: set[str] = set()
+        self._steps_since_death = 0
+        self._has_swarm_backup = False
+        #: the step may delete the last copy of rows
+        self._may_delete = False
+
+    def begin(self) -> None:
+        for host in self._world.machines:
+            host.engine.missed_events, host.engine.copy_s = 0, 0.3
+        for host in self._world.machines[1:]:
+            self._join(host)
+        self._loop.run_until_complete(set_up_backups(Client(self._world), self._manager))
+        if self._has_mirror:
+            self.judge.max_loss_s = dict.fromkeys((DATA, FILES), _MAX_LOSS_S)
+        self._write_project()
+        assert self.type(UP).code == 0
+
+    def take(self, step: str) -> None:
+        """Carry out one step, and let the judge look."""
+        self._log(f"==== {step}")
+        self._may_delete = False
+        self._steps_since_death += bool(self._dead)
+        if self._steps_since_death > _MAX_DEAD_STEPS:
+            self.do_revive()
+        if step.startswith("swarmd "):
+            self.type(step.removeprefix("swarmd ").format(db=self._find_name(), up=UP))
+        else:
+            name, *args = step.split()
+            getattr(self, f"do_{name}")(*args)
+        self._terminal.wait(_SETTLE_S)
+        self.judge.check_copies(was_asked=self._may_delete)
+        if not self._manager.daemon.view().open_operations():
+            self.judge.end_acceptance()
+
+    def _find_name(self) -> str:
+        """The name under which the database is deployed.  A rollback may have changed it."""
+        view = self._manager.daemon.view()
+        deployed = (name for name in (self._name, "db", "pg") if view.service_named(f"blog_{name}"))
+        return next(deployed, self._name)
+
+    def _log(self, text: str) -> None:
+        print(f"{self._loop.now:7.2f} {text}")  # noqa: T201 - pytest shows it after a failure
+
+    def type(self, command: str, host: Machine | None = None):
+        self._note_consent(command)
+        self._log(f"$ swarmd {command}")
+        try:
+            ran = self._terminal.run(host or self._manager, f"swarmd {command}")
+        except AssertionError as error:
+            if "the command does not end" not in str(error):
+                raise
+            self._log("the user has lost patience")
+            return None
+        finally:
+            self._terminal.calls_left = None
+        self._log(f"exit status {ran.code}\n{ran.out}{ran.err}")
+        assert "Traceback" not in ran.err
+        return ran
+
+    def _note_consent(self, command: str) -> None:
+        """Tell the judge which loss the command accepts."""
+        judge = self.judge
+        if "volume rm" in command and "--force" in command:
+            self._may_delete = True
+        self._may_delete |= "--volumes" in command
+        for volume in self._list_concerned(command):
+            if "volume restore" in command:
+                is_of_backup = not (self._has_mirror and re.search("--mirror|--lost", command))
+                judge.accept(volume, self._read_last_backup(volume) if is_of_backup else set())
+            elif _GIVES_UP.search(command) or self._may_delete:
+                judge.accept(volume)
+                judge.give_up_lost_rows(volume)
+
+    def _list_concerned(self, command: str) -> list[str]:
+        """A command about `web` or its volume spares the database, unless they have shared a home."""
+        is_of_files = "blog_web" in command or FILES in command
+        return [FILES] if is_of_files and self._layout == "apart" else [DATA, FILES]
+
+    def _read_last_backup(self, volume: str) -> set[str]:
+        saved = [content for content in self._world.storage.contents.values() if volume in content]
+        return set.intersection(*(set(content[volume]) for content in saved)) if saved else set()
+
+    # ---- the project
+
+    def _write_project(self) -> None:
+        placement = {"constraints": ["node.role==worker"]}
+        copies = {"swarmd.mirror": "5s", "swarmd.failover-max-loss": f"{_MAX_LOSS_S}s"}
+        database = {
+            "image": DATABASE,
+            "volumes": ["data:/var/lib/postgresql/data"],
+            "environment": {"EDITS": str(self._edits)},
+            "deploy": {"placement": placement, "labels": copies if self._has_mirror else {}},
+        }
+        web = {"image": "web:1", "volumes": ["files:/files"], "deploy": {"placement": placement}}
+        if self._layout == "together":
+            database["volumes"].append("files:/files")
+        elif self._layout == "plain":
+            web["volumes"] = []
+        volumes = {"data": {"name": DATA}, "files": {}}
+        services = {self._name: database, "web": web}
+        project = {"name": "blog", "services": services, "volumes": volumes}
+        Path("compose.yaml").write_text(json.dumps(project))
+
+    def do_edit(self) -> None:
+        self._edits += 1
+        self._write_project()
+        self.type(UP)
+
+    def do_rename(self, how: str) -> None:
+        """`keep` leaves the former service there, stopped."""
+        self.type(f"-p blog stop {(name := self._find_name())}")
+        self._name = "pg" if name == "db" else "db"
+        self._write_project()
+        self.type(UP.removesuffix(" --remove-orphans") if how == "keep" else UP)
+
+    def do_layout(self, layout: str) -> None:
+        self._layout = layout
+        self._write_project()
+        self.type(UP)
+
+    def do_import(self) -> None:
+        with tarfile.open("rows.tar", "w") as archive:
+            archive.addfile(tarfile.TarInfo("imported"), io.BytesIO())
+        self.type(f"volume import --replace blog_{self._name}:/var/lib/postgresql/data rows.tar")
+
+    def do_interrupt(self, calls: str) -> None:
+        self._terminal.calls_left = int(calls)
+
+    def do_wait(self, seconds: str) -> None:
+        self._terminal.wait(int(seconds))
+
+    # ---- hosts
+
+    def _find_host(self, which: str) -> Machine:
+        """`home` is the host that took the database's last row, and `other` the second worker."""
+        home = self.judge.find_last_host(DATA)
+        workers = self._world.machines[1:]
+        return home if which == "home" else next(host for host in workers if host is not home)
+
+    def _join(self, host: Machine) -> None:
+        (command,) = find_commands(
+            self._terminal.ok(self._manager, "swarmd swarm join-token worker")
+        )
+        self._terminal.run(host, command)
+
+    def do_move(self, service: str) -> None:
+        self.type(f"volume move blog_{self._find_name() if service == 'db' else service}")
+
+    def do_drain(self, which: str, flag: str = "") -> None:
+        node = self._find_host(which).node_id or "gone"
+        self.type(f"node drain {flag} {node}")
+        self.type(f"node update --availability active {node}")
+
+    def do_kill(self, which: str) -> None:
+        host = self._find_host(which)
+        if host.name not in self._dead:
+            self._dead.add(host.name)
+            self.judge.note_death(host)
+            self._loop.call_soon(lambda: self._world.kill(host, power=True))
+
+    def do_cut(self) -> None:
+        """The database's host runs on for a minute, and reaches nobody."""
+        host = self.judge.cut_off = self._find_host("home")
+        self.judge.note_death(host)
+        self._terminal.swarm.cut_off(host)
+        self._terminal.wait(60)
+        self._world.fabric.cut, self.judge.cut_off = set(), None
+
+    def do_revive(self) -> None:
+        for host in self._world.machines:
+            if host.name in self._dead:
+                self._loop.call_soon(self._world.revive, host)
+        self._dead.clear()
+        self._steps_since_death = 0
+        self._terminal.wait(_SETTLE_S)
+        for host in self._world.machines[1:]:
+            if not host.node_id:
+                self._join(host)
+
+    def do_rejoin(self, which: str) -> None:
+        """Join first, and then remove the old node, as the manual says."""
+        host = self._find_host(which)
+        if host.name not in self._dead and (node_id := host.node_id):
+            self.type("swarm leave --force", host)
+            self._terminal.wait(_SETTLE_S)
+            self._join(host)
+            self._terminal.wait(_SETTLE_S)
+            self.type(f"node rm {node_id}")
+
+    def do_replace(self, which: str) -> None:
+        """The host is given up and removed.  It returns with its disk, but without swarmd's state."""
+        host = self._find_host(which)
+        if not (node_id := host.node_id):
+            return
+        self.do_kill(which)
+        self._terminal.wait(_SETTLE_S)
+        host.host.disk.files.clear()
+        self._terminal.calls_left = None
+        ran = self.type(f"node rm {node_id}")
+        if ran.code and "volume restore --lost" in ran.err:
+            self.type("volume restore --lost")
+        for volume in (DATA, FILES):
+            if self.judge.find_last_host(volume) is host:
+                self.judge.accept(volume, self._read_last_backup(volume))
+        self.type(f"node rm --force {node_id}")
+
+    def do_prune(self, which: str, how: str) -> None:
+        """`system` is an engine before 23, whose `system prune --volumes` also takes named ones."""
+        host = self._find_host(which)
+        engine = host.engine
+        if host.name in self._dead:
+            return
+        if how == "system":
+            self._may_delete = True
+            for container in [c for c in engine.containers.values() if c.status != "running"]:
+                engine.lose(container.id)
+            engine.held = set()
+        used = {name for key in engine.containers for name in engine.volumes_of(key)}
+        used |= getattr(engine, "held", set())  # the released simulator has no holders
+        for name in engine.volumes.keys() - used:
+            del engine.volumes[name]
+            engine.directories.pop(engine.locate(name), None)
+            engine.links.pop(volume_path(name), None)
+
+    # ---- the swarm's state
+
+    def do_save_swarm(self) -> None:
+        Path("passphrase").write_text("a passphrase that is long enough")
+        Path("swarm.backup").unlink(missing_ok=True)
+        self._terminal.calls_left = None
+        self._has_swarm_backup = (
+            self.type("backup -o swarm.backup --passphrase-file passphrase").code == 0
+        )
+
+    def do_restore_swarm(self) -> None:
+        """With all hosts up, as the manual asks."""
+        if not self._has_swarm_backup:
+            return
+        self.do_revive()
+        self._terminal.wait(15)
+        self._terminal.calls_left = None
+        self._loop.call_soon(self._world.kill, self._manager)
+        self._terminal.wait(1)
+        self._manager.host.disk.files.clear()
+        self._loop.call_soon(self._world.revive, self._manager)
+        self._terminal.wait(_SETTLE_S)
+        assert self.type("restore swarm.backup --passphrase-file passphrase").code == 0
+        self._terminal.wait(30)
+        for host in self._world.machines[1:]:
+            if self._manager.daemon.view().node(host.node_id) is None:  # it joined after the backup
+                self.type("swarm leave --force", host)
+                self._terminal.wait(_SETTLE_S)
+                self._join(host)
+
+    # ---- advice
+
+    def do_advice(self, choice: str) -> bool:
+        """Follow one piece of advice from `status`; the first is the safe one."""
+        self._terminal.calls_left = None
+        return self._follow(self.type("status").out, int(choice))
+
+    def _follow(self, text: str, choice: int) -> bool:
+        commands = [
+            command.removeprefix("swarmd ")
+            for command in find_commands(" ".join(text.split()) + "\n" + text)
+            if re.match(r"swarmd (volume (restore|accept-loss|move)|node (update|rm)) ", command)
+            if not re.search(r"\b[A-Z]{4,}\b", command)
+        ]
+        if not commands:
+            return False
+        first = choice % len(commands)
+        is_switch = "--label-add" in commands[first] and "=yes" in commands[first]
+        for command in commands[first : first + 1 + is_switch]:
+            if "node rm --force" in command or "--label-rm swarmd.home" in command:
+                self._accept_all()
+            self.type(command)
+        return True
+
+    def _accept_all(self) -> None:
+        for volume in (DATA, FILES):
+            self.judge.accept(volume)
+
+    def finish(self) -> None:
+        """With all hosts back, the advice leads to a database that serves."""
+        self._terminal.calls_left = None
+        self.take("revive")
+        self.take("wait 20")
+        self._name, self._layout = self._find_name(), "plain"
+        self._write_project()
+        self.type("stop")
+        for attempt in range(6):
+            ran = self.type(UP)
+            self._terminal.wait(_SETTLE_S)
+            if ran.code == 0 and any(self.judge.list_writers(DATA)):
+                return
+            if not self._follow(ran.err, attempt // 3):
+                self.do_advice(str(attempt // 3))
+            self._terminal.wait(_SETTLE_S)
+        self.judge.failures.append("the advice does not bring the database back")
