@@ -12,6 +12,9 @@ import time
 
 from benchmarks.peers import arguments
 from swarmd.daemon.main import calm_collector
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.settings import STICKY
+from swarmd.model.storage.volumes import SHARED_HOME
 from tests.unit.api.fake_cluster import Api, FakeCluster, service
 from tests.unit.dispatcher.cluster import Cluster, spec
 
@@ -41,6 +44,26 @@ def updates(cluster: Cluster, count: int, replicas: int) -> list[object]:
     ]
 
 
+def with_volumes(count: int) -> list[object]:
+    """Requests that create so many services of one stack, each with a volume, as `up` makes them."""
+    requests: list[object] = []
+    for name in (f"shop_db{number}" for number in range(count)):
+        owner = {NAMESPACE_LABEL: "shop"}
+        mount = {
+            "Type": "volume",
+            "Source": name,
+            "Target": "/d",
+            "VolumeOptions": {"Labels": owner},
+        }
+        body = {
+            "Name": name,
+            "Labels": {**owner, STICKY: "yes", SHARED_HOME: name},
+            "TaskTemplate": {"ContainerSpec": {"Image": "busybox", "Mounts": [mount]}},
+        }
+        requests.append({"Method": "POST", "Path": "/services/create", "Body": body})
+    return requests
+
+
 async def watch(turns: list[float]) -> None:
     """Note how long each turn of the loop takes that others have."""
     while True:
@@ -62,6 +85,7 @@ async def measure(api: Api, what: str, requests: list[object]) -> None:
     taken = (time.process_time() - began) * 1e3
     assert isinstance(answer.body, bytes)
     found = json.loads(answer.body)
+    assert "Differences" in found, found
     moved = sum(len(one["Tasks"]) for one in found["Differences"])
     print(f"{what:44} {taken:8.0f} {max(turns):8.0f} {moved:8}")
 
@@ -85,6 +109,9 @@ async def main() -> None:
     await measure(api, f"another image for a service of {tasks}", updates(cluster, 1, tasks))
     await measure(api, f"another image for 10 services of {tasks}", updates(cluster, 10, tasks))
     await measure(api, f"another image for 50 services of {tasks}", updates(cluster, 50, tasks))
+    for count in (max(tasks // 2, 1), max(tasks // 2, 1) * 10):
+        fake.tables = Cluster(nodes=3).tables
+        await measure(api, f"{count} new services with volumes, 3 nodes", with_volumes(count))
 
 
 if __name__ == "__main__":
