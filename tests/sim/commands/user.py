@@ -47,7 +47,7 @@ class User:
         self._name, self._layout, self._edits = "db", "apart", 0
         self._dead: set[str] = set()
         self._steps_since_death = 0
-        self._has_swarm_backup = False
+        self._has_swarm_backup = self._is_external = False
         #: the step may delete the last copy of rows
         self._may_delete = False
 
@@ -143,7 +143,7 @@ class User:
             database["volumes"].append("files:/files")
         elif self._layout == "plain":
             web["volumes"] = []
-        volumes = {"data": {"name": DATA}, "files": {}}
+        volumes = {"data": {"name": DATA, "external": self._is_external}, "files": {}}
         services = {self._name: database, "web": web}
         project = {"name": "blog", "services": services, "volumes": volumes}
         Path("compose.yaml").write_text(json.dumps(project))
@@ -340,7 +340,10 @@ class User:
             self._terminal.wait(_SETTLE_S)
             if ran.code == 0 and any(self.judge.list_writers(DATA)):
                 return
-            if not self._follow(ran.err, attempt // 3):
+            if "mark it `external: true`" in ran.err:  # a preview came first after `down --volumes`
+                self._is_external = True
+                self._write_project()
+            elif not self._follow(ran.err, attempt // 3):
                 self.do_advice(str(attempt // 3))
             self._terminal.wait(_SETTLE_S)
         self.judge.failures.append("the advice does not bring the database back")

@@ -41,7 +41,7 @@ def the_gain_of_a_move_overrated(patch: pytest.MonkeyPatch) -> None:
 
 @breaks("a slot meets its volume", Seed(0, SMALL), "away from the volume")
 def homes_not_read(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(filters, "homes", lambda _view, _task: [])
+    patch.setattr(filters, "list_eligible_homes", lambda _view, _task: [])
 
 
 @breaks(
