@@ -35,5 +35,6 @@ def test_a_target_that_keeps_failing_is_replaced(
     story.user.wait(30)
     assert (story.mirror.target, story.mirror.copy.node_id) == (second.node_id, first.node_id)
     story.await_copy(third)
+    story.user.wait(5)  # the home sets its fence once there is a copy to fail over to
     assert story.read_problems() == ""
     assert not story.list_pool(first, "snapshots")
