@@ -11,7 +11,7 @@ from pathlib import Path
 from swarmd import compose
 from swarmd.client import ssh
 from swarmd.client.files import payload_data
-from swarmd.client.http import ApiError, Client, Json, filters, path, resolve_host
+from swarmd.client.http import ApiError, Client, Json, filters, resolve_host
 from swarmd.client.nodes import update_node
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project.data import Group, Swarm, groups, tied
@@ -164,28 +164,28 @@ class DataPlan:
         Raises PreconditionError if a home has to change, and the caller may not label nodes or
         the data has left that node since the plan.
         """
-        for group in self.groups:
-            if group.node_id and group.node_id not in self.swarm.homes(group.owner):
-                self._check_unmoved(client, group)
         homes = {(group.owner, 1): group.node_id for group in self.groups} | dict(self.homes)
         for (owner, slot), home in homes.items():
             if home and len(self.swarm.nodes) > 1:
                 self._set_home(client, owner, home_label(owner, slot), home)
 
-    def _check_unmoved(self, client: Client, group: Group) -> None:
-        planned = self.swarm.nodes[group.node_id]["Spec"]["Labels"]
-        labels = client.get(path("nodes", group.node_id))["Spec"]["Labels"]
-        for name in group.data:
+    def _add_home(self, owner: str, label: str, node: Json) -> Json:
+        """The node's spec with the label.  A move changes the node, so none can slip past the check."""
+        labels, planned = node["Spec"]["Labels"], self.swarm.nodes[node["ID"]]["Spec"]["Labels"]
+        for name in (name for group in self.groups if group.owner == owner for name in group.data):
             if old_copy_label(name) in labels.keys() - planned.keys():
                 raise PreconditionError(
                     f"volume {name} has moved to another node meanwhile: run the command again"
                 )
+        return {**node["Spec"], "Labels": labels | {label: "yes"}}
 
     def _set_home(self, client: Client, owner: str, label: str, home: str) -> None:
         homes = self.swarm.labelled(label.__eq__)
         try:
-            for node_id in sorted(homes ^ {home}, key=homes.__contains__):
-                relabel(client, node_id, add=[label] * (node_id not in homes), remove=[label])
+            if home not in homes:
+                update_node(client, home, functools.partial(self._add_home, owner, label))
+            for node_id in sorted(homes - {home}):
+                relabel(client, node_id, remove=[label])
         except ApiError as error:
             if error.status != HTTPStatus.FORBIDDEN:
                 raise

@@ -14,8 +14,9 @@ from swarmd.model.cluster import from_logical_time
 from swarmd.model.receiver import Severity
 from swarmd.model.settings import is_sticky, move_after
 from swarmd.model.storage.volume_record import VolumeRecord
+from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
-from swarmd.store.losses import find_newest_copy, find_returned_host, keeps_data
+from swarmd.store.losses import find_newest_copy, find_returned_host, keeps_data, parse_slots
 from swarmd.store.view import View
 
 
@@ -52,19 +53,23 @@ def unusable_key(record: VolumeRecord) -> str:
 
 
 def find_unusable_volumes(view: View, now: Timestamp) -> Iterator[Problem]:
-    """Volumes of sticky slots that are gone or cannot be told, even if their services are stopped."""
-    if not any(record.condition.blocks_starts for record in view.volumes().values()):
+    """Volumes of sticky slots that are gone or cannot be told, even if no task is meant to run."""
+    blocking = [record for record in view.volumes().values() if record.condition.blocks_starts]
+    if not blocking:
         return
+    homes = set(parse_slots(label for record in blocking for label in record.homes))
     sticky = (s for s in view.services().values() if is_sticky(view.spec(s).labels))
     for service in sticky:
         spec = view.spec(service)
-        for slot in range(1, spec.replicas + 1):
+        owner, _ = home_slot(spec.labels, spec.name, 1)
+        slots = {*range(1, spec.replicas + 1), *(slot for name, slot in homes if name == owner)}
+        for slot in sorted(slots):
             for record in list_unusable(view, spec, slot):
                 title, cause = describe_unusable(view, spec, slot, record, now)
                 problem = Problem(
                     key=unusable_key(record),
                     topic=Topic.LOST_DATA,
-                    severity=Severity.CRITICAL,
+                    severity=Severity.CRITICAL if slot <= spec.replicas else Severity.WARNING,
                     title=title,
                     cause=cause,
                     command="swarmd volume ls",

@@ -1,6 +1,7 @@
 """Compares the homes of sticky slots with the stamps of their volumes, and with what nodes remember.
 
-A node's memory is all that there is for a slot without a kept volume, and on an older node.
+A node's memory can hold a slot back and point to a node, but there the stamp admits a task or not.
+Memory alone decides only on an older node, and for a slot without a kept volume.
 """
 
 from collections.abc import Iterator, Mapping
@@ -85,9 +86,8 @@ def _add_stamps(view: View, label: str, location: Whereabouts) -> Whereabouts:
         records = [record for record in records if record.name in mounted]
     if home_ids:
         records = [record for record in records if record.node_id in home_ids]
-    elif (
-        label not in view.losses()
-    ):  # the slot goes to the current copy first, and is in doubt there
+    elif label not in view.losses():
+        # The slot goes to the current copy first, and is in doubt there.
         records = [record for record in records if view.node(record.node_id) is None]
     rivals = {node.id: node for record in records for node in list_rivals(view, record)}
     claimants = [node for node in rivals.values() if node.id not in home_ids]

@@ -19,6 +19,7 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Mode, operation_id
+from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot, old_copy_label, volumes
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutLoss, level_of
@@ -26,6 +27,7 @@ from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.marks import former_home_labels, former_home_mark
 from swarmd.store.old_copies import find_marked_copies, list_home_members, list_old_volumes
 from swarmd.store.view import View
+from swarmd.store.volume_records import can_stamp, find_recorded_old_copies, list_kept_mounts
 
 #: A service's name and a slot's number.
 Slot = tuple[str, int]
@@ -57,6 +59,15 @@ def find_newest_copy(view: View, slot: Slot) -> Backup | None:
     """The later one of `find_last_backup` and `find_mirror_copy`."""
     copies = filter(None, (find_mirror_copy(view, slot), find_last_backup(view, slot)))
     return max(copies, key=lambda copy: copy.at, default=None)
+
+
+def find_saved_slot(view: View, record: VolumeRecord) -> Slot | None:
+    """Of the slots that have used a volume, the one whose backup of it is the newest."""
+    backups = {slot: find_last_backup(view, slot) for slot in parse_slots(record.homes)}
+    times = {
+        s: backup.at for s, backup in backups.items() if backup and record.name in backup.filled
+    }
+    return max(times, key=times.__getitem__, default=None)
 
 
 def parse_slots(labels: Iterable[str]) -> Iterator[Slot]:
@@ -246,11 +257,15 @@ def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
         return []
     members = list_home_members(view, spec)
     sources = [source for member in members for source in _list_sources(member)]
-    copies = find_marked_copies(view, spec, slot)
+    copies = [*find_marked_copies(view, spec, slot), *find_recorded_old_copies(view, spec, slot)]
     # The labels of a shared home's copies are exact: `down --volumes` removes them with the data.
-    if sources and (not is_shared or label in view.losses()):
+    loss = view.losses().get(label)
+    if sources and (loss or not is_shared):
         has_common_source = any(".Task.Slot" not in source for source in sources)
-        copies += _find_outdated_homes(view, label, of_any_slot=has_common_source)
+        former = _find_outdated_homes(view, label, of_any_slot=has_common_source)
+        kept = {mount.source for member in members for mount in list_kept_mounts(member)}
+        is_recorded = is_shared and loss and loss.is_accepted and kept.issuperset(sources)
+        copies += (node for node in former if not (is_recorded and can_stamp(view, node)))
     return list({node.id: node for node in copies}.values())
 
 

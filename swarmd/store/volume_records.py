@@ -224,6 +224,13 @@ def list_elsewhere(
     }
 
 
+def find_recorded_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
+    """The nodes that have an old copy of one of the slot's volumes, by the records."""
+    records = (volume.record for volume in list_home_volumes(view, spec, slot, None))
+    copies = (copy for record in records if record for copy in record.copies if not copy.is_rival)
+    return [node for copy in copies if (node := view.node(copy.node_id))]
+
+
 def find_data_node(view: View, spec: ServiceSpec, slot: int, home: Node | None) -> Node | None:
     """The node that should be the slot's home in place of `home`, because all its data is there.
 

@@ -16,7 +16,7 @@ from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import OLD_COPY, old_copy_label
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
-from swarmd.store.homes import homes_of
+from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     can_stamp,
@@ -75,10 +75,28 @@ def request_home(view: View, label: str, node: Node) -> Iterator[Change]:
     Its claim does not count against a copy that went on elsewhere under another name.
     """
     for record in _list_named_records(view, node, label, {}):
-        current, copy = find_current_node(view, record), record.find_copy(node.id)
-        has_moved_on = current and label not in current.spec.labels and not (copy and copy.is_rival)
-        if record.node_id != node.id and not has_moved_on:
-            yield from store_record(view, volume_record.request(record, node.id))
+        copy = record.find_copy(node.id)
+        is_heard = (copy and copy.is_rival) or not _has_moved_on(view, record, label)
+        if record.node_id != node.id and is_heard:
+            needs_proof = _is_unproven_claim(view, record, node)
+            follow = volume_record.relocate if needs_proof else volume_record.request
+            yield from store_record(view, follow(record, node.id))
+
+
+def _has_moved_on(view: View, record: VolumeRecord, label: str) -> bool:
+    """Whether the current copy is no longer that of the slot with this home label."""
+    current, loss = find_current_node(view, record), view.losses().get(label)
+    if current is None or label in current.spec.labels:
+        return False
+    is_last_home = loss is not None and loss.node_id == current.id
+    return not is_last_home or any(home in current.spec.labels for home in record.homes)
+
+
+def _is_unproven_claim(view: View, record: VolumeRecord, node: Node) -> bool:
+    """Whether the node only remembers the slot, and could show a stamp if it had the data."""
+    copy = record.find_copy(node.id)
+    has_stamp = not (record.condition.awaits_stamp or record.condition is Condition.UNCHECKED)
+    return has_stamp and can_stamp(view, node) and not (copy and copy.is_rival)
 
 
 def accept_copies(view: View, records: Iterable[VolumeRecord], now: Timestamp) -> Iterator[Change]:
@@ -92,7 +110,11 @@ def accept_copies(view: View, records: Iterable[VolumeRecord], now: Timestamp) -
 
 
 def forget_node(view: View, node: Node) -> Iterator[Change]:
-    """The changes of records for a node that `view` no longer has."""
+    """The changes of records for a node that `view` no longer has.  Its host may have joined again."""
     for record in view.volumes_on(node.id):
-        trimmed = volume_record.trim(record, lambda node_id: view.node(node_id) is not None)
-        yield from store_record(view, trimmed)
+        kept = volume_record.trim(record, lambda node_id: view.node(node_id) is not None)
+        heirs = (whereabouts(view, home).heir for home in record.homes if home in node.spec.labels)
+        heir = next(filter(None, heirs), None)
+        if heir and record.node_id == node.id and _is_unproven_claim(view, record, heir):
+            kept = volume_record.relocate(kept, heir.id)
+        yield from store_record(view, kept)

@@ -127,18 +127,6 @@ def node_volumes(
             )
 
 
-def list_gone(view: View, found: Mapping[NodeID, Sequence[Volume]]) -> list[VolumeRecord]:
-    """The records whose node has lost the current copy, and to which a slot would return."""
-    names = {(node_id, volume.name) for node_id in found for volume in found[node_id]}
-    return [
-        record
-        for record in view.volumes().values()
-        if record.homes and record.node_id in found
-        if record.condition is Condition.MISSING
-        or (record.condition is Condition.STAMPED and (record.node_id, record.name) not in names)
-    ]
-
-
 def _lacks_successor(
     view: View, node: Node, name: str, stamps: Mapping[tuple[NodeID, str], bytes | None]
 ) -> bool:

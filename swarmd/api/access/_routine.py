@@ -19,7 +19,9 @@ def _essence(spec: ServiceSpec) -> object:
     spec = in_one_order(with_ids(with_defaults(spec), dict.fromkeys(payload_ids(spec), "")))
     template, endpoint = spec.task_template, spec.endpoint_spec or EndpointSpec()
     # A client's spec has only what the client knows of a network.
-    networks = tuple(replace(one, node_local=None, is_encrypted=False) for one in template.networks)
+    networks = tuple(
+        replace(network, node_local=None, is_encrypted=False) for network in template.networks
+    )
     bare = replace(
         spec,
         mode=ServiceMode(replicated=Replicated()) if spec.mode.replicated else spec.mode,

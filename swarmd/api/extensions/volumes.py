@@ -32,12 +32,13 @@ from swarmd.store.find import find_node
 from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.losses import find_newest_copy, list_stranded_slots
 from swarmd.store.view import View
+from swarmd.store.volume_records import find_current_node
 from swarmd.volumes import archives
 from swarmd.volumes.anonymous import NameOrder
 from swarmd.volumes.catalog import Catalog
 from swarmd.volumes.local import name_kept_copy
 from swarmd.volumes.report import VolumeReports
-from swarmd.volumes.states import NodeVolume, State, list_gone, node_volumes
+from swarmd.volumes.states import NodeVolume, State, node_volumes
 from swarmd.volumes.status import shown_backup
 
 #: This manager may learn of an operation later than its client.
@@ -119,11 +120,7 @@ class VolumeHandlers:
         body: dict[str, object] = {
             "Volumes": volumes,
             "Missing": missing,
-            "Gone": [
-                {"Name": record.name, "NodeID": record.node_id}
-                for record in list_gone(view, found)
-                if sees_volume(view, rights, record.name)
-            ],
+            "Kept": list(_show_current_copies(view, rights)),
             "LostSlots": [loss.subject for loss in lost],
             "UndecidedSlots": [
                 loss.subject
@@ -241,6 +238,14 @@ class VolumeHandlers:
         asked = read_json(request, msgspec.json.Decoder(_Repository).decode, _Repository())
         await self._catalog.create(view, asked.location, asked.secret_name)
         return respond.empty()
+
+
+def _show_current_copies(view: View, rights: Rights) -> Iterator[object]:
+    """Where the records have the current copy of each volume to which a slot would return."""
+    for record in view.volumes().values():
+        node = find_current_node(view, record)
+        if node and record.homes and sees_volume(view, rights, record.name):
+            yield {"Name": record.name, "NodeID": node.id, "Condition": record.condition}
 
 
 def _show_writers(view: View, rights: Rights, writers: Sequence[Writer]) -> Iterator[object]:

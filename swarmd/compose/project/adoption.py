@@ -9,6 +9,7 @@ from swarmd.compose.project.data import Group, Swarm
 from swarmd.compose.project.image_volumes import find_kept, make_source
 from swarmd.compose.project.mounts import DATA_DIRECTORY
 from swarmd.model.settings import is_sticky
+from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volumes import Spec, expand_slot, volumes
 
 
@@ -123,10 +124,17 @@ def describe_empty_volumes(
             ]:
                 short = service.removeprefix(f"{specs.stack}_")
                 more = f" and {len(new) - 1} more" * (len(new) > 1)
-                if gone := swarm.names(swarm.find_gone(new[0])):
+                if gone := swarm.names(_find_removed(swarm, new[0])):
                     yield f"{short} will wait for its data: volume {new[0]} was removed from {gone}"
                 else:
                     yield f"{short} starts empty at {volume.target} (volume {new[0]}{more})"
+
+
+def _find_removed(swarm: Swarm, name: str) -> set[str]:
+    """The nodes that should have the current copy of a volume which no node has shown."""
+    stamped = (Condition.STAMPED, Condition.MISSING)
+    silent = {node["NodeID"] for node in swarm.volumes()["Missing"]}
+    return {key for key, state in swarm.find_current(name).items() if state in stamped} - silent
 
 
 def _count_replicas(spec: Spec) -> int:

@@ -2,7 +2,7 @@
 
 The services that share a local volume or a directory of the node form a *group*.  Its members get
 one `swarmd.shared-home`.  That is named after a service, while the data is in volumes, which outlast
-a service's name.  So each deployment finds out where the volumes are, and makes that node the home.
+a service's name.  So each deployment asks the volumes' records, and makes their node the home.
 A home's label does not say which volumes went with it, so it never decides between two copies.
 """
 
@@ -26,6 +26,7 @@ from swarmd.model.settings import (
     move_after,
 )
 from swarmd.model.storage.folders import is_folder_volume, is_store
+from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volumes import (
     MIRROR,
     REPLICA_SUFFIX,
@@ -100,9 +101,10 @@ class Swarm:
         """The volumes of that name."""
         return [copy for copy in self.volumes()["Volumes"] if copy["Name"] == name]
 
-    def find_gone(self, name: str) -> set[str]:
-        """The nodes from which the current copy of this volume was removed behind swarmd's back."""
-        return {gone["NodeID"] for gone in self.volumes().get("Gone", ()) if gone["Name"] == name}
+    def find_current(self, name: str) -> dict[str, str]:
+        """The nodes with a current copy of this name by the swarm's records, each with its condition."""
+        kept = (copy for copy in self.volumes().get("Kept", ()) if copy["Name"] == name)
+        return {copy["NodeID"]: copy["Condition"] for copy in kept}
 
     def homes(self, service: str) -> set[str]:
         """The nodes with the home label of the service's first slot."""
@@ -381,7 +383,7 @@ class _Placing:
         owners = [home_slot(spec["Labels"], spec["Name"], 1) for spec in sticky]
         found = set[str]().union(*(swarm.homes(name) for name, _ in owners))
         if not (found and all(spec["Labels"].get(SHARED_HOME) for spec in users)):
-            found = self._by_copies(store, found)
+            found = self._by_use(store, found) or self._by_records(store) or self._by_copies(store)
         if len(found) > 1:
             self._check_answer(found)
             first = "run `swarmd down`, and " if any(swarm.users(store.name)) else ""
@@ -402,12 +404,25 @@ class _Placing:
             )
         return found
 
-    def _by_copies(self, store: _Store, homes: set[str]) -> set[str]:
+    def _by_use(self, store: _Store, homes: set[str]) -> set[str]:
+        copies, old = self._swarm.copies(store.name), old_copy_label(store.name)
+        in_use = {copy["NodeID"] for copy in copies if copy["State"] == "in use"}
+        return homes | in_use - self._swarm.labelled(old.__eq__)
+
+    def _by_records(self, store: _Store) -> set[str]:
+        """If the volume is gone from there, the slot waits, so that it can be restored."""
+        swarm, current = self._swarm, self._swarm.find_current(store.name)
+        nodes = {key for key, condition in current.items() if condition != Condition.UNCHECKED}
+        if nodes and store.is_external:  # the file may mean another node's volume of that name
+            copies = swarm.copies(store.name)
+            nodes |= {copy["NodeID"] for copy in copies if copy["State"] != "old copy"}
+        return nodes
+
+    def _by_copies(self, store: _Store) -> set[str]:
+        """For a volume without a record: swarmd has never kept it, or its node is older than 0.5."""
         swarm, prefix, mark = self._swarm, f"{self._specs.stack}_", old_copy_label(store.name)
         states = {copy["NodeID"]: copy["State"] for copy in swarm.copies(store.name)}
         old = swarm.labelled(mark.__eq__)
-        if found := homes | {key for key, state in states.items() if state == "in use"} - old:
-            return found
         own = swarm.labelled(lambda label: home_service(label) in self._members)
         # A service that the files no longer have may have been this one.
         former = swarm.labelled(
@@ -416,10 +431,8 @@ class _Placing:
                 and home_service(label) not in self._specs.services
             )
         )
-        gone = swarm.find_gone(store.name)
-        current = {key for key, state in states.items() if state != "old copy"} - gone
-        # The slot waits where its volume was, so that it can be restored.
-        found = (current | (own or former) & self._silent()) - old or gone
+        current = {key for key, state in states.items() if state != "old copy"}
+        found = (current | (own or former) & self._silent()) - old
         if not found and (left := old & states.keys()):
             raise self._refusal(
                 store.service,

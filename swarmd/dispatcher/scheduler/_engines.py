@@ -11,7 +11,8 @@ def list_needed_plugins(spec: ServiceSpec) -> set[tuple[str, str]]:
     """The type and name of each plugin that the spec names."""
     template = spec.task_template
     needed: set[tuple[str, str]] = set()
-    for mount in template.container_spec.mounts if template.container_spec else ():
+    mounts = template.container_spec.mounts if template.container_spec else ()
+    for mount in mounts:
         driver = mount.volume_options.driver_config if mount.volume_options else None
         if mount.type == "volume" and driver and driver.name not in ("", "local"):
             needed.add(("Volume", driver.name))

@@ -9,7 +9,7 @@ from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.homes import homes_of, whereabouts
-from swarmd.store.losses import Slot, find_newest_copy
+from swarmd.store.losses import Slot, find_newest_copy, find_saved_slot
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     find_data_node,
@@ -122,6 +122,9 @@ def _advise_recovery(
             f"swarmd volume restore {'--mirror ' if copy.is_mirror else ''}{slot[0]}.{slot[1]}"
         )
         return f"`{command}` restores it from its {copy.kind} of {format_age(copy.at, now)}"
+    if saved := find_saved_slot(view, record):
+        name = "{}.{}".format(*saved)
+        return f"its backups are those of {name}: deploy it under that name, and restore it"
     copies = sorted(record.copies, key=lambda copy: copy.generation, reverse=True)
     if node := next(filter(None, (view.node(copy.node_id) for copy in copies)), None):
         label = home_label(*slot)
@@ -145,11 +148,11 @@ def _explain_former_loss(view: View, spec: ServiceSpec, slot: int) -> str:
     label = make_home_label(spec, slot)
     if not view.losses() or label in view.losses() or homes_of(view, label):
         return ""
-    for name, _, record in list_own_volumes(view, spec, slot, None):
-        for loss in filter(None, map(view.losses().get, record.homes if record else ())):
+    for record in filter(None, (v.record for v in list_own_volumes(view, spec, slot, None))):
+        for loss in filter(None, map(view.losses().get, record.homes)):
             if loss.awaits_restore:
                 return (
-                    f"waiting for its data: volume {name} was lost with {loss.hostname}, and its "
+                    f"waiting for its data: volume {record.name} was lost with {loss.hostname}, and its "
                     f"backups are those of {loss.subject}: deploy it under that name, and restore it. "
                     f"To go on without that data, run `swarmd volume accept-loss {loss.subject}`"
                 )

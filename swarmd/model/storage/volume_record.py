@@ -148,6 +148,16 @@ def switch(
     )
 
 
+def relocate(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
+    """Expect the current copy on another node, such as a host that has joined again.
+
+    Unlike `switch`, this admits nothing: the node still has to show the stamp, or a later one.
+    """
+    condition = Condition.STAMPED if record.condition is Condition.REPLACED else record.condition
+    copies = _without_copy(record, node_id)
+    return _change(record, node_id=node_id, condition=condition, copies=copies)
+
+
 def add_rival(record: VolumeRecord, node_id: NodeID, generation: int = 0) -> VolumeRecord:
     """Another node's copy may have writes that the current one lacks."""
     rival = Copy(node_id=node_id, generation=generation, is_rival=True)

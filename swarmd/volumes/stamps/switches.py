@@ -138,9 +138,11 @@ def accept_saved(view: View, backup: Operation, now: Timestamp) -> Iterator[Chan
 
 def forecast_switch(view: View, label: str, node_id: NodeID) -> list[VolumeRecord]:
     """For a plan: the records of a slot's volumes after their move to this node."""
-    slot, home = find_sticky_slot(view, label), next(iter(homes_of(view, label)), None)
+    if (slot := find_sticky_slot(view, label)) is None:
+        return []
+    home = next(iter(homes_of(view, label)), None)
     return [
         volume_record.switch(record, node_id, record.generation + 1, Condition.STAMPED)
-        for _, _, record in (list_home_volumes(view, *slot, home) if slot else ())
+        for _, _, record in list_home_volumes(view, *slot, home)
         if record
     ]

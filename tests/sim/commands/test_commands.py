@@ -43,6 +43,14 @@ FOUND = {
         81,
         f"move db;{_RUN};move db;swarmd start --wait-timeout 20;kill home;layout plain",
     ),
+    "a host joins again without its pruned volume": (
+        1,
+        "swarmd stop;prune home system;rejoin home;rename remove",
+    ),
+    "a former home of a removed project joins again": (
+        1,
+        "move db;swarmd down --volumes;rejoin home",
+    ),
 }
 
 

@@ -1,0 +1,99 @@
+"""The record of a volume decides where its slot runs, and not what a host or a client believes."""
+
+import pytest
+
+from swarmd.model.names import NAMESPACE_LABEL
+from tests.advice import find_commands
+from tests.unit.advice.conftest import ROW, Site
+from tests.unit.advice.test_backups import UP, _deploy, mount, read, write  # noqa: F401
+from tests.unit.advice.test_daily import run
+from tests.unit.advice.test_old_copies import CREATE, list_hosts, move_and_write
+from tests.unit.advice.test_stamps import forget_homes, prune, read_status
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize(
+    "ending", ["node rm {}", "node update --label-rm swarmd.home.blog_db.1 {}"]
+)
+def test_a_host_that_remembers_a_slot_still_has_to_show_its_stamp(site: Site, ending: str) -> None:
+    first, second, _ = site.world.machines
+    former = second.node_id
+    run(site, "swarmd volume backup blog_db")
+    run(site, "swarmd stop")
+    site.user.ok(second, "swarmd swarm leave --force")
+    prune(second)
+    site.join(second, first, "worker")
+    run(site, f"swarmd {ending.format(former)}")
+    assert "was removed from h2" in run(site, "swarmd start --wait-timeout 10", 1)
+    run(site, find_commands(read_status(site))[0])
+    assert list_hosts(site) == ["h2"]
+    assert ROW in read(second)
+
+
+def test_a_restored_swarm_does_not_start_empty_where_the_slot_went(site: Site) -> None:
+    first, second, third = site.world.machines
+    file = site.back_up_swarm(first)
+    move_and_write(site, "blog_db")
+    run(site, "swarmd stop")
+    for host in (second, third):
+        site.stop(host)
+    prune(third)
+    site.erase_state(first)
+    run(site, f"swarmd restore {file}")
+    for host in (second, third):
+        site.start(host)
+    site.user.wait(30)
+    assert list_hosts(site) == []
+    assert "volume blog_data was removed from h3" in read_status(site)
+
+
+def test_a_slot_without_a_home_avoids_an_old_copy_that_only_the_record_knows(site: Site) -> None:
+    label = "swarmd.home.blog_db.1"
+    run(site, f"swarmd node update --label-add {label}=yes h3")
+    run(site, f"swarmd node update --label-rm {label} h2")
+    run(site, "swarmd restart")
+    assert list_hosts(site) == ["h3"]
+    run(site, "swarmd down")
+    forget_homes(site)
+    site.start(site.swarm.second)
+    run(site, "swarmd node rm --force h3")
+    run(site, "swarmd volume accept-loss blog_db.1")
+    assert "an old copy of the data" in run(site, f"{UP} --timeout 10s", 1)
+
+
+@pytest.mark.parametrize("is_external", [False, True])
+def test_up_asks_the_record_which_of_two_volumes_is_the_projects(
+    site: Site, is_external: bool
+) -> None:
+    run(site, "swarmd down")
+    site.swarm.third.engine.volume("blog_data", {})
+    if is_external:
+        project, external = site.folder / "compose.yaml", '{"name": "blog_data", "external": true}'
+        project.write_text(project.read_text().replace('"data": {}', f'"data": {external}'))
+        assert "h2 and h3 each have a volume blog_data" in run(site, UP, 1)
+    else:
+        assert "db stays on h2" in run(site, UP)
+        assert list_hosts(site) == ["h2"]
+
+
+def test_status_warns_of_the_removed_volume_of_a_slot_that_is_scaled_away(site: Site) -> None:
+    run(site, "swarmd service scale blog_db=0")
+    prune(site.swarm.second)
+    site.user.wait(70)
+    status = read_status(site)
+    assert "WARNING" in status
+    assert "volume blog_data was removed from h2" in status
+    run(site, find_commands(status)[0])
+    assert "was removed" not in read_status(site)
+
+
+def test_the_record_leads_to_the_backups_of_a_former_name(site: Site) -> None:
+    run(site, "swarmd volume backup blog_db")
+    run(site, "swarmd down")
+    owned = f"volume-label={NAMESPACE_LABEL}=blog"
+    run(site, f"{CREATE},{owned} --name blog_pg --sticky -l {NAMESPACE_LABEL}=blog busybox")
+    run(site, "swarmd service scale blog_pg=0")
+    prune(site.swarm.second)
+    site.user.wait(70)
+    assert "its backups are those of blog_db.1" in " ".join(read_status(site).split())
