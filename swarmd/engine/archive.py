@@ -77,7 +77,12 @@ def is_foreign(architecture: str, machine: str) -> bool:
 
 def platform_of(machine: str) -> str:
     """The platform of the images that suit a kernel's architecture best: x86_64 → linux/amd64."""
-    return f"linux/{_PLATFORMS.get(machine, (machine,))[0]}"
+    return list_platforms(machine)[0]
+
+
+def list_platforms(machine: str) -> list[str]:
+    """The platforms of the images that suit a kernel's architecture, the best first."""
+    return [f"linux/{name}" for name in _PLATFORMS.get(machine, (machine,))]
 
 
 def layers_of(config: bytes) -> tuple[str, ...]:
@@ -245,7 +250,7 @@ class ArchiveVerifier(Rewriter):
     ) -> None:
         super().__init__(most_bytes)
         self._digest = digest
-        self._platforms = [f"linux/{one}" for one in _PLATFORMS.get(architecture, (architecture,))]
+        self._platforms = list_platforms(architecture)
         self._documents |= {digest_of(data): data for data in manifests}
 
     def _last_files(self) -> dict[str, bytes]:

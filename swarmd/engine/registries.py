@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
 import msgspec
@@ -14,7 +14,7 @@ from swarmd.lib.printable import one_line
 from swarmd.lib.redact import redacted
 from swarmd.linux import programs
 from swarmd.model.grants import allow_flags, program_grant
-from swarmd.ports.registries import Account
+from swarmd.ports.registries import Account, Manifest
 
 #: Of swarmd's own variables, those by which the clouds' programs find their settings.
 _PASSED = re.compile(r"(AWS|AZURE|CLOUDSDK|GOOGLE)_\w+|DOCKER_CONFIG")
@@ -51,6 +51,12 @@ class EngineRegistries:
         from swarmd.engine import tags  # noqa: PLC0415 - most swarms follow no tag
 
         return await tags.fetch_digest(self._path, image, auth)
+
+    async def fetch_manifests(self, image: str, auth: str) -> Sequence[Manifest]:
+        """As `Registries.fetch_manifests`."""
+        from swarmd.engine import tags  # noqa: PLC0415
+
+        return await tags.fetch_manifests(self._path, image, auth)
 
     async def ask_program(self, name: str, server: str) -> Account:
         """As `Registries.ask_program`."""

@@ -1,9 +1,10 @@
-"""Asks a registry for the digest of a tag.
+"""Asks a registry for the digest of a tag, and for the manifests of an index.
 
 The engine can do that too, but it downloads the manifest, which Docker Hub counts as a pull, and it
 drops `Retry-After`.  So swarmd sends a HEAD request itself.  It leaves to the engine what needs the
 engine's settings or more of the protocol: proxies, mirrors, insecure registries, client
 certificates, identity tokens and redirects.  Also a 404, which some caches answer only to HEAD.
+The engine names an image's platforms, but not their manifests.
 
 No error quotes the body of an answer to swarmd's own requests: whoever deploys chooses the host.
 """
@@ -13,7 +14,7 @@ import base64
 import contextlib
 import re
 import ssl
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from pathlib import Path
@@ -23,13 +24,14 @@ import aiohttp
 import msgspec
 from yarl import URL
 
+from swarmd.engine.archive import digest_of
 from swarmd.engine.calls import EngineCalls
 from swarmd.errors import EngineError
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.lib.printable import one_line
 from swarmd.lib.reading import up_to
 from swarmd.ports import Seconds
-from swarmd.ports.registries import RegistryError
+from swarmd.ports.registries import Manifest, RegistryError
 
 _ACCEPT = (
     "application/vnd.oci.image.index.v1+json, "
@@ -51,14 +53,57 @@ _REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 _REFUSAL_ADVICE = "check that the tag exists, or run `swarmd registry login`"
 
 
+class _Platform(msgspec.Struct, frozen=True):
+    os: str = ""
+    architecture: str = ""
+    variant: str = ""
+
+    def __str__(self) -> str:
+        variant = f"/{self.variant or 'v7'}" if self.architecture == "arm" else ""
+        return f"{self.os}/{self.architecture}{variant}" if self.architecture else ""
+
+
+class _Descriptor(msgspec.Struct, frozen=True):
+    digest: str = ""
+    platform: _Platform = _Platform()
+
+
+class _Index(msgspec.Struct, frozen=True):
+    manifests: tuple[_Descriptor, ...] = ()
+
+
+class _Distribution(msgspec.Struct, frozen=True, rename="pascal"):
+    descriptor: _Descriptor
+    platforms: tuple[_Platform, ...] | None = None
+
+
 async def fetch_digest(socket_path: str, image: str, auth: str) -> str:
     """As `Registries.fetch_digest`."""
+    async with _open_engine(socket_path, image) as engine:
+        digest = "" if await _is_mirrored(engine, image) else await _ask_registry(image, auth)
+        return digest or (await _ask_engine(engine, image, auth)).descriptor.digest
+
+
+async def fetch_manifests(socket_path: str, image: str, auth: str) -> list[Manifest]:
+    """As `Registries.fetch_manifests`.  The engine reads the platform of a single manifest too."""
+    digest = image.partition("@")[2]
+    async with _open_engine(socket_path, image) as engine:
+        body = b"" if await _is_mirrored(engine, image) else (await _request("GET", image, auth))[1]
+        with contextlib.suppress(*UNREADABLE):
+            entries = msgspec.json.decode(body, type=_Index).manifests
+            if entries and digest_of(body) == digest:
+                return [Manifest(str(entry.platform), entry.digest) for entry in entries]
+        platforms = (await _ask_engine(engine, image, auth)).platforms or (_Platform(),)
+        return [Manifest(str(platform), digest) for platform in platforms]
+
+
+@contextlib.asynccontextmanager
+async def _open_engine(socket_path: str, image: str) -> AsyncIterator[EngineCalls]:
+    """Its errors become those of the image's registry."""
     host, engine = image.partition("/")[0], EngineCalls(socket_path)
     await engine.open()
     try:
-        is_mirrored = host == _HUB and await _has_mirrors(engine)
-        digest = "" if is_mirrored else await _ask_registry(image, auth)
-        return digest or await _ask_engine(engine, image, auth)
+        yield engine
     except EngineError as error:
         if error.status == HTTPStatus.TOO_MANY_REQUESTS or "toomanyrequests" in error.message:
             raise _build_limit_error(host, None) from error
@@ -70,7 +115,9 @@ async def fetch_digest(socket_path: str, image: str, auth: str) -> str:
         await engine.close()
 
 
-async def _has_mirrors(engine: EngineCalls) -> bool:
+async def _is_mirrored(engine: EngineCalls, image: str) -> bool:
+    if image.partition("/")[0] != _HUB:
+        return False
     async with engine.stream("GET", "/info", {}) as answer:
         config = (await _read_object(answer)).get("RegistryConfig")
     return isinstance(config, dict) and bool(config.get("Mirrors"))
@@ -78,10 +125,16 @@ async def _has_mirrors(engine: EngineCalls) -> bool:
 
 async def _ask_registry(image: str, auth: str) -> str:
     """The digest; empty if the engine has to ask.  Raises RegistryError."""
+    digest, _ = await _request("HEAD", image, auth)
+    return digest if _DIGEST.fullmatch(digest) else ""
+
+
+async def _request(method: str, image: str, auth: str) -> tuple[str, bytes]:
+    """The digest and the body of a manifest; both empty if the engine has to ask."""
     host, _, name = image.partition("/")
-    repository, _, tag = name.rpartition(":")
+    repository, _, reference = name.rpartition("@" if "@" in name else ":")
     if (login := _read_login(auth)) is None:
-        return ""
+        return "", b""
     server = "registry-1.docker.io" if host == _HUB else host
     # Like the engine, trust the loopback without TLS.
     for scheme in ("https", "http") if _LOOPBACK.fullmatch(host) else ("https",):
@@ -89,9 +142,9 @@ async def _ask_registry(image: str, auth: str) -> str:
             connector = aiohttp.TCPConnector(ssl=await asyncio.to_thread(_load_roots, host))
             timeout = aiohttp.ClientTimeout(total=_REQUEST_TIMEOUT_S)
             async with aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
-                url = URL(f"{scheme}://{server}/v2/{repository}/manifests/{tag}")
-                return await _Lookup(session, host, repository, login).head(url)
-    return ""
+                url = URL(f"{scheme}://{server}/v2/{repository}/manifests/{reference}")
+                return await _Lookup(session, host, repository, login).ask(method, url)
+    return "", b""
 
 
 def _read_login(auth: str) -> dict[str, str] | None:
@@ -116,28 +169,32 @@ def _load_roots(host: str) -> ssl.SSLContext:
 
 
 class _Lookup:
-    """The requests for one tag."""
+    """The requests for one manifest."""
 
     def __init__(
         self, session: aiohttp.ClientSession, host: str, repository: str, login: dict[str, str]
     ) -> None:
         self._session, self._host, self._repository, self._login = session, host, repository, login
 
-    async def head(self, url: URL) -> str:
-        answer = await self._send_head(url, {})
+    async def ask(self, method: str, url: URL) -> tuple[str, bytes]:
+        answer, body = await self._send(method, url, {})
         if answer.status == HTTPStatus.UNAUTHORIZED:
             headers = await self._authorize(url, answer.headers.get("WWW-Authenticate", ""))
             if headers is None:
-                return ""
-            answer = await self._send_head(url, headers)
+                return "", b""
+            answer, body = await self._send(method, url, headers)
         self._check(answer)
         digest = answer.headers.get("Docker-Content-Digest", "")
-        return digest if answer.status == HTTPStatus.OK and _DIGEST.fullmatch(digest) else ""
+        return (digest, body) if answer.status == HTTPStatus.OK else ("", b"")
 
-    async def _send_head(self, url: URL, headers: Mapping[str, str]) -> aiohttp.ClientResponse:
+    async def _send(
+        self, method: str, url: URL, headers: Mapping[str, str]
+    ) -> tuple[aiohttp.ClientResponse, bytes]:
         headers = {"Accept": _ACCEPT, **headers}
-        async with self._session.head(url, headers=headers, allow_redirects=False) as answer:
-            return answer
+        async with self._session.request(
+            method, url, headers=headers, allow_redirects=False
+        ) as answer:
+            return answer, await up_to(_MAX_BODY_BYTES, answer.content.iter_any())
 
     async def _authorize(self, url: URL, challenge: str) -> dict[str, str] | None:
         """The header that answers a challenge; None if the engine has to."""
@@ -191,11 +248,12 @@ def _build_limit_error(host: str, pause_s: Seconds | None) -> RegistryError:
     return RegistryError(f"{host} has had too many requests: {advice}", pause_s)
 
 
-async def _ask_engine(engine: EngineCalls, image: str, auth: str) -> str:
-    host, path = image.partition("/")[0], f"/distribution/{quote(image, '/:')}/json"
+async def _ask_engine(engine: EngineCalls, image: str, auth: str) -> _Distribution:
+    host, path = image.partition("/")[0], f"/distribution/{quote(image, '/:@')}/json"
     async with engine.stream("GET", path, {}, headers={"X-Registry-Auth": auth}) as answer:
         found = await _read_object(answer)
-    match found:
-        case {"Descriptor": {"digest": str(digest)}} if _DIGEST.fullmatch(digest):
-            return digest
+    with contextlib.suppress(msgspec.ValidationError):
+        distribution = msgspec.convert(found, _Distribution)
+        if _DIGEST.fullmatch(distribution.descriptor.digest):
+            return distribution
     raise RegistryError(f"{host} named no SHA-256 digest")

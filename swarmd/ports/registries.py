@@ -1,6 +1,7 @@
 """Image registries, as far as logins and tags concern them, and the programs that hand out their tokens."""
 
-from typing import Protocol
+from collections.abc import Sequence
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -18,6 +19,14 @@ class Account(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def __repr__(self) -> str:
         return redacted(self, "password", "identitytoken")
+
+
+class Manifest(NamedTuple):
+    """The image of one platform."""
+
+    #: such as `linux/amd64`, with a variant only for 32-bit ARM; empty if it may be for any
+    platform: str
+    digest: str
 
 
 class RegistryError(UnavailableError):
@@ -43,6 +52,13 @@ class Registries(Protocol):
         """The digest of `HOST/REPOSITORY:TAG`, with `auth` as in X-Registry-Auth.
 
         Raises RegistryError.
+        """
+        ...
+
+    async def fetch_manifests(self, image: str, auth: str) -> Sequence[Manifest]:
+        """What `HOST/REPOSITORY@DIGEST` consists of.  A registry may count this as a pull.
+
+        Where the digest of a manifest is unknown, `DIGEST` stands in.  Raises RegistryError.
         """
         ...
 

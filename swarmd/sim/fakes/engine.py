@@ -114,7 +114,7 @@ class SimEngine:
         sources = tuple(mount.source for mount in parsed.host_config.mounts)
         state.check_sources(sources)
         mounted = {mount.target for mount in parsed.host_config.mounts if mount.source}
-        declared = state.registry.volumes.get(parsed.image.partition("@")[0], ())
+        declared = state.registry.list_volumes(parsed.image)
         sources += tuple(map(state.add_anonymous_volume, sorted(set(declared) - mounted)))
         networks = parsed.networking_config.endpoints_config or {}
         container = Container(
@@ -255,7 +255,7 @@ class SimEngine:
             return EngineImage(id=digest_of(blobs[0]), layers=layers_of(blobs[0]))
         digest = state.digests.get(reference)
         names = (f"{reference.partition('@')[0]}@{digest}",) if digest else ()
-        declared = state.registry.volumes.get(reference.partition("@")[0], ())
+        declared = state.registry.list_volumes(reference)
         return EngineImage(id=reference, repo_digests=names, volumes=declared)
 
     async def keep_image(self, reference: str) -> str:

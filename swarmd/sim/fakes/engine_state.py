@@ -27,7 +27,7 @@ from swarmd.ports import (
 )
 from swarmd.ports.compose import ComposeContainer
 from swarmd.ports.engine import Exec
-from swarmd.ports.registries import Account, RegistryError
+from swarmd.ports.registries import Account, Manifest, RegistryError
 from swarmd.sim.fakes.chance import SimClock
 from swarmd.sim.fakes.kernel import KernelState
 from swarmd.sim.fakes.memory_files import MemoryState
@@ -78,7 +78,7 @@ class Registry:
 
     def __init__(self) -> None:
         self.pushes = 0
-        #: an image's name and tag → the paths that it declares with `VOLUME`
+        #: an image's name and tag, or its digest → the paths that it declares with `VOLUME`
         self.volumes: dict[str, tuple[str, ...]] = {}
         #: host → the one password that it takes now; the others want none
         self.passwords: dict[str, str] = {}
@@ -86,6 +86,8 @@ class Registry:
         self.has_broken_programs = False
         #: the tags that `push` has set, with their digests
         self.tags: dict[str, str] = {}
+        #: the digest of an index → its manifests; None if it was deleted
+        self.indexes: dict[str, Sequence[Manifest] | None] = {}
         #: the images that `fetch_digest` was asked for, and what it raises
         self.lookups: list[str] = []
         self.lookup_error: RegistryError | None = None
@@ -96,9 +98,32 @@ class Registry:
         self.tags[tag] = prefix + digest[len(prefix) :]
         return self.tags[tag]
 
+    def push_index(self, tag: str, *, is_broken: bool = False, **digests: str) -> str:
+        """As `push`, for an index with a manifest for each of these architectures."""
+        digest = self.push(tag, is_broken=is_broken)
+        self.indexes[digest] = [Manifest(f"linux/{name}", digests[name]) for name in digests]
+        return digest
+
+    def list_volumes(self, reference: str) -> tuple[str, ...]:
+        """The paths that an image declares."""
+        by_name = self.volumes.get(reference.partition("@")[0], ())
+        return self.volumes.get(self.digest(reference), by_name)
+
     async def fetch_digest(self, image: str, auth: str) -> str:
         """As `Registries.fetch_digest`."""
         self.lookups.append(image)
+        await self._answer(image, auth)
+        return self.digest(familiar_image(image))
+
+    async def fetch_manifests(self, image: str, auth: str) -> Sequence[Manifest]:
+        """As `Registries.fetch_manifests`."""
+        await self._answer(image, auth)
+        digest = self.digest(image)
+        if (index := self.indexes.get(digest, [Manifest("", digest)])) is None:
+            raise RegistryError("manifest unknown")
+        return index
+
+    async def _answer(self, image: str, auth: str) -> None:
         await asyncio.sleep(0.2)
         if self.lookup_error:
             raise self.lookup_error
@@ -107,7 +132,6 @@ class Registry:
             self.admit(registry_of(image), login.get("password", ""))
         except EngineError as error:
             raise RegistryError(error.message) from error
-        return self.digest(familiar_image(image))
 
     def admit(self, host: str, password: str) -> None:
         """Raises EngineError if the registry wants another password."""

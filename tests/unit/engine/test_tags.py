@@ -8,6 +8,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
+from swarmd.engine.archive import digest_of
 from swarmd.engine.registries import EngineRegistries
 from swarmd.ports.registries import RegistryError
 
@@ -22,11 +23,13 @@ async def engine(tmp_path_factory):
     async def answer(request):
         status, body = 200, {"RegistryConfig": {"Mirrors": engine.mirrors}}
         if "/distribution/" in request.path:
-            status, body = engine.status, {"Descriptor": {"digest": ENGINE_DIGEST}, "message": "no"}
+            found = {"Descriptor": {"digest": ENGINE_DIGEST}, "Platforms": engine.platforms}
+            status, body = engine.status, {**found, "message": "no"}
         return web.json_response(body, status=status, headers={"Api-Version": "1.45"})
 
     socket, runner = str(tmp_path_factory.mktemp("e") / "s"), web.ServerRunner(web.Server(answer))
     engine = SimpleNamespace(registries=EngineRegistries(socket, ()), mirrors=None, status=200)
+    engine.platforms = None
     await runner.setup()
     await web.UnixSite(runner, socket).start()
     yield engine
@@ -133,3 +136,32 @@ async def test_an_engine_with_mirrors_answers_for_docker_hub(engine, monkeypatch
     with pytest.raises(RegistryError) as raised:
         await fetch(image, "")
     assert raised.value.retry_after_s == 1800
+
+
+async def read_manifests(engine, body, digest):
+    async def registry(request):
+        assert (request.method, request.path) == ("GET", f"/v2/app/manifests/{digest}")
+        return web.Response(body=body)
+
+    async with RawTestServer(registry) as server:
+        return await engine.registries.fetch_manifests(f"127.0.0.1:{server.port}/app@{digest}", "")
+
+
+async def test_an_index_names_the_manifest_of_each_platform(engine):
+    platforms = {
+        "linux/amd64": {"os": "linux", "architecture": "amd64"},
+        "linux/arm64": {"os": "linux", "architecture": "arm64", "variant": "v8"},
+        "linux/arm/v6": {"os": "linux", "architecture": "arm", "variant": "v6"},
+        "linux/arm/v7": {"os": "linux", "architecture": "arm"},
+        "unknown/unknown": {"os": "unknown", "architecture": "unknown"},
+    }
+    entries = [{"digest": name, "platform": platform} for name, platform in platforms.items()]
+    body = json.dumps({"manifests": entries}).encode()
+    assert await read_manifests(engine, body, digest_of(body)) == [(n, n) for n in platforms]
+    assert await read_manifests(engine, body, DIGEST) == [("", DIGEST)], "it is another's body"
+
+
+@pytest.mark.parametrize("body", [b'{"layers": []}', b'{"manifests": 1}', b"<html>"])
+async def test_the_engine_names_the_platform_of_what_is_no_index(engine, body):
+    engine.platforms, digest = [{"os": "linux", "architecture": "arm64"}], digest_of(body)
+    assert await read_manifests(engine, body, digest) == [("linux/arm64", digest)]
