@@ -24,15 +24,16 @@ def find_image_problems(view: View, service: Service, state: Following) -> Itera
         )
     if state.is_watched and status and status.awaits is Awaited.PROMOTION:
         cause, command = "it runs as a canary, until you promote or abort it", "service ps"
+    elif state.is_offered and state.obstacle:
+        cause, command = f"it was not updated, because {state.obstacle}", "history"
     elif state.is_offered and (state.is_held or not updates_image(view.spec(service).labels)):
         cause = f"{state.tag} is now {short_image(state.latest)}"
         if state.is_held:
             cause += ", which may have been taken back before the swarm was restored or recovered"
         command = f"service update --image {state.tag}@{state.latest}"
-    elif state.is_offered and state.obstacle:
-        cause, command = f"it was not updated, because {state.obstacle}", "history"
     else:
         return
+    image = "".join(state.manifests.get(state.latest, {}).values()) or state.latest
     yield Problem(
         key=f"image/{service.id}",
         topic=Topic.IMAGE,
@@ -40,5 +41,5 @@ def find_image_problems(view: View, service: Service, state: Following) -> Itera
         cause=cause,
         command=f"swarmd {command} {name}",
         grace=CERTAIN,
-        occasion=zlib.crc32(state.latest.encode()),
+        occasion=zlib.crc32(image.encode()),
     )

@@ -23,6 +23,7 @@ from swarmd.dispatcher.images import (
 from swarmd.engine.archive import is_foreign, pinned_digest
 from swarmd.errors import NotFoundError, NotPermittedError, PreconditionError
 from swarmd.images.copies import Offer
+from swarmd.images.on_nodes import NodeImage
 from swarmd.model.names import built_parts
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import StoredSpec
@@ -37,6 +38,8 @@ _AT_ONCE = 16
 
 #: Returns why the node lacks the image, or "".  Raises SwarmError if the node does not answer.
 PullOn = Callable[[Node, Pull], Awaitable[str]]
+#: Returns what the node has under the image's name, after a pull if the policy asks for one.
+EnsureOn = Callable[[Node, Pull], Awaitable[NodeImage]]
 
 
 class Search(msgspec.Struct, frozen=True, kw_only=True):

@@ -6,7 +6,7 @@ import msgspec
 
 from swarmd.dispatcher.down_checks import Witness
 from swarmd.health.writer_faults import CollectWriters
-from swarmd.images.sources import OfferOn, PullOn
+from swarmd.images.sources import EnsureOn, OfferOn, PullOn
 from swarmd.manager.announce_leader import Announce
 from swarmd.model.assignment import ManagerAddress
 from swarmd.net.serve import Handler
@@ -59,6 +59,7 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     writers: CollectWriters | None = None
     proxies: ProxyCalls | None = None
     volumes: VolumeReports | None = None
+    ensure_on: EnsureOn | None = None
 
 
 class ManagerHooks(msgspec.Struct, frozen=True, kw_only=True):

@@ -3,6 +3,7 @@
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 
+from swarmd.manager.hooks import RoleWatcherHooks
 from swarmd.model.settings import FOLLOW_IMAGE
 from swarmd.ports.bundle import Ports
 from swarmd.stacks.branches import list_followed
@@ -28,7 +29,11 @@ class LazyLoop:
 
 
 def make_lazy_loops(
-    store: Store, ports: Ports, contact: Contact, volumes: VolumeReports | None
+    store: Store,
+    ports: Ports,
+    contact: Contact,
+    volumes: VolumeReports | None,
+    node: RoleWatcherHooks | None = None,
 ) -> dict[str, LazyLoop]:
     """Return the loops of one leadership term, by name."""
 
@@ -39,8 +44,12 @@ def make_lazy_loops(
 
     async def run_images() -> None:
         from swarmd.manager.following.loop import ImageFollower
+        from swarmd.manager.following.pulls import Puller
 
-        await ImageFollower(store, ports, contact).run()
+        puller = None
+        if node and node.ensure_on:
+            puller = Puller(store, ports.crypto, node.pull_on, node.ensure_on)
+        await ImageFollower(store, ports, contact, puller).run()
 
     async def run_expiry() -> None:
         from swarmd.manager.stack_expiry import ExpiryLoop

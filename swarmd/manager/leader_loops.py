@@ -66,7 +66,7 @@ class LeaderLoops:
         self.pre_pulls = PrePulls(store, node.pull_on, ports.crypto)
         self._renewal = Renewal(store, ports)
         contact = Contact(store.now(), self.dispatcher.is_silent)
-        self._lazy = make_lazy_loops(store, ports, contact, node.volumes)
+        self._lazy = make_lazy_loops(store, ports, contact, node.volumes, node)
         self.operations = Operations(store, ports.crypto)
         #: rung when a loop that has not started may have work
         self._need = Bell()

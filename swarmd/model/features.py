@@ -183,3 +183,5 @@ FAILOVER_LEVEL = 9
 MIRROR_LEVEL = 9
 #: Adds the records of volumes.  A node stamps their copies, and checks the stamp at each start.
 STAMPS_LEVEL = 10
+#: Adds to a followed tag the manifests of its images.
+MANIFESTS_LEVEL = 10

@@ -234,6 +234,9 @@ class Following(Record, frozen=True, kw_only=True):
     epoch: int = 0
     #: `latest` is the first answer since a restore, which may have lost its rejection
     is_held: bool = False
+    #: each of those digests → a node's architecture → a hash of its manifests, or "" if it has
+    #: none; from `model.features.MANIFESTS_LEVEL` on
+    manifests: Mapping[str, Mapping[str, str]] = {}
 
     def without_offer(self) -> "Following":
         """The state once no new image is waiting."""

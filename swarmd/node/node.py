@@ -192,6 +192,7 @@ class Node:
             samples=partial(read_samples, self._own, self.peers, self.planes.proxy.samples),
             proxies=ProxyCalls(self._own, self.peers, self.planes.proxy.traffic.handlers),
             pull_on=self.images.pull_on,
+            ensure_on=self.images.ensure_on,
             offer_on=self.images.offer_on,
             keep_built=self.images.keeping.run,
             renew_certificate=self.renewal.renew_now,

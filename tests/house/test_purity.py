@@ -93,7 +93,7 @@ IO = {
         "branch_following leader_loops manager raft_membership role_watcher secret_keys "
         "stack_cleanup stack_expiry timekeeper"
     ),
-    "manager.following": "loop",
+    "manager.following": "loop pulls",
     "net": "caller contexts datagrams https serve streams tls",
     "node": (
         "address_watch certificate_renewal container_inventory faults gossip_verdicts identity_writer liveness_probe "

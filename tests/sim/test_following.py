@@ -229,7 +229,7 @@ def test_no_job_runs_because_of_a_new_image(site):
     site.create("--mode replicated-job --schedule @yearly", name="report")
     assert site.release() == site.digest("report")
     assert site.list_running() == {site.first_digest}
-    assert "would run it again" in site.run("status")
+    assert "would run web again" in site.run("status")
 
 
 def test_without_replicas_the_first_task_decides(site):

@@ -15,7 +15,7 @@ from swarmd.compose.project.mounts import UNNAMED, name_anonymous_volume
 from swarmd.model.container_options import VOLUMES_FROM
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.project import ADOPTED_LABEL, COMPOSE
-from swarmd.model.settings import CANARY, STICKY
+from swarmd.model.settings import CANARY, ONE_SHOT, STICKY
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, Spec, volumes
 
 #: a service's full name → paths in its containers
@@ -71,6 +71,19 @@ def plan_names(
         else:
             kept[name] = paths
     return Naming(kept, warnings)
+
+
+def list_lost_paths(
+    name: str, services: Mapping[str, Spec], declared: Paths, former: Collection[str]
+) -> list[str]:
+    """Where a deployed service would lose data if it got a new image without `plan_names`.
+
+    That has warned already of the `former` image's paths which it cannot keep.
+    """
+    paths = _find_unnamed(name, services, declared)
+    if _explain_obstacle(name, services) or services[name]["Labels"].get(ONE_SHOT) == "yes":
+        paths = paths.intersection(declared[name]).difference(former)
+    return sorted(paths)
 
 
 def add_mounts(specs: StackSpecs, kept: Paths) -> StackSpecs:

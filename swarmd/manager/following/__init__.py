@@ -1,6 +1,9 @@
 """Keeps services on the image that their tag points to.  It is loaded once a service asks for it.
 
-checks   when a registry is asked, and what its answer changes (pure)
-updates  the backup, the update, and the rollback of a failed one (pure)
-loop     asks the registries, and writes the decisions
+checks     when a registry is asked, and what its answer changes (pure)
+manifests  whether two digests are the same image for a service's nodes (pure)
+releases   which services are updated together, and what keeps them from it (pure)
+updates    the backup, the update, and the rollback of a failed one (pure)
+pulls      has nodes pull a new image first, and name its volumes
+loop       asks the registries, and writes the decisions
 """

@@ -6,6 +6,8 @@ was made, and repeats it if its window is still open.
 
 from msgspec.structs import replace
 
+from swarmd.dispatcher.swarm_logins import repository_of
+from swarmd.manager.following.manifests import Comparison, Indexes, add_manifests, drop_unused
 from swarmd.model.cluster import HOUR
 from swarmd.model.features import FOLLOW_IMAGE_LEVEL
 from swarmd.model.names import short_image, tag_of
@@ -32,6 +34,11 @@ def is_followed(view: View, service: Service) -> bool:
     """Whether the service follows its tag.  None does while a manager is too old for that."""
     has_schedule = bool(view.spec(service).labels.get(FOLLOW_IMAGE))
     return has_schedule and level_of(view.cluster) >= FOLLOW_IMAGE_LEVEL
+
+
+def expand_tag(tag: str) -> str:
+    """`HOST/REPOSITORY:TAG`, which all spellings of a tag share."""
+    return tag and f"{repository_of(tag)}:{tag.rpartition(':')[2]}"
 
 
 def put_state(service: Service, state: Following | None, news: str = "") -> list[Change]:
@@ -64,7 +71,9 @@ def track_spec(view: View, service: Service, now: Timestamp) -> list[Change]:
         state = replace(state.without_offer(), epoch=epoch, latest="", is_held=True)
     if (state.tag, state.schedule) != (tag, schedule):
         kept = replace(fresh, deployed=state.deployed, rejected=state.rejected)
-        state = replace(kept, is_watched=state.is_watched, is_held=state.is_held)
+        state = replace(
+            kept, is_watched=state.is_watched, is_held=state.is_held, manifests=state.manifests
+        )
     is_resolved = digest or not current.is_untried
     if state.deployed[-1:] == (digest,) or not is_resolved:
         return put_state(service, state)
@@ -105,22 +114,36 @@ def is_due(view: View, service: Service, checked_at: Timestamp, now: Timestamp) 
     return _find_open_window(view, service, state, now) > checked_at
 
 
-def record_digest(view: View, service: Service, digest: str, now: Timestamp) -> list[Change]:
-    """Store the digest that the tag points to.  Within a window, a new one becomes an update."""
+def record_digest(
+    view: View, service: Service, digest: str, now: Timestamp, indexes: Indexes | None = None
+) -> list[Change]:
+    """Store the digest that the tag points to.  Within a window, a new image becomes an update."""
     old = service.following
     assert old is not None
-    state = replace(old, latest=digest, problem="", retry_at=0, is_held=False)
+    known = add_manifests(view, service, old, digest, indexes or {})
+    comparison = Comparison(view, service, known)
+    state = replace(
+        drop_unused(known, digest), latest=digest, problem="", retry_at=0, is_held=False
+    )
     news = f"{old.tag} can be checked again" if old.problem else ""
-    if digest == view.current(service).image_digest or digest in old.rejected:
+    if comparison.is_same(digest, view.current(service).image_digest) or digest in old.rejected:
         return put_state(service, state.without_offer(), news)
-    if digest == old.latest and digest in old.deployed and not old.is_offered:
-        # The tag has not moved, so a user has left this image for an older one.
-        state = replace(state, rejected=append_digests(old.rejected, digest))
+    has_moved = not comparison.is_same(digest, old.latest)
+    # If the tag has not moved, a user has left its image for an older one.
+    was_left = not (has_moved or old.is_offered) and comparison.is_among(digest, old.deployed)
+    if was_left or comparison.is_among(digest, old.rejected):
+        state = replace(state.without_offer(), rejected=append_digests(old.rejected, digest))
         return put_state(service, state, _describe_rejection(digest))
-    if digest != old.latest:
+    if has_moved:
         news = f"{old.tag} has the new image {short_image(digest)}"
-    if old.is_held and old.latest in ("", digest):
+    if has_moved or not updates_image(view.spec(service).labels):
+        state = replace(state, obstacle="")
+    if old.is_held and not (old.latest and has_moved):
         return put_state(service, replace(state, is_offered=True, is_held=True), news)
+    if obstacle := comparison.explain_obstacle(digest):
+        return put_state(
+            service, replace(state, is_offered=True, pending_since=0, obstacle=obstacle), news
+        )
     due_at = _find_open_window(view, service, old, now)
     if due_at and updates_image(view.spec(service).labels) and not old.pending_since:
         # A backup that the same minute's schedule has queued need not be made twice.

@@ -2,25 +2,27 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
 from swarmd.dispatcher.images import credentials
-from swarmd.dispatcher.swarm_logins import header, login_of, repository_of
+from swarmd.dispatcher.swarm_logins import header, login_of
 from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import convert_bugs
 from swarmd.manager.following import checks, updates
+from swarmd.manager.following.manifests import Indexes, list_unread
+from swarmd.manager.following.pulls import Puller
 from swarmd.model.ids import RequestID, ServiceID
 from swarmd.model.names import registry_of
 from swarmd.model.service import Following, Service
 from swarmd.model.spec import SECOND
 from swarmd.ports import Seconds, Timestamp
 from swarmd.ports.bundle import Ports
-from swarmd.ports.registries import RegistryError
+from swarmd.ports.registries import Manifest, RegistryError
 from swarmd.store.entry import Change, Kind
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
@@ -32,6 +34,7 @@ log = logging.getLogger(__name__)
 _POLL_INTERVAL_S: Seconds = 1.0
 _LOOKUP_TIMEOUT_S: Seconds = 60.0
 
+_T = TypeVar("_T")
 _Decide = Callable[[View, Service, Timestamp], Sequence[Change]]
 
 
@@ -46,11 +49,20 @@ class _Source(NamedTuple):
         return f"_Source({self.host})"
 
 
-class ImageFollower:
-    """Runs during one leadership term."""
+class _Answer(NamedTuple):
+    """The digest of a tag, and the indexes that its services had yet to read."""
 
-    def __init__(self, store: Store, ports: Ports, contact: Contact) -> None:
-        self._store, self._ports, self._contact = store, ports, contact
+    digest: str
+    indexes: Indexes
+
+
+class ImageFollower:
+    """Runs during one leadership term.  Without a `puller`, each task pulls for itself."""
+
+    def __init__(
+        self, store: Store, ports: Ports, contact: Contact, puller: Puller | None = None
+    ) -> None:
+        self._store, self._ports, self._contact, self._puller = store, ports, contact, puller
         self._checked_at: dict[ServiceID, Timestamp] = {}
         #: each is asked one question at a time, and a slow one delays no other
         self._busy: set[_Source] = set()
@@ -62,7 +74,9 @@ class ImageFollower:
             async with asyncio.TaskGroup() as group:
                 while True:
                     for service in self._list_services():
-                        await self._write(service.id, updates.advance)
+                        await self._write(service.id, self._advance)
+                    if self._puller:
+                        self._puller.reconcile(group, self._list_services())
                     now = self._store.now()
                     for source, images in self._collect_due(now).items():
                         self._busy.add(source)
@@ -73,6 +87,10 @@ class ImageFollower:
                         next_minute = now - now % checks.MINUTE + checks.MINUTE
                         delay = min(next_minute - self._store.now(), checks.MINUTE)
                         await bell.wait(max(0, delay) / SECOND)
+
+    def _advance(self, view: View, service: Service, now: Timestamp) -> Sequence[Change]:
+        pulls = self._puller.collect_results(view) if self._puller else None
+        return updates.advance(view, service, now, pulls)
 
     def _list_services(self) -> list[Service]:
         view = self._store.glance()
@@ -98,8 +116,7 @@ class ImageFollower:
         for service in self._list_services():
             if checks.is_due(view, service, self._checked_at.get(service.id, 0), now):
                 assert service.following is not None
-                tag = service.following.tag
-                image = f"{repository_of(tag)}:{tag.rpartition(':')[2]}"
+                image = checks.expand_tag(service.following.tag)
                 if not checks.track_spec(view, service, now):  # else the login may be another tag's
                     images = due.setdefault(self._find_source(service), {})
                     images.setdefault(image, []).append(service)
@@ -127,19 +144,41 @@ class ImageFollower:
         try:
             for image, services in images.items():
                 asked_at = self._store.now()
-                answer = self._find_limited(source) or await self._look_up(source, image)
+                answer = self._find_limited(source) or await self._ask(source, image, services)
                 for service in services:
                     if await self._write(service.id, partial(_record_answer, service, answer)):
                         self._checked_at[service.id] = asked_at
         finally:
             self._busy.discard(source)
 
-    async def _look_up(self, source: _Source, image: str) -> str | RegistryError:
+    async def _ask(
+        self, source: _Source, image: str, services: Sequence[Service]
+    ) -> _Answer | RegistryError:
+        registries, repository = self._ports.registries, image.rpartition(":")[0]
+        latest = await self._look_up(source, registries.fetch_digest, image)
+        if isinstance(latest, RegistryError):
+            return latest
+        view, indexes = self._store.view(), dict[str, Sequence[Manifest]]()
+        current = filter(None, (view.service(service.id) for service in services))
+        for digest in dict.fromkeys(d for s in current for d in list_unread(view, s, latest)):
+            index = await self._look_up(
+                source, registries.fetch_manifests, f"{repository}@{digest}"
+            )
+            if not isinstance(index, RegistryError):
+                indexes[digest] = index
+            elif digest == latest or index.retry_after_s is not None:
+                return index
+            else:  # the registry may have deleted it, which must not hold up later images
+                indexes[digest] = [Manifest("", digest)]
+        return _Answer(latest, indexes)
+
+    async def _look_up(
+        self, source: _Source, fetch: Callable[[str, str], Awaitable[_T]], image: str
+    ) -> _T | RegistryError:
         for login in source.logins:
             try:
                 async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
-                    lookup = self._ports.registries.fetch_digest(image, login)
-                    return await convert_bugs(lookup, RegistryError, RegistryError)
+                    return await convert_bugs(fetch(image, login), RegistryError, RegistryError)
             except TimeoutError:
                 return RegistryError(f"{source.host} did not answer in time")
             except RegistryError as error:
@@ -170,7 +209,7 @@ class ImageFollower:
 
 def _record_answer(
     asked: Service,
-    answer: str | RegistryError | Following,
+    answer: _Answer | RegistryError | Following,
     view: View,
     service: Service,
     now: Timestamp,
@@ -187,4 +226,4 @@ def _record_answer(
         return checks.put_state(service, paused)
     if isinstance(answer, RegistryError):
         return checks.record_error(service, answer, now)
-    return checks.record_digest(view, service, answer, now)
+    return checks.record_digest(view, service, answer.digest, now, answer.indexes)

@@ -1,13 +1,13 @@
 """Takes a service to the new image of its tag: the backup, the update, and the way back.  Pure.
 
-Each step follows from the records alone, so the next leader continues it.
+Each step follows from the records and the nodes' pulls, so the next leader continues it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from swarmd.api.writes import service as decide_service
+from swarmd.api.writes.atomic import failed
 from swarmd.api.writes.steering import aborted
 from swarmd.dispatcher.control.monitor import is_check_enforced
 from swarmd.dispatcher.control.rollback import obstacle
@@ -15,17 +15,19 @@ from swarmd.dispatcher.control.step import update_config
 from swarmd.dispatcher.control.versions import way_back
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.manager.following.checks import WINDOW, append_digests, put_state, track_spec
+from swarmd.manager.following.releases import PullResult, Release, decide_image
 from swarmd.model.ids import TaskID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, short_image
-from swarmd.model.rollout import AUTO_ROLLBACK, PULL_POLICY, PullPolicy
-from swarmd.model.schedule import is_scheduled
+from swarmd.model.project import is_compose
+from swarmd.model.rollout import AUTO_ROLLBACK
 from swarmd.model.service import Failure, Following, Service, UpdateState, UpdateStatus
-from swarmd.model.settings import BACKUP, updates_image, value
+from swarmd.model.settings import BACKUP, updates_image
 from swarmd.model.spec import FailureAction
+from swarmd.model.stack import Atomic, AtomicState, StackRevision
 from swarmd.model.storage.operation import Action, Phase, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
-from swarmd.stacks.content import open_deployment
+from swarmd.stacks.content import changed_in, open_deployment, revisions
 from swarmd.stacks.guard import describe_service_risk
 from swarmd.stacks.outcome import AllExcept
 from swarmd.stacks.progress import Judge, State
@@ -40,8 +42,13 @@ PRINCIPAL = "follow-image"
 _BACKUP_ACTIONS = (Action.BACKUP, Action.TRIAL, Action.PRUNE)
 
 
-def advance(view: View, service: Service, now: Timestamp) -> Sequence[Change]:
-    """The service's next step; none while it has to wait."""
+def advance(
+    view: View, service: Service, now: Timestamp, pulls: Mapping[str, PullResult] | None = None
+) -> Sequence[Change]:
+    """The service's next step; none while it has to wait.
+
+    `pulls` are those that have ended, by service id.  With None, no update waits for its pulls.
+    """
     state = service.following
     if (tracked := track_spec(view, service, now)) or state is None:
         return tracked
@@ -51,11 +58,24 @@ def advance(view: View, service: Service, now: Timestamp) -> Sequence[Change]:
         return ()
     if not updates_image(view.spec(service).labels):
         return put_state(service, replace(state, pending_since=0))
+    release = Release(view, service, state)
     try:
-        return _pursue_update(view, service, state, now)
+        return _pursue_update(view, release, state, now, pulls)
     except SwarmError as error:
-        news = "" if str(error) == state.obstacle else f"not updated to the new image: {error}"
-        return put_state(service, replace(state, pending_since=0, obstacle=str(error)), news)
+        return _give_up(release, state, str(error))
+
+
+def _give_up(release: Release, own: Following, reason: str) -> list[Change]:
+    """End the update of all members that are waiting for it."""
+    if release.members[1:]:
+        names = ", ".join(member.name for member in release.members)
+        reason = f"{names} are updated only together, and {reason}"
+    changes: list[Change] = []
+    for member in release.members:
+        if (state := member.following) and state.pending_since and state.latest == own.latest:
+            news = "" if reason == state.obstacle else f"not updated to the new image: {reason}"
+            changes += put_state(member, replace(state, pending_since=0, obstacle=reason), news)
+    return changes
 
 
 def is_in_progress(view: View, service: Service) -> bool:
@@ -66,33 +86,32 @@ def is_in_progress(view: View, service: Service) -> bool:
 
 
 def _pursue_update(
-    view: View, service: Service, state: Following, now: Timestamp
+    view: View,
+    release: Release,
+    state: Following,
+    now: Timestamp,
+    pulls: Mapping[str, PullResult] | None,
 ) -> Sequence[Change]:
     """Raises SwarmError with the reason if the update is off until the next scheduled check."""
-    _check_updatable(view, service)
-    if activity := _describe_activity(view, service):
+    members = release.members
+    release.check()
+    waits = (release.describe_straggler(), *(_describe_activity(view, m) for m in members))
+    if wait := next(filter(None, waits), ""):
         if now - state.pending_since < WINDOW:
             return ()
-        raise PreconditionError(activity)
-    backups = _back_up(view, service, state.pending_since, now)
-    if backups is not None:
-        return backups
-    starting = _describe_start(view, service, now)
-    if now - max(state.pending_since, _find_last_backup_end(view, service)) >= WINDOW:
-        raise PreconditionError(starting or "the swarm had no leader at the time")
-    return () if starting else _update(view, service, state, now)
-
-
-def _check_updatable(view: View, service: Service) -> None:
-    spec, status = view.spec(service), service.update_status
-    if service.is_stopped:
-        raise PreconditionError("it was stopped")
-    if spec.runs_to_completion and not is_scheduled(spec.labels):
-        raise PreconditionError("an update would run it again")
-    if value(spec.labels, PULL_POLICY) == PullPolicy.NEVER:
-        raise PreconditionError("its pull policy is never")
-    if status and status.shown_state.is_paused:
-        raise PreconditionError("an earlier update is paused")
+        raise PreconditionError(wait)
+    if pulls is not None:
+        if any(member.id not in pulls for member in members):
+            return ()
+        release.check_pulls(pulls)
+    since = max(member.following.pending_since for member in members if member.following)
+    for member in members:
+        if (backups := _back_up(view, member, since, now)) is not None:
+            return backups
+    starting = next(filter(None, (_describe_start(view, member, now) for member in members)), "")
+    if now - max(since, *(_find_last_backup_end(view, member) for member in members)) >= WINDOW:
+        raise PreconditionError(starting or "it could not begin within an hour of its time")
+    return () if starting else _update(view, release, state, now)
 
 
 def _describe_activity(view: View, service: Service) -> str:
@@ -105,7 +124,7 @@ def _describe_activity(view: View, service: Service) -> str:
             return f"the {operation.title} was under way"
     can_be_proven = service.job is None and view.scaled_spec(service).slots != 0
     if can_be_proven and view.current(service).is_untried:
-        return "its current version has not worked yet"
+        return f"the current version of {service.name} has not worked yet"
     return ""
 
 
@@ -138,7 +157,9 @@ def _back_up(view: View, service: Service, since: Timestamp, now: Timestamp) -> 
     bound = {slot for holder, slot, _ in bound_slots(view) if holder.id == owner.id}
     slots = [slot for slot in sorted(bound) if follows_schedule(view, owner, slot)]
     if not slots:
-        raise PreconditionError(f"it needs a backup first, and no slot of {owner.name} is in use")
+        raise PreconditionError(
+            f"{service.name} needs a backup first, and no slot of {owner.name} is in use"
+        )
     changes: list[Change] = []
     is_waiting = False
     for slot in slots:
@@ -162,26 +183,37 @@ def _find_last_backup_end(view: View, service: Service) -> Timestamp:
     )
 
 
-def _update(view: View, service: Service, state: Following, now: Timestamp) -> Sequence[Change]:
-    """What `service update --image` writes, with a revision of the service's stack."""
-    spec = view.spec(service)
-    assert spec.task_template.container_spec is not None, "it has a tag"
-    container = replace(spec.task_template.container_spec, image=f"{state.tag}@{state.latest}")
-    spec = replace(spec, task_template=replace(spec.task_template, container_spec=container))
+def _update(view: View, release: Release, state: Following, now: Timestamp) -> Sequence[Change]:
+    """One revision of the stack.  For several services it is a deployment like that of `up`."""
+    changes = [change for member in release.members for change in _update_one(view, member, now)]
+    names = ", ".join(member.name for member in release.members)
+    images = f"{short_image(state.tag)} to {short_image(state.latest)}"
+    if not release.members[1:]:
+        return recorded(view, changes, now, Author(PRINCIPAL, message=f"{names} follows {images}"))
+    author = Author(
+        PRINCIPAL,
+        deployment=id_from(PRINCIPAL, release.stack, now),
+        message=f"{names} follow {images}",
+        atomic=AtomicState.WATCHED,
+        is_guarded=True,
+    )
+    return recorded(view, changes, now, author)
+
+
+def _update_one(view: View, service: Service, now: Timestamp) -> list[Change]:
+    state = service.following
+    assert state is not None
     state = replace(
         state.without_offer(),
         deployed=append_digests(state.deployed, view.current(service).image_digest, state.latest),
         is_watched=service.job is None,
     )
-    decide = decide_service.update(service.id, view.index, spec, "", auth_from="spec")
-    changes = [
+    return [
         PutService(record=replace(change.record, following=state))
         if isinstance(change, PutService)
         else change
-        for change in decide(view, now)
+        for change in decide_image(view, service, now)
     ]
-    message = f"{service.name} follows {short_image(state.tag)} to {short_image(state.latest)}"
-    return recorded(view, changes, now, Author(PRINCIPAL, message=message))
 
 
 def _judge_update(view: View, service: Service, state: Following, now: Timestamp) -> list[Change]:
@@ -197,6 +229,8 @@ def _judge_update(view: View, service: Service, state: Following, now: Timestamp
         return []
     if progress.has_bad_answers and not is_check_enforced(view, service):
         return put_state(service, unwatched)
+    if verdict := _judge_release(view, service, state, progress.cause, now):
+        return verdict
     if risk := obstacle(view, service, target) or describe_service_risk(view, service, target):
         return put_state(service, unwatched, f"the new image is not taken back, because {risk}")
     failure = Failure(
@@ -207,3 +241,31 @@ def _judge_update(view: View, service: Service, state: Following, now: Timestamp
     status = UpdateStatus(state=UpdateState.PAUSED, failure=failure)
     message = f"update rolled back because {failure.cause}"
     return aborted(view, replace(service, following=unwatched), status, now, message)
+
+
+def _find_release(view: View, service: Service) -> StackRevision | None:
+    """The revision in which the service got its version together with others, if it did."""
+    stack = view.spec(service).labels.get(NAMESPACE_LABEL, "")
+    for revision in revisions(view, stack):
+        if revision.deployment and PRINCIPAL in revision.principals:
+            written = filter(None, (member.service for member in changed_in(view, revision)))
+            if (service.id, service.spec_version) in ((s.service_id, s.version) for s in written):
+                return revision
+    return None
+
+
+def _judge_release(
+    view: View, service: Service, state: Following, cause: str, now: Timestamp
+) -> list[Change]:
+    """What a service's failure means for those that came with it; nothing if it goes back alone."""
+    revision, spec = _find_release(view, service), view.spec(service)
+    if revision is None or (revision.atomic and not revision.atomic.failed_at):
+        return []
+    has_own_action = is_compose(spec) and AUTO_ROLLBACK not in spec.labels
+    if revision.atomic or has_own_action:  # its deployment has decided that it stays
+        return put_state(service, replace(state, is_watched=False))
+    if revision.number != revisions(view, revision.stack)[-1].number:
+        return []
+    # Only the labels of `up` make a guarded deployment fail by itself.
+    atomic = Atomic(state=AtomicState.WATCHED, to=revision.number - 1, is_guarded=True)
+    return [failed(replace(revision, atomic=atomic), f"{service.name}: {cause}", now)]

@@ -1,0 +1,114 @@
+"""Compares the images of a tag by the manifests that a service's nodes would pull.  Pure.
+
+An index gets a new digest with each architecture's build, and with each attestation.
+"""
+
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.scheduler.constraints import matches, untolerated
+from swarmd.dispatcher.scheduler.stateful import label_of
+from swarmd.engine.archive import digest_of, list_platforms, pinned_digest, platform_of
+from swarmd.model.features import MANIFESTS_LEVEL
+from swarmd.model.node import Availability, Node
+from swarmd.model.service import Following, Service
+from swarmd.model.settings import is_sticky
+from swarmd.ports.registries import Manifest
+from swarmd.store.entry import level_of
+from swarmd.store.homes import homes_of
+from swarmd.store.view import View
+
+_HASH_DIGITS = 32
+
+#: a digest → the manifests that a registry lists under it
+Indexes = Mapping[str, Sequence[Manifest]]
+
+
+def list_nodes(view: View, service: Service) -> list[Node]:
+    """The nodes on which the service can run, now or when they are back."""
+    spec = view.scaled_spec(service)
+    if is_sticky(spec.labels) and spec.slots:
+        homes = [homes_of(view, label_of(view, service, n + 1)) for n in range(spec.slots)]
+        if all(homes):
+            return list({node.id: node for nodes in homes for node in nodes}.values())
+    return [
+        node
+        for node in view.nodes().values()
+        if node.spec.availability is not Availability.DRAIN
+        and matches(spec.constraints, node)
+        and not untolerated(node.spec.labels, spec.labels)
+    ]
+
+
+def _list_architectures(view: View, service: Service) -> list[str]:
+    descriptions = filter(None, (node.description for node in list_nodes(view, service)))
+    return sorted({description.platform.architecture for description in descriptions})
+
+
+def list_unread(view: View, service: Service, latest: str) -> list[str]:
+    """The digests whose manifests have to be fetched before `latest` can be judged."""
+    state, needed = service.following, set(_list_architectures(view, service))
+    if state is None or level_of(view.cluster) < MANIFESTS_LEVEL:
+        return []
+    digests = map(pinned_digest, (latest, view.current(service).image_digest, *state.rejected))
+    return [d for d in digests if d and not needed.issubset(state.manifests.get(d, ()))]
+
+
+def add_manifests(
+    view: View, service: Service, state: Following, latest: str, indexes: Indexes
+) -> Following:
+    """Keep what the service needs of the indexes: a registry may delete those without a tag."""
+    needed = _list_architectures(view, service)
+    added = {
+        digest: {name: _hash_choice(indexes[digest], name) for name in needed}
+        for digest in list_unread(view, service, latest)
+        if digest in indexes
+    }
+    return replace(state, manifests={**state.manifests, **added})
+
+
+def drop_unused(state: Following, latest: str) -> Following:
+    """Forget the manifests of images that were neither deployed nor are offered any more."""
+    used = {latest, *state.deployed, *state.rejected}
+    return replace(state, manifests={d: found for d, found in state.manifests.items() if d in used})
+
+
+def _hash_choice(index: Sequence[Manifest], architecture: str) -> str:
+    """An index may have several manifests for one platform, and the engine chooses among them."""
+    for platform in list_platforms(architecture):
+        if digests := {entry.digest for entry in index if entry.platform in (platform, "")}:
+            return digest_of(" ".join(sorted(digests)).encode())[-_HASH_DIGITS:]
+    return ""
+
+
+class Comparison:
+    """Judges digests for one service.  One whose manifests are unknown equals only itself."""
+
+    def __init__(self, view: View, service: Service, state: Following) -> None:
+        self._state, self._current = state, view.current(service).image_digest
+        supported = state.manifests.get(self._current, {})
+        self._needed = [a for a in _list_architectures(view, service) if supported.get(a) != ""]
+
+    def is_same(self, first: str, second: str) -> bool:
+        """Whether each of its nodes gets the same image from both."""
+        pairs = [(self._choose(first, name), self._choose(second, name)) for name in self._needed]
+        return all(ours == theirs for ours, theirs in pairs or [(first, second)])
+
+    def is_among(self, digest: str, others: Sequence[str]) -> bool:
+        """Whether it is the same as one of the others."""
+        return any(self.is_same(digest, other) for other in others)
+
+    def explain_obstacle(self, digest: str) -> str:
+        """Why some of its nodes must not get this image; empty if all may."""
+        for name in self._needed:
+            image, platform = self._choose(digest, name), platform_of(name)
+            if not image:
+                return f"the tag has no image for {platform} now: wait until it has one"
+            rejected = {self._choose(old, name) for old in self._state.rejected}
+            if image in rejected - {self._choose(self._current, name)}:
+                return f"the tag's image for {platform} was taken back: wait for the next one"
+        return ""
+
+    def _choose(self, digest: str, architecture: str) -> str:
+        return self._state.manifests.get(digest, {}).get(architecture, digest)

@@ -1,0 +1,135 @@
+"""Has nodes pull a followed tag's new image before anything changes, and asks for its volumes.
+
+The results are not stored.  A new leader asks again, and the nodes have the image by then.
+"""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from swarmd.agent.actions import Pull
+from swarmd.agent.pulls import make_pre_pull
+from swarmd.dispatcher.images import credentials, references
+from swarmd.dispatcher.swarm_logins import header, login_of
+from swarmd.errors import SwarmError
+from swarmd.images.pre_pull import planned_nodes
+from swarmd.images.sources import EnsureOn, PullOn
+from swarmd.lib.printable import one_line
+from swarmd.lib.tasks import convert_bugs
+from swarmd.manager.following.manifests import list_nodes
+from swarmd.manager.following.releases import PullResult, decide_image
+from swarmd.model.ids import ServiceID
+from swarmd.model.node import Node
+from swarmd.model.project import is_compose
+from swarmd.model.rollout import PullPolicy
+from swarmd.model.service import Service
+from swarmd.model.settings import shares_image
+from swarmd.ports import Crypto, Seconds, Timestamp
+from swarmd.stacks.content import forked
+from swarmd.store.store import Store
+from swarmd.store.view import View
+
+log = logging.getLogger(__name__)
+
+_AT_ONCE = 16
+_TIMEOUT_S: Seconds = 1800.0
+_ERROR_CHARS = 400
+
+#: the service's id and version, the digest, and since when its update is being prepared
+_Attempt = tuple[ServiceID, int, str, Timestamp]
+
+
+class Puller:
+    """The pulls of one leadership term."""
+
+    def __init__(self, store: Store, crypto: Crypto, pull_on: PullOn, ensure_on: EnsureOn) -> None:
+        self._store, self._crypto = store, crypto
+        self._pull_on, self._ensure_on = pull_on, ensure_on
+        self._attempts: dict[_Attempt, asyncio.Task[PullResult]] = {}
+
+    def reconcile(self, group: asyncio.TaskGroup, services: Sequence[Service]) -> None:
+        """Pull for those of the services whose update is being prepared, and for no others."""
+        wanted = {key: service for service in services if (key := _identify(service))}
+        for key in [key for key in self._attempts if key not in wanted]:
+            self._attempts.pop(key).cancel()
+        for key, service in wanted.items():
+            if key not in self._attempts:
+                self._attempts[key] = group.create_task(self._attempt(self._store.view(), service))
+
+    def collect_results(self, view: View) -> dict[str, PullResult]:
+        """By service id, of the pulls that have ended and still apply."""
+        return {
+            service.id: task.result()
+            for key, task in self._attempts.items()
+            if task.done() and (service := view.service(key[0]))
+            if _identify(service) == key
+        }
+
+    async def _attempt(self, view: View, service: Service) -> PullResult:
+        try:
+            async with asyncio.timeout(_TIMEOUT_S):
+                return await convert_bugs(self._pull(view, service), SwarmError, SwarmError)
+        except TimeoutError:
+            return PullResult("the nodes did not pull the image in time")
+        except SwarmError as error:
+            return PullResult(str(error))
+
+    async def _pull(self, view: View, service: Service) -> PullResult:
+        now, current = self._store.now(), view.current(service)
+        after = forked(view, decide_image(view, service, now), now)
+        updated = after.services()[service.id]
+        used = await planned_nodes(after, updated, now)
+        used.update(task.node_id for task in view.tasks_of(service.id).values() if task.is_active)
+        ready = [node for node in list_nodes(view, service) if node.is_ready]
+        nodes = [node for node in ready if node.id in used] or ready[:1]
+        image = after.spec(updated).image
+        auth = header(self._crypto, login_of(view, image), credentials(view, service))
+        # Nodes copy only the images of stored specs, so they cannot share this one yet.
+        pull = replace(make_pre_pull(current, image, auth), is_shared=False)
+        errors = await self._pull_on_all(nodes, pull)
+        if errors and (len(errors) == len(nodes) or not shares_image(current.spec.labels)):
+            return PullResult(f"the image could not be pulled on {min(errors)}")
+        if not is_compose(current.spec):
+            return PullResult()
+        look = replace(pull, policy=PullPolicy.NEVER)
+        volumes = await self._read_volumes(nodes, look)
+        if volumes is None:
+            return PullResult(
+                f"no node of {service.name} could name the image's volumes: see `swarmd node ls`"
+            )
+        former = await self._read_volumes(ready, replace(look, image=next(references(current))))
+        return PullResult(volumes=volumes, former_volumes=former or ())
+
+    async def _pull_on_all(self, nodes: Sequence[Node], pull: Pull) -> list[str]:
+        """Return the errors.  As in a pre-pull, a node that the leader cannot reach is skipped."""
+        remaining, errors = iter(nodes), list[str]()
+
+        async def work() -> None:
+            for node in remaining:
+                try:
+                    if error := await self._pull_on(node, pull):
+                        errors.append(one_line(f"{node.hostname}: {error}")[:_ERROR_CHARS])
+                except SwarmError as failure:
+                    extra = {"image": pull.image, "node": node.id, "reason": str(failure)}
+                    log.warning("skipping a node in the pull of a followed tag", extra=extra)
+
+        async with asyncio.TaskGroup() as group:
+            for _ in range(_AT_ONCE):
+                group.create_task(work())
+        return errors
+
+    async def _read_volumes(self, nodes: Sequence[Node], look: Pull) -> tuple[str, ...] | None:
+        """The paths that the image declares; None if none of the nodes says that it has it."""
+        for node in nodes:
+            if (answer := await self._ensure_on(node, look)).image_id:
+                return answer.volumes
+        return None
+
+
+def _identify(service: Service) -> _Attempt | None:
+    state = service.following
+    if not (state and state.pending_since):
+        return None
+    return service.id, service.spec_version, state.latest, state.pending_since
