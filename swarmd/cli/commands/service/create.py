@@ -10,7 +10,7 @@ from swarmd.cli.command import Session, command, given_names, switch
 from swarmd.cli.commands.service.flags import add_create_flags, add_update_flags
 from swarmd.cli.commands.service.manage import post_update, show_warnings
 from swarmd.cli.commands.service.spec import create_spec
-from swarmd.cli.commands.service.update import is_other_flag_given, updated_spec
+from swarmd.cli.commands.service.update import is_other_flag_given, list_port_warnings, updated_spec
 from swarmd.cli.flags.parse import env_file
 from swarmd.cli.format.tables import Json
 from swarmd.cli.plan.dry_run import plannable
@@ -111,6 +111,8 @@ def _update(client: Client, service: Json, flags: dict[str, Any]) -> Json:
         spec, warning = _resolved(client, spec, headers, flags)
     query = {} if headers else {"registryAuthFrom": "spec"}
     show_warnings(post_update(client, service, spec, query, headers), warning)
+    for port_warning in list_port_warnings(service["Spec"], flags):
+        click.echo(port_warning, err=True)
     _warn_of_following(service["Spec"], spec, flags["image"] or "")
     return spec
 

@@ -187,7 +187,7 @@ _PAIRS: tuple[tuple[str, Kind, str], ...] = (
     ("mount", _MOUNT, "a mount on a service (removed by its target path)"),
     ("network", ("network", mounts.network), "a network"),
     ("placement-pref", ("pref", parse.placement_preference), "a placement preference"),
-    ("publish", _PORT, "a published port (removed by its target port)"),
+    ("publish", _PORT, "a published port (removed by PUBLISHED:TARGET, or by its target)"),
     ("secret", _SECRET, "a secret on a service"),
     ("sysctl", _LIST, "a sysctl option"),
     ("ulimit", ("ulimit", parse.ulimit), "a ulimit option"),

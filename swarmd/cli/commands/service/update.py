@@ -6,7 +6,7 @@ Networks, secrets and configs among the flags are already ids here.
 """
 
 import json
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from swarmd.cli.commands.service.spec import (
     HEALTH_FLAGS,
@@ -324,21 +324,65 @@ def _update_endpoint(spec: Json, flags: Flags) -> None:
 
 def _ports(current: Sequence[Json], flags: Flags) -> list[Json]:
     """`current` has a port once for each of its addresses."""
-    removed = [port for ports in flags["publish_rm"] for port in ports]
+    removed = [
+        port
+        for ports in flags["publish_rm"]
+        for one in ports
+        for port in _match_ports(one, current)
+    ]
     known = set(map(_port_text, current))
     added = [port for ports in flags["publish_add"] for port in ports]
     # An address limits a port that answered on all.
     replaced = {_port_text({**port, HOST_IP: ""}) for port in added if HOST_IP in port}
-    kept = [
-        port
-        for port in current
-        if _port_text(port) not in replaced and not any(_removes(one, port) for one in removed)
-    ]
+    kept = [port for port in current if _port_text(port) not in replaced and port not in removed]
     return sorted([*kept, *(p for p in added if _port_text(p) not in known)], key=_port_text)
 
 
+def _match_ports(removed: Json, current: Sequence[Json]) -> list[Json]:
+    """The named pair of ports; if there is none, all with that target, as in Docker."""
+    found = [port for port in current if _removes(removed, port)]
+    number = removed.get("PublishedPort")
+    return [port for port in found if number and port.get("PublishedPort") == number] or found
+
+
+def list_port_warnings(spec: Json, flags: Flags) -> Iterator[str]:
+    """A warning for each port of --publish-rm that the service does not publish in that form."""
+    if not flags["publish_rm"]:
+        return
+    ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
+    current = from_label(ports, spec.get("Labels") or {})
+    for removed in (port for ports in flags["publish_rm"] for port in ports):
+        found, number = _match_ports(removed, current), removed.get("PublishedPort")
+        problem = f"--publish-rm {_format_port(removed)} matches no published port"
+        if not found:
+            choices = " or ".join(map(_format_port, current))
+            yield f"{problem}, and removes nothing. " + (
+                f"Name one of the service's: {choices}" if choices else "The service has none"
+            )
+        elif number and found[0].get("PublishedPort") != number:
+            others = " and ".join(map(_format_port, found))
+            yield f"{problem}, so it removes those with that target, as Docker does: {others}"
+
+
+def _format_port(port: Json) -> str:
+    """As the flags take it."""
+    protocol, target, mode = _port_target(port)
+    number = port.get("PublishedPort")
+    if mode == "ingress" and HOST_IP not in port:
+        text = f"{target}/{protocol}".removesuffix("/tcp")
+        return f"{number}:{text}" if number else text
+    fields = {
+        "published": number,
+        "target": target,
+        "protocol": protocol,
+        "mode": mode,
+        "host_ip": port.get(HOST_IP),
+    }
+    return ",".join(f"{key}={value}" for key, value in fields.items() if value)
+
+
 def _removes(removed: Json, port: Json) -> bool:
-    """A port is removed by its target.  With an address, its other addresses stay."""
+    """Whether they have the same target.  With an address, a port's other addresses stay."""
     is_other = HOST_IP in removed and removed[HOST_IP] != port.get(HOST_IP, removed[HOST_IP])
     return _port_target(removed) == _port_target(port) and not is_other
 

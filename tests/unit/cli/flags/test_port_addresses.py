@@ -2,9 +2,11 @@
 
 import pytest
 
+from swarmd.cli.commands.service.create import update as update_command
 from swarmd.cli.commands.service.manage import published_ports
+from swarmd.cli.commands.service.update import list_port_warnings
 from swarmd.errors import InvalidArgumentError
-from tests.unit.cli.commands.service.test_spec import created, updated
+from tests.unit.cli.commands.service.test_spec import created, flags, updated
 
 LABEL = "swarmd.publish-on"
 BOTH = "-p 127.0.0.1:53:5353 -p [::1]:53:5353"
@@ -43,3 +45,23 @@ def test_the_list_shows_each_address_with_its_ranges():
     assert published_ports([*limited, {**port, "PublishedPort": 82}]) == (
         "*:82->9/tcp, 127.0.0.1:80-81->9/tcp, [::1]:80-81->9/tcp"
     )
+
+
+@pytest.mark.parametrize(
+    ("removed", "numbers", "warning"),
+    [
+        ("8181:80", [8180, 9090], ""),
+        ("80", [9090], ""),
+        ("published=9090,target=90,protocol=tcp,mode=host", [8180, 8181], ""),
+        ("8182:80", [9090], "as Docker does: 8180:80 and 8181:80"),
+        ("8181", [8180, 8181, 9090], "removes nothing. Name one of the service's: 8180:80 or"),
+        ("90", [8180, 8181, 9090], "published=9090,target=90,protocol=tcp,mode=host"),
+    ],
+)
+def test_the_named_pair_is_removed_and_any_other_outcome_is_told(removed, numbers, warning):
+    spec = created("-p 8180:80 -p 8181:80 -p published=9090,target=90,mode=host")
+    args = f"--publish-rm {removed}"
+    ports = updated(spec, args)["EndpointSpec"]["Ports"]
+    assert [port["PublishedPort"] for port in ports] == numbers
+    said = list(list_port_warnings(spec, flags(update_command, args)))
+    assert [warning in text for text in said] == ([True] if warning else [])
