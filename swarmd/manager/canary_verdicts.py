@@ -10,7 +10,9 @@ from swarmd.lib.bell import Bell
 from swarmd.model.ids import RequestID, ServiceID
 from swarmd.model.service import Figures, Service
 from swarmd.ports import Seconds, Timestamp
+from swarmd.routes.releases import may_ask_for_login
 from swarmd.routes.samples import Growth, ReadSamples
+from swarmd.routes.windows import Windows
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Change, Kind
 from swarmd.store.sequencer import Write
@@ -28,8 +30,10 @@ _Trial = tuple[ServiceID, Timestamp, Timestamp]
 class CanaryVerdicts:
     """Runs during one leadership term.  It has no timer while no canary is on trial."""
 
-    def __init__(self, store: Store, read: ReadSamples) -> None:
+    def __init__(self, store: Store, read: ReadSamples, windows: Windows | None = None) -> None:
         self._store, self._read, self._bell = store, read, Bell()
+        #: only these tell a 401 from another 4xx
+        self._windows = windows
         #: services that may be on trial
         self._services: dict[ServiceID, None] = {}
         self._growths: dict[_Trial, Growth] = {}
@@ -69,8 +73,10 @@ class CanaryVerdicts:
     async def _weigh(self, trial: _Trial, grown: Mapping[str, Figures]) -> None:
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             service = view.service(trial[0])
-            is_same = service is not None and _trial_of(service) == trial
-            return weigh(view, service, grown, now) if service and is_same else ()
+            if service is None or _trial_of(service) != trial:
+                return ()
+            is_login = self._windows is not None and may_ask_for_login(view, service, self._windows)
+            return weigh(view, service, grown, now, may_be_login=is_login)
 
         if decide(self._store.view(), self._store.now()):
             try:

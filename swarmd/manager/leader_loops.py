@@ -55,7 +55,6 @@ class LeaderLoops:
         self._control = ControlLoop(store, self.dispatcher.is_silent)
         self.dispatcher.on_heard = self._control.heard
         self._deployments = AtomicDeployments(store, self.dispatcher.is_silent)
-        self._verdicts = CanaryVerdicts(store, node.samples)
         self._usage, self._keep_built = node.usage, node.keep_built
         self._store = store
         self._membership = Membership(store, raft)
@@ -72,6 +71,7 @@ class LeaderLoops:
         self._need = Bell()
         self.routes = RouteFeed(store, ports.crypto, self._need.ring)
         self.traffic = TrafficMonitor(store, self.routes, node.proxies)
+        self._verdicts = CanaryVerdicts(store, node.samples, self.traffic.windows)
         self._releases = ReleaseVerdicts(store, self.traffic.windows)
         self._ordering = Ordering(store, ports, self.routes.take_certificates, self._need.ring)
         self.survey = Survey(

@@ -92,7 +92,7 @@ class AnswerCheck(Record, frozen=True, kw_only=True):
     state: CheckState
     #: what the old tasks did in the minute before the update; empty if they had no traffic
     baseline: Figures
-    #: while it is FAILED, the figures as a clause
+    #: while it is FAILED, the figures as a clause; once it has PASSED, what is only reported
     cause: str = ""
     #: when it last became FAILED; a retry keeps that
     failed_at: Timestamp = 0
@@ -154,6 +154,11 @@ class UpdateStatus(Record, frozen=True, kw_only=True):
         if self.awaits in (None, Awaited.VERDICT):
             return self.state
         return UpdateState.ROLLBACK_PAUSED if self.state.is_rollback else UpdateState.PAUSED
+
+    @property
+    def warning(self) -> str:
+        """What the message of a completed update adds; empty for most."""
+        return self.message.partition("; ")[2] if self.state is UpdateState.COMPLETED else ""
 
     def kept_pause(self, now: Timestamp) -> "UpdateStatus | None":
         """The status for a next version that must not end a user's pause; None without a pause."""

@@ -31,6 +31,8 @@ class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     started: Count = 0
     #: a sample of the answers below 500, by the classes of `proxy.ANSWER_TIMES_MS`
     times: Annotated[tuple[Count, ...], msgspec.Meta(max_length=32)] = ()
+    #: of a task: an estimate of the `client_errors` with 401, from the log; 0 from a node of 0.4
+    unauthorized: Count = 0
 
     def __add__(self, other: "Tally") -> "Tally":
         return Tally(
@@ -41,7 +43,13 @@ class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
             client_errors=self.client_errors + other.client_errors,
             started=self.started + other.started,
             times=tuple(map(sum, zip_longest(self.times, other.times, fillvalue=0))),
+            unauthorized=self.unauthorized + other.unauthorized,
         )
+
+    @property
+    def may_be_login(self) -> bool:
+        """Whether 401 explains the `client_errors`.  A third is enough, since it is an estimate."""
+        return 3 * self.unauthorized >= self.client_errors
 
     @property
     def successes(self) -> int:

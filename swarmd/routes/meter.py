@@ -171,6 +171,9 @@ def summarize(traffic: Traffic, task_ids: Mapping[str, str]) -> Summary:
             summary.causes[cause] = summary.causes.get(cause, 0) + request.weight
         else:
             times[bisect_left(ANSWER_TIMES_MS, request.duration_ms)] += request.weight
+        task_id = task_ids.get(request.address, "")
+        if request.status == HTTPStatus.UNAUTHORIZED and task_id in summary.tasks:
+            summary.tasks[task_id] += Tally(unauthorized=request.weight)
         client = _hash_client(request.client)
         summary.clients[client] = summary.clients.get(client, Tally()) + _count(request)
     summary.total = traffic.total + Tally(times=tuple(times))

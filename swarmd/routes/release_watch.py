@@ -5,6 +5,8 @@ are compared with what those did last, but only until they have shown that they 
 outage that begins before the update, during it or after it is not blamed on the release.  If the old
 tasks had no traffic, the baseline is empty, and the new ones must fail nearly all requests.
 
+Answers of 401 are only reported: a rollback of a new login would open the site again.
+
 Time counts only while a new task is ready.
 """
 
@@ -19,15 +21,13 @@ from swarmd.model.service import AnswerCheck, CheckState, Figures
 from swarmd.model.spec import SECOND
 from swarmd.ports.proxy import ANSWER_TIMES_MS
 from swarmd.ports.traffic import Tally
-from swarmd.routes.verdict import FAR_FACTOR, FAR_MARGIN, is_far_worse, is_mostly_rejected
+from swarmd.routes.verdict import FAR_FACTOR, FAR_MARGIN, WARM_UP, is_far_worse, is_mostly_rejected
 from swarmd.routes.windows import OTHER_CLIENTS, Step, sum_steps
 
 #: With fewer requests in this period before its update, a service has no traffic.
 BASELINE_PERIOD, MIN_BASELINE_REQUESTS = 60 * SECOND, 8
 #: How many requests show what a version does now, and how many hint at it.
 _SAMPLE, _HINT = 10, 3
-#: A server may fail for this long while it warms up, or refuse connections while it starts.
-_WARM_UP, _START = 15 * SECOND, 60 * SECOND
 #: How long an update waits for a sample.  It waits less if the traffic has ceased.
 _MAX_WAIT, _MIN_IDLE = 21 * SECOND, 6 * SECOND
 #: How long doubts hold one update up in all, and how long one outlasts the traffic.
@@ -69,7 +69,7 @@ class ReleaseWatch:
     def __init__(self, check: AnswerCheck, monitor: int, last_old: Iterable[Tally] = ()) -> None:
         """`last_old` are the old tasks' readings so far, the oldest first."""
         self.check = check
-        self._warm_up = max(_WARM_UP, monitor)
+        self._warm_up = max(WARM_UP, monitor)
         #: only those with requests
         self._steps: deque[_Step] = deque(maxlen=_MAX_STEPS)
         self._last_old = deque((tally for tally in last_old if tally.requests), maxlen=_HINT)
@@ -102,7 +102,15 @@ class ReleaseWatch:
         idle = _DOUBT_IDLE if self.check.state is CheckState.DOUBTED else _HINT * usual_gap
         is_idle = self._time - self._asked_at > max(_MIN_IDLE, idle)
         if new.requests >= _SAMPLE or is_idle or self._time >= _MAX_WAIT:
-            self._set(CheckState.PASSED)
+            self._set(CheckState.PASSED, self._describe_login(new))
+
+    def _describe_login(self, new: Tally) -> str:
+        if not (new.may_be_login and is_mostly_rejected(to_figures(new), self.check.baseline)):
+            return ""
+        return (
+            f"its new tasks turned away {new.client_errors} of {new.requests} requests, and ask "
+            "for a login (401). If that is not intended, roll back"
+        )
 
     def _judge_doubt(self, reading: Reading) -> None:
         self._doubt_time += reading.duration
@@ -144,8 +152,7 @@ class ReleaseWatch:
         if not new.requests:
             is_hung = new.started >= _SAMPLE and lasted >= _MAX_DOUBT
             return f"its new tasks answered none of {new.started} requests" if is_hung else ""
-        is_starting = 2 * new.unreachable > new.errors and lasted < _START
-        if lasted < self._warm_up or is_starting or not _count_bad(self._sum_last(_HINT)[0]):
+        if lasted < self._warm_up or not _count_bad(self._sum_last(_HINT)[0]):
             return ""
         when = "in the same time"
         if not (reading.has_old_tasks and old.requests >= _SAMPLE):
@@ -157,7 +164,7 @@ class ReleaseWatch:
         if is_far_worse(to_figures(new), to_figures(old)):
             fault, before = f"failed {new.errors} of {new.requests} requests", old.errors
         elif (
-            not reading.is_scanned
+            not (reading.is_scanned or new.may_be_login)
             and self._has_lost_answers(new, lasted)
             and is_mostly_rejected(to_figures(new), to_figures(old))
         ):
@@ -227,7 +234,9 @@ def _looks_worse(new: Tally, old: Tally) -> bool:
 
 
 def _count_bad(tally: Tally) -> int:
-    return tally.errors + tally.client_errors * to_figures(tally).is_mostly_4xx
+    if to_figures(tally).is_mostly_4xx and not tally.may_be_login:
+        return tally.errors + tally.client_errors
+    return tally.errors
 
 
 def _count_good(tally: Tally) -> int:

@@ -100,6 +100,11 @@ def read_release(view: View, service: Service, windows: Windows, since: Timestam
     )
 
 
+def may_ask_for_login(view: View, service: Service, windows: Windows) -> bool:
+    """Whether the current version's 4xx are 401, or the leader has yet to see one."""
+    return _split(view, service, windows.sum_by_task(service.id, 0))[0].may_be_login
+
+
 def _is_scanned(view: View, service: Service, steps: Sequence[Step]) -> bool:
     clean = Cleanliness(view, service)
     new_ids = {task.id for task in view.tasks_of(service.id).values() if clean.is_clean(task)}

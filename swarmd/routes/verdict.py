@@ -1,16 +1,22 @@
 """Judges a canary, or another new version, by its figures and those of the old tasks.
 
 A canary is *worse* if it has more errors or slow answers by a margin, even when chance is assumed to
-have been against it and for the old tasks (Wilson's interval of a proportion).
+have been against it and for the old tasks (Wilson's interval of a proportion).  It is
+*as good* if it is within that margin, and chance is unlikely to hide much more (Newcombe's interval
+of a difference).  Between the two it waits: the lack of a proof that it is worse promotes nothing.
 """
 
 import math
+from collections.abc import Iterator
 from enum import Enum
 from itertools import accumulate, zip_longest
 
 from swarmd.model.service import Figures
+from swarmd.model.spec import SECOND
 from swarmd.ports.proxy import ANSWER_TIMES_MS
 
+#: A new task may fail for this long while it starts and warms up.
+WARM_UP = 60 * SECOND
 #: That the canaries need for a promotion.
 LEAST_REQUESTS = 100
 #: That each side needs for any comparison.
@@ -21,6 +27,8 @@ _LEAST_BAD = 5
 _DOUBT, _EARLY_DOUBT = 2.0, 4.0
 #: The canaries may have this multiple of the old tasks' proportion, and these margins on top.
 _FACTOR, _ERROR_MARGIN, _SLOW_MARGIN = 1.1, 0.01, 0.1
+#: What chance may hide beyond a margin.  `LEAST_REQUESTS` without an error are enough for it.
+_UNCERTAINTY = 0.04
 _MOST = 0.9
 #: The same for an ordinary update, whose user has asked for no close comparison.
 FAR_FACTOR, FAR_MARGIN = 2.0, 0.05
@@ -37,13 +45,22 @@ class Verdict(Enum):
     ABORT = "abort"
 
 
-def judge(new: Figures, old: Figures, *, is_due: bool) -> tuple[Verdict, str]:
-    """The verdict, and its grounds as a clause."""
+def judge(
+    new: Figures, old: Figures, *, is_due: bool, may_be_login: bool = False
+) -> tuple[Verdict, str]:
+    """The verdict, and its grounds as a clause.  With `may_be_login`, 4xx abort no canary."""
     figures = f"canaries: {_text(new)}; old tasks: {_text(old)}"
     is_ripe = is_due and new.requests >= LEAST_REQUESTS
     if min(new.requests, old.requests) >= FEW_REQUESTS:
-        if fault := _fault(new, old, _DOUBT if is_ripe else _EARLY_DOUBT):
+        doubt = _DOUBT if is_ripe else _EARLY_DOUBT
+        if fault := _fault(new, old, doubt, may_be_login=may_be_login):
             return Verdict.ABORT, f"the canaries {fault} ({figures})"
+        if is_mostly_rejected(new, old, doubt):
+            text = f"the canaries {_describe_4xx(new)}: if that is a new login, promote them"
+            return Verdict.TOO_LITTLE_TRAFFIC if is_due else Verdict.OPEN, f"{text} ({figures})"
+        if is_ripe and (suspicion := _find_suspicion(new, old)):
+            text = f"the canaries may {suspicion}, so the verdict waits for more requests"
+            return Verdict.TOO_LITTLE_TRAFFIC, f"{text} ({figures})"
         if is_ripe:
             return Verdict.PROMOTE, f"the canaries did as well as the old tasks ({figures})"
     if not is_due:
@@ -64,17 +81,50 @@ def is_mostly_rejected(new: Figures, old: Figures, doubt: float = _DOUBT) -> boo
     return new.is_mostly_4xx and _is_worse(*sides, _REJECTED_MARGIN, doubt)
 
 
-def _fault(new: Figures, old: Figures, doubt: float) -> str:
+def _fault(new: Figures, old: Figures, doubt: float, *, may_be_login: bool) -> str:
     if _is_worse((new.errors, new.requests), (old.errors, old.requests), _ERROR_MARGIN, doubt):
         return "failed more often"
-    if is_mostly_rejected(new, old, doubt):
-        return f"answered {new.client_errors} of {new.requests} requests with 4xx"
-    # Each class of times ends at twice the time of the one before.
+    if not may_be_login and is_mostly_rejected(new, old, doubt):
+        return _describe_4xx(new)
+    if any(_is_worse(*sides, _SLOW_MARGIN, doubt) for sides in _count_slow(new, old)):
+        return "answered more slowly"
+    return ""
+
+
+def _describe_4xx(figures: Figures) -> str:
+    return f"answered {figures.client_errors} of {figures.requests} requests with 4xx"
+
+
+def _find_suspicion(new: Figures, old: Figures) -> str:
+    """What the figures do not rule out yet.  An outage of both sides rules out nothing."""
+    errors = (new.errors, new.requests), (old.errors, old.requests)
+    if new.requests - new.errors < FEW_REQUESTS or not _is_as_good(*errors, _ERROR_MARGIN):
+        return "fail more often"
+    rejections = (new.client_errors, new.requests), (old.client_errors, old.requests)
+    if new.is_mostly_4xx and not _is_as_good(*rejections, _REJECTED_MARGIN):
+        return "answer with 4xx more often"
+    if not all(_is_as_good(*sides, _SLOW_MARGIN) for sides in _count_slow(new, old)):
+        return "answer more slowly"
+    return ""
+
+
+def _count_slow(new: Figures, old: Figures) -> Iterator[tuple[tuple[int, int], tuple[int, int]]]:
+    """Both sides for each class of times, which ends at twice the time of the one before."""
     for number in range(1, len(ANSWER_TIMES_MS)):
         slow = sum(new.times[number + 1 :]), sum(new.times)
-        if _is_worse(slow, (sum(old.times[number:]), sum(old.times)), _SLOW_MARGIN, doubt):
-            return "answered more slowly"
-    return ""
+        yield slow, (sum(old.times[number:]), sum(old.times))
+
+
+def _is_as_good(new: tuple[int, int], old: tuple[int, int], margin: float) -> bool:
+    """Each side is (bad ones, all)."""
+    if not (new[0] and old[1]):
+        return True
+    new_rate, old_rate = new[0] / new[1], old[0] / old[1]
+    excess = new_rate - _FACTOR * old_rate - margin
+    chance = math.hypot(
+        _bound(*new, _DOUBT) - new_rate, _FACTOR * (old_rate - _bound(*old, -_DOUBT))
+    )
+    return excess <= 0 and excess + chance <= _UNCERTAINTY
 
 
 def _is_worse(

@@ -191,6 +191,8 @@ class _Release:
         if done := self._done():
             arrived = self.told(State.DONE, self._with_trial(done))
             warning = self._describe_closed_port() or self._describe_crash()
+            if status and self._judge.now < status.completed_at + PATIENCE:
+                warning = warning or status.warning
             return msgspec.structs.replace(arrived, warning=warning)
         if failure := self._failure():
             return self.told(State.FAILED, self._running(), failure)

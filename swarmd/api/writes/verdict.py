@@ -28,7 +28,7 @@ from swarmd.model.settings import value
 from swarmd.model.spec import FailureAction
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
-from swarmd.routes.verdict import FEW_REQUESTS, Verdict, judge, plus
+from swarmd.routes.verdict import FEW_REQUESTS, WARM_UP, Verdict, judge, plus
 from swarmd.stacks.guard import describe_service_risk
 from swarmd.store.entry import Change, PutSpec, level_of
 from swarmd.store.view import View
@@ -44,7 +44,12 @@ def is_on_trial(view: View, service: Service) -> bool:
 
 
 def weigh(
-    view: View, service: Service, grown: Mapping[str, Figures], now: Timestamp
+    view: View,
+    service: Service,
+    grown: Mapping[str, Figures],
+    now: Timestamp,
+    *,
+    may_be_login: bool = False,
 ) -> Sequence[Change]:
     """What follows from the figures that tasks have added, by their addresses."""
     status = service.update_status
@@ -59,11 +64,16 @@ def weigh(
     if level_of(view.cluster) < ANSWER_CHECK_LEVEL:
         new, old = replace(new, client_errors=0), replace(old, client_errors=0)
     is_idle = before.is_overdue and new.requests == before.new.requests
-    if is_idle and before.old.requests >= FEW_REQUESTS:
+    if is_idle and before.old.requests >= max(FEW_REQUESTS, new.requests):
         # A canary that nobody asks may wait for days, and must not cause writes meanwhile.
         old = before.old
-    is_due = now >= before.began_at + value(view.spec(service).labels, CANARY_VERDICT)
-    verdict, text = judge(new, old, is_due=is_due)
+    period = value(view.spec(service).labels, CANARY_VERDICT)
+    is_due = now >= before.began_at + period
+    verdict, text = judge(new, old, is_due=is_due, may_be_login=may_be_login)
+    started_at = min((task.running_at for task in canaries if task.running_at), default=0)
+    if now < started_at + min(WARM_UP, period) and (new.errors or verdict is Verdict.ABORT):
+        trial = Trial(began_at=now, text=f"begun anew, in case they are warming up: {text}")
+        return [with_status(service, replace(status, trial=trial))]
     if verdict is Verdict.PROMOTE and not any(task.is_ready for task in canaries):
         verdict, text = Verdict.OPEN, "no canary is ready"
     trial = replace(before, new=new, old=old, text=text, is_overdue=is_due)

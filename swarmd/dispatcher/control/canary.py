@@ -57,8 +57,8 @@ def awaiting(view: View, service: Service, status: UpdateStatus, share: int) -> 
     message = f"canary gets {share}% of connections until {commands}"
     if period and status.trial and status.trial.is_overdue:
         message = (
-            f"canary has too little traffic for a verdict, and gets {share}% until it has enough, "
-            f"or until {commands}"
+            f"canary has too little traffic or evidence for a verdict, and gets {share}% until it "
+            f"has enough, or until {commands}"
         )
     elif period:
         awaits = Awaited.VERDICT

@@ -180,7 +180,9 @@ class _Update:
         is_open = work.dirty_count or is_in_doubt or self._is_suspended or self._check
         done_at = None if is_open else self._monitor.done_at()
         if done_at is not None and done_at <= now:
-            message = f"{self._noun} completed"
+            message, answers = f"{self._noun} completed", self._view.current(self._service).answers
+            if answers and answers.state is CheckState.PASSED and answers.cause:
+                message += f"; {answers.cause}"
             status = msgspec.structs.replace(
                 status, state=self._end_state, completed_at=now, message=message, is_held=False
             )

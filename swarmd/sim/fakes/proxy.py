@@ -51,7 +51,7 @@ class ProxyState:
         self.refused_hosts: set[str] = set()
         self.warnings: Sequence[str] = ()
 
-    def serve(
+    def serve(  # noqa: PLR0913 - one for each figure
         self,
         service_id: str,
         address: str,
@@ -60,6 +60,7 @@ class ProxyState:
         errors: int,
         speed: int,
         client_errors: int = 0,
+        client_status: int = 404,
     ) -> None:
         """Count requests that a task has answered, all in one class of `ANSWER_TIMES_MS`."""
         slot = f"{self.starts}/{address}"
@@ -81,7 +82,7 @@ class ProxyState:
             )
             for status, weight in (
                 (200, count - errors - client_errors),
-                (404, client_errors),
+                (client_status, client_errors),
                 (500, errors),
             ):
                 self.traffic.record(route.key, build(status=status, weight=weight))

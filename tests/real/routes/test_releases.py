@@ -42,6 +42,7 @@ def test_a_release_changes_its_port_and_the_next_fails_its_requests(
     assert versions(client, 20) == {"2": 20}
 
     update(swarm, "--label-rm=swarmd.canary", "--env-add=DROP=1")
-    swarm.eventually("it is rolled back", lambda: has_reached("rollback_completed"))
+    # It gets a minute to warm up.
+    swarm.eventually("it is rolled back", lambda: has_reached("rollback_completed"), longest_s=120)
     assert "its new tasks failed" in " ".join(swarmd(swarm, "service", "explain", "web").split())
     client.awaits(200, URL)

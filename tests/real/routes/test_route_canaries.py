@@ -101,7 +101,7 @@ def test_a_client_gets_its_version_by_preview_header_and_cookie(swarm: RealSwarm
 
 def test_bad_canaries_are_taken_back_and_a_good_one_is_promoted(swarm: RealSwarm, tmp_path: Path):
     options = [one for one in OPTIONS if not one.startswith(("--ready", "--canary="))]
-    client = started(swarm, tmp_path, *options, "--canary=50%", "--canary-verdict=1h")
+    client = started(swarm, tmp_path, *options, "--canary=50%", "--canary-verdict=5s")
 
     def ends(state: str) -> str:
         def has_ended() -> bool:
@@ -130,7 +130,7 @@ def test_bad_canaries_are_taken_back_and_a_good_one_is_promoted(swarm: RealSwarm
     swarm.eventually("the canary drops a request", lambda: client.ask(URL, *lot(1))[0] == 502)
     swarm.eventually("the update is rolled back", is_rolled_back)
 
-    update(swarm, "--env-add=VERSION=3", "--canary-verdict=5s")
+    update(swarm, "--env-add=VERSION=3")
     swarm.eventually("the trial has begun", lambda: "Trial" in status(swarm))
     swarm.daemons[3].end()
     swarm.start(3)

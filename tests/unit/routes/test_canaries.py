@@ -28,8 +28,7 @@ def shop(tmp_path: Path) -> Iterator[Shop]:
         yield made
 
 
-def send_requests(shop: Shop, *, errors: int = 0, speed: int = 0) -> None:
-    """From now on each node asks each task twice a second.  The options are the canaries'."""
+def send_once(shop: Shop, *, errors: int, speed: int) -> None:
     for proxy in proxies(shop):
         for service_id, tasks in proxy.servers.items():
             for address, share in tasks.items():
@@ -37,6 +36,11 @@ def send_requests(shop: Shop, *, errors: int = 0, speed: int = 0) -> None:
                 proxy.serve(
                     service_id, address, count=2, errors=errors * is_new, speed=speed * is_new
                 )
+
+
+def send_requests(shop: Shop, *, errors: int = 0, speed: int = 0) -> None:
+    """From now on each node asks each task twice a second.  The options are the canaries'."""
+    send_once(shop, errors=errors, speed=speed)
     shop.swarm.loop.call_later(1, lambda: send_requests(shop, errors=errors, speed=speed))
 
 
@@ -59,12 +63,28 @@ def test_a_good_canary_is_promoted_after_its_time_without_a_reload(shop: Shop):
 def test_a_deployment_fails_early_with_a_bad_canary(shop: Shop, options: str):
     send_requests(shop, errors=1)
     began, ran = shop.swarm.loop.now, deploy(shop, web(NEW), options)
-    assert (ran.code, shop.swarm.loop.now - began < 50) == (1, True)
+    assert (ran.code, shop.swarm.loop.now - began < 90) == (1, True)
     assert "the canaries failed more often" in ran.out + ran.err
     assert "canary aborted, because the canaries failed more often" in shop.ok("history")
     if not options:
         shop.wait(1)  # only an atomic deployment waits for its rollback
     assert images(shop) == [OLD, OLD]
+
+
+def test_a_canary_that_warms_up_is_judged_by_what_follows(shop: Shop):
+    warm_at = shop.swarm.loop.now + 50
+
+    def send_until_warm() -> None:
+        is_warm = shop.swarm.loop.now >= warm_at
+        if is_warm:
+            send_requests(shop)
+        else:
+            send_once(shop, errors=2, speed=4)
+            shop.swarm.loop.call_later(1, send_until_warm)
+
+    send_until_warm()
+    said = shop.ok(UPDATE)
+    assert ("warming up" in said, images(shop)) == (True, [NEW, NEW])
 
 
 def test_an_atomic_deployment_succeeds_with_a_good_canary(shop: Shop):

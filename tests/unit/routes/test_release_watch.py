@@ -13,6 +13,9 @@ from swarmd.routes.windows import Summary
 NONE, GOOD, BAD = Tally(), Tally(requests=12), Tally(requests=12, errors=12)
 REFUSED = Tally(requests=12, errors=12, unreachable=12)
 REJECTED = Tally(requests=12, client_errors=12)
+LOCKED = Tally(requests=12, client_errors=12, unauthorized=12)
+#: The states of a version that fails for a minute.
+FAILS = "d" * 19 + "f"
 ONE, ONE_BAD = Tally(requests=1), Tally(requests=1, errors=1)
 
 
@@ -34,20 +37,23 @@ CASES = {
     "good": (read(2, GOOD), "pp"),
     "one error": (read(1, Tally(requests=12, errors=1)), "p"),
     "the traffic has ceased": (read(3, NONE), "aap"),
-    "bad beside old tasks": (read(5, BAD, GOOD), "ddddf"),
-    "bad after the old tasks": (read(5, BAD), "ddddf"),
-    "bad in part": (read(5, Tally(requests=12, errors=4)), "ddddf"),
-    "bad later, beside old tasks": (read(1, GOOD, GOOD) + read(5, BAD, GOOD), "pddddf"),
-    "only 404": (read(5, Tally(requests=12, client_errors=12)), "ddddf"),
+    "bad beside old tasks": (read(20, BAD, GOOD), FAILS),
+    "bad after the old tasks": (read(20, BAD), FAILS),
+    "bad in part": (read(20, Tally(requests=12, errors=4)), FAILS),
+    "bad later, beside old tasks": (read(1, GOOD, GOOD) + read(20, BAD, GOOD), "p" + FAILS),
+    "only 404": (read(20, Tally(requests=12, client_errors=12)), FAILS),
     "many 404": (read(2, Tally(requests=12, client_errors=9)), "pp"),
-    "a scanner": (read(45, Tally(requests=512, client_errors=500)), "d" * 44 + "p"),
-    "only a scanner": (read(45, REJECTED, is_scanned=True), "d" * 44 + "p"),
-    "bad beside a scanner": (read(5, BAD, is_scanned=True), "ddddf"),
-    "a sticky client": (read(45, BAD, GOOD, is_sticky_clients_fault=True), "d" * 44 + "p"),
-    "a client that only new tasks fail": (read(5, BAD, GOOD, is_excused=True), "ddddf"),
+    "a scanner": (read(60, Tally(requests=512, client_errors=500)), "d" * 59 + "p"),
+    "only a scanner": (read(60, REJECTED, is_scanned=True), "d" * 59 + "p"),
+    "bad beside a scanner": (read(20, BAD, is_scanned=True), FAILS),
+    "a sticky client": (read(60, BAD, GOOD, is_sticky_clients_fault=True), "d" * 59 + "p"),
+    "a client that only new tasks fail": (read(20, BAD, GOOD, is_excused=True), FAILS),
     "long polls": (read(50, Tally(started=3), may_be_silent=True), "a" * 6 + "p" * 44),
-    "long polls that fail": (read(5, BAD, may_be_silent=True), "ddddf"),
-    "warms up": (read(4, BAD) + read(1, GOOD), "ddddp"),
+    "long polls that fail": (read(20, BAD, may_be_silent=True), FAILS),
+    "warms up": (read(19, BAD) + read(1, GOOD), "d" * 19 + "p"),
+    "a new login": (read(30, LOCKED), "p" * 30),
+    "a new login beside old tasks": (read(30, LOCKED, GOOD), "p" * 30),
+    "a new login that a reading has no sample of": (read(1, REJECTED) + read(1, LOCKED), "dp"),
     "listens late": (read(19, REFUSED) + read(1, GOOD), "d" * 19 + "p"),
     "never listens": (read(20, REFUSED), "d" * 19 + "f"),
     "hangs": (read(40, Tally(started=3)), "d" * 39 + "f"),
@@ -58,9 +64,9 @@ CASES = {
         read(9, BAD, is_excused=True) + read(3, BAD) + read(1, GOOD),
         "d" * 12 + "p",
     ),
-    "bad after its restart": (read(9, BAD, is_excused=True) + read(5, BAD), "d" * 13 + "f"),
-    "recovers": (read(5, BAD) + read(10, GOOD), "dddd" + "f" * 10 + "p"),
-    "its clients give up": (read(5, BAD) + read(99, NONE), "dddd" + "f" * 100),
+    "bad after its restart": (read(9, BAD, is_excused=True) + read(20, BAD), "d" * 9 + FAILS),
+    "recovers": (read(20, BAD) + read(10, GOOD), "d" * 19 + "f" * 10 + "p"),
+    "its clients give up": (read(20, BAD) + read(99, NONE), "d" * 19 + "f" * 100),
 }
 
 
@@ -71,12 +77,12 @@ def test_verdict(name: str):
 
 
 def test_the_monitor_period_allows_a_longer_warm_up():
-    assert judge(read(10, BAD), monitor_s=30) == "d" * 9 + "f"
+    assert judge(read(30, BAD), monitor_s=90) == "d" * 29 + "f"
 
 
 def test_without_earlier_traffic_only_a_version_that_fails_nearly_all_of_a_sample_fails():
-    assert judge(read(5, BAD), usual=0) == "ddddf"
-    assert judge(read(10, ONE_BAD), usual=0) == "d" * 9 + "f"
+    assert judge(read(20, BAD), usual=0) == FAILS
+    assert judge((read(1, ONE_BAD) + read(2, NONE)) * 10, usual=0) == "d" * 27 + "fff"
     assert judge(read(4, BAD) + read(1, GOOD), usual=0) == "ddddp"
     assert judge(read(2, Tally(requests=12, errors=6)), usual=0) == "pp"
     assert judge(read(2, REJECTED), usual=0) == "pp"
@@ -86,7 +92,7 @@ def test_without_earlier_traffic_only_a_version_that_fails_nearly_all_of_a_sampl
 
 def test_ten_requests_a_minute_are_enough():
     assert judge((read(1, NONE) + read(1, ONE)) * 4, usual=10) == "aaaaaapp"
-    states = judge((read(1, NONE) + read(1, ONE_BAD)) * 10, usual=10)
+    states = judge((read(1, NONE) + read(1, ONE_BAD)) * 12, usual=10)
     assert (states[-1], "p" in states) == ("f", False)
     shared = read(1, ONE_BAD, NONE) + (read(1, NONE, NONE) + read(1, NONE, ONE)) * 3
     states = judge((shared + read(1, NONE, NONE)) * 6, usual=10)
@@ -102,7 +108,7 @@ def test_chance_condemns_no_release(rate: float):
         return Tally(requests=count, errors=sum(chance.random() < rate for _ in range(count)))
 
     for run in range(100):
-        readings = [read(1, draw(3), draw(3) if run % 2 else None)[0] for _ in range(20)]
+        readings = [read(1, draw(3), draw(3) if run % 2 else None)[0] for _ in range(40)]
         assert "f" not in judge(readings, usual=60, errors=draw(60).errors)
 
 

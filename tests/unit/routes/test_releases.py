@@ -17,7 +17,7 @@ from tests.unit.stacks.test_deployments import deploy
 
 pytestmark = pytest.mark.slow
 
-OLD, NEW, BAD = "app:1", "app:2", "app:bad"
+OLD, NEW, BAD, LOCKED = "app:1", "app:2", "app:bad", "app:locked"
 FAULT = "its new tasks failed"
 UPDATE = "service update --no-resolve-image"
 
@@ -25,7 +25,7 @@ UPDATE = "service update --no-resolve-image"
 @pytest.fixture
 def shop(tmp_path: Path) -> Iterator[Shop]:
     with simulated(1, tmp_path) as made:
-        deadline = made.swarm.loop.now + 120
+        deadline = made.swarm.loop.now + 240
 
         def check_time() -> None:
             service = made.view.service_named("shop_web")
@@ -38,13 +38,19 @@ def shop(tmp_path: Path) -> Iterator[Shop]:
         yield made
 
 
+def get_status(image: str) -> int:
+    if image.startswith(LOCKED):
+        return 401
+    return 500 if image.startswith(BAD) else 200
+
+
 def send_requests(shop: Shop) -> None:
     """Each node gets one a second.  They fail at a bad image, and while a database is down."""
     view = shop.view
     database = view.service_named("shop_db")
     is_down = database and not any(task.is_running for task in view.tasks_of(database.id).values())
     statuses = {
-        address: 500 if is_down or view.spec_of(task).image.startswith(BAD) else 200
+        address: 500 if is_down else get_status(view.spec_of(task).image)
         for task in view.tasks()
         if task.is_running
         for attachment in task.attachments
@@ -89,7 +95,7 @@ def test_a_release_at_zero_replicas_is_not_good_if_its_first_tasks_fail_all_requ
     start(shop, web=web(OLD))
     do(shop, "service scale -d shop_web=0", wait_s=62)
     do(shop, f"{UPDATE} -d --image {BAD} shop_web", wait_s=1)
-    do(shop, "service scale -d shop_web=1", wait_s=28)
+    do(shop, "service scale -d shop_web=1", wait_s=73)
     assert (FAULT in shop("status").out, get_good_image(shop)) == (True, OLD)
     do(shop, "service rollback -d --last-good shop_web", wait_s=8)
     assert list_tags(shop) == [OLD]
@@ -106,6 +112,33 @@ def test_up_takes_a_bad_release_back_unless_a_label_forbids_it(shop: Shop):
     assert (run(shop, web=web(NEW)).code, list_tags(shop)) == (0, [NEW])
 
 
+def test_a_new_login_is_reported_and_becomes_the_last_good_version(shop: Shop):
+    assert run(shop, web=web(OLD)).code == 0
+    shop.wait(6)
+    ran = run(shop, web=web(LOCKED))
+    assert (ran.code, "ask for a login" in ran.err) == (0, True), ran
+    assert get_good_image(shop).startswith(LOCKED)
+    assert "ask for a login" in " ".join(shop.ok("history").split())
+
+
+def test_a_canary_with_a_new_login_waits_for_the_user(shop: Shop):
+    start(shop, web=web(OLD))
+
+    def count_as_samples() -> None:
+        for proxy in proxies(shop):
+            for service_id, tasks in proxy.servers.items():
+                for address, share in tasks.items():
+                    rejected = 0 if share is None else 2
+                    figures = {"count": 2, "errors": 0, "speed": 0, "client_errors": rejected}
+                    proxy.serve(service_id, address, **figures, client_status=401)
+        shop.swarm.loop.call_later(1, count_as_samples)
+
+    count_as_samples()
+    said = shop.ok(f"{UPDATE} --image {LOCKED} --canary 50% --canary-verdict 20s shop_web")
+    shop.wait(20)
+    assert ("if that is a new login" in said, list_tags(shop)) == (True, [OLD, LOCKED]), said
+
+
 def test_doubts_hold_the_update_through_a_change_of_leader_until_it_is_rolled_back(shop: Shop):
     start(shop, web=web(OLD, "enforce", 2, failure_action="rollback", delay="6s"))
     do(shop, f"{UPDATE} -d --image {BAD} shop_web", wait_s=12)
@@ -115,7 +148,7 @@ def test_doubts_hold_the_update_through_a_change_of_leader_until_it_is_rolled_ba
     leader = next(machine for machine in world.machines if machine.daemon.node.manager.leading)
     world.kill(leader)
     shop.swarm.loop.call_later(2, world.revive, leader)
-    shop.wait(35)
+    shop.wait(80)
     assert list_tags(shop) == [OLD, OLD]
     assert "in the same time" in shop.ok("history")
 
@@ -149,12 +182,12 @@ def test_a_database_that_goes_down_with_the_update_condemns_no_release(shop: Sho
     assert get_good_image(shop) == NEW
 
 
-@pytest.mark.parametrize("monitor", ["5s", "70s"], ids=["verdict first", "alarm first"])
+@pytest.mark.parametrize("monitor", ["5s", "115s"], ids=["verdict first", "alarm first"])
 def test_a_bad_release_its_alarm_and_its_fix_are_one_incident(shop: Shop, monitor: str):
     start(shop, web=web(OLD, replicas=2))
     add(shop)
     shop.meanwhile = lambda: None
-    do(shop, f"{UPDATE} -d --update-monitor {monitor} --image {BAD} shop_web", wait_s=90)
+    do(shop, f"{UPDATE} -d --update-monitor {monitor} --image {BAD} shop_web", wait_s=135)
     messages = [message.title for message in got(shop)]
     assert messages
     assert not any("shop.test" in title for title in messages), messages

@@ -7,7 +7,7 @@ import pytest
 from swarmd.model.service import Figures
 from swarmd.ports.proxy import Sample
 from swarmd.routes.samples import Growth
-from swarmd.routes.verdict import Verdict, judge
+from swarmd.routes.verdict import Verdict, judge, plus
 
 OPEN, LITTLE, PROMOTE, ABORT = Verdict
 
@@ -24,13 +24,22 @@ def some(requests: int, errors: int = 0, *times: int) -> Figures:
         (some(900), some(19), OPEN, LITTLE),
         (some(19, 19), some(900), OPEN, LITTLE),
         (some(100), some(900), OPEN, PROMOTE),
-        (some(100, 4), some(9000), OPEN, PROMOTE),
+        (some(100), some(20), OPEN, PROMOTE),
+        (some(130, 1), some(20), OPEN, PROMOTE),
+        # Doubt is no success, and more requests end it either way.
+        (some(130, 24), some(21), OPEN, LITTLE),
+        (some(130, 24), some(130), OPEN, ABORT),
+        (some(400, 8), some(21), OPEN, LITTLE),
+        (some(130, 13), some(21, 2), OPEN, LITTLE),
+        (some(100, 4), some(9000), OPEN, LITTLE),
+        (some(400, 4), some(9000), OPEN, PROMOTE),
+        (some(100, 0, 70, 0, 30), some(20), OPEN, LITTLE),
         (some(10_000, 50), some(90_000), OPEN, PROMOTE),
         (some(20, 20), some(20), ABORT, ABORT),
         (some(40, 20), some(400), ABORT, ABORT),
         (some(200, 8), some(2000), OPEN, ABORT),
         (some(1000, 300), some(9000, 2700), OPEN, PROMOTE),
-        (some(1000, 1000), some(9000, 9000), OPEN, PROMOTE),
+        (some(1000, 1000), some(9000, 9000), OPEN, LITTLE),
         (some(1000), some(9000, 9000), OPEN, PROMOTE),
         # Up to 50 ms nothing is slow, and one class more may be a matter of a millisecond.
         (some(100, 0, 0, 100), some(900), OPEN, PROMOTE),
@@ -89,3 +98,25 @@ def test_only_what_a_counter_adds_for_the_same_task_counts():
 def test_4xx_count_only_if_nearly_all_answers_turn_into_them(new: int, old: int, verdict: Verdict):
     sides = (Figures(requests=200, client_errors=count) for count in (new, old))
     assert judge(*sides, is_due=True)[0] is verdict
+
+
+def test_a_canary_that_is_in_doubt_or_asks_for_a_login_says_what_it_waits_for():
+    text = judge(some(130, 24), some(21), is_due=True)[1]
+    assert text.startswith("the canaries may fail more often, so the verdict waits for more")
+    locked = Figures(requests=200, client_errors=200)
+    verdict, text = judge(locked, some(200), is_due=True, may_be_login=True)
+    assert (verdict, "if that is a new login, promote them" in text) == (LITTLE, True)
+    assert judge(locked, Figures(requests=20, client_errors=12), is_due=True)[0] is LITTLE
+
+
+@pytest.mark.parametrize("rate", [0.001, 0.02, 0.3])
+def test_a_canary_that_is_like_the_old_tasks_is_promoted_in_the_end(rate: float):
+    chance = Random(rate)
+    for _ in range(20):
+        new = old = some(0)
+        while (verdict := judge(new, old, is_due=True)[0]) is LITTLE and new.requests < 5000:
+            new, old = (
+                plus(side, some(50, sum(chance.random() < rate for _ in range(50))))
+                for side in (new, old)
+            )
+        assert verdict is PROMOTE
