@@ -10,9 +10,9 @@ import msgspec
 
 from swarmd.agent.port_wait import list_probed_ports
 from swarmd.autoscale.scaler import current_scaling
-from swarmd.dispatcher.control.monitor import find_bad_answers, find_pending_check
+from swarmd.dispatcher.control.monitor import find_pending_check
+from swarmd.dispatcher.control.rollback import judge_rollback
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, current_tasks, key_of
-from swarmd.dispatcher.control.versions import way_back
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, own_counts, pipeline, priority_of
 from swarmd.dispatcher.scheduler.quota import stack_of, summary, waiting_for_room
 from swarmd.dispatcher.scheduler.readiness import unmet
@@ -27,7 +27,6 @@ from swarmd.model.schedule import is_scheduled, schedule_of, skips_runs, unknown
 from swarmd.model.service import Awaited, CheckState, Service, UpdateState
 from swarmd.model.settings import TIME_ZONE
 from swarmd.model.spec import SECOND, ServiceSpec
-from swarmd.model.storage.migration import find_written_data
 from swarmd.model.task import FAILED_STATES, UNREACHABLE, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
@@ -177,9 +176,10 @@ def _describe_stop(service: Service) -> str:
 
 
 def _describe_answers(view: View, service: Service) -> str:
-    if failure := find_bad_answers(view, service, view.current(service)):
+    current = view.current(service)
+    if current.answers and current.check_state is CheckState.FAILED:
         return (
-            f"{failure.cause}. Deploy a corrected version, or if that is intended, run "
+            f"{current.answers.cause}. Deploy a corrected version, or if that is intended, run "
             f"`swarmd service update --answer-check off {service.name}`"
         )
     is_doubted = find_pending_check(view, service) is CheckState.DOUBTED
@@ -187,12 +187,10 @@ def _describe_answers(view: View, service: Service) -> str:
 
 
 def _way_back(view: View, service: Service) -> str:
-    """The command that takes a paused update back; empty if there is none."""
-    to = way_back(view, service)
-    if to is None or (to.is_untried and view.current(service).proven_at):
+    """The command that takes a paused update back; empty if there is no safe one."""
+    to = judge_rollback(view, service, is_guarded=bool(view.current(service).answers_failed_at)).to
+    if to is None:
         return ""
-    if view.current(service).answers_failed_at and find_written_data(view.spec(service), to.spec):
-        return ""  # the new image may have migrated that data
     flag = "" if to.version == service.previous_spec_version else " --last-good"
     return f"swarmd service rollback{flag} {service.name}"
 

@@ -13,6 +13,12 @@ from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.ports import Timestamp
 
 UPDATE_IN_PROGRESS = "update in progress"
+_WARNING = "; warning: "
+
+
+def with_warning(message: str, warning: str) -> str:
+    """The message of an update, from which `UpdateStatus.warning` reads that warning."""
+    return message + _WARNING + warning if warning else message
 
 
 class UpdateState(StrEnum):
@@ -157,8 +163,8 @@ class UpdateStatus(Record, frozen=True, kw_only=True):
 
     @property
     def warning(self) -> str:
-        """What the message of a completed update adds; empty for most."""
-        return self.message.partition("; ")[2] if self.state is UpdateState.COMPLETED else ""
+        """The part of the message that outlasts the update; empty for most."""
+        return self.message.partition(_WARNING)[2]
 
     def kept_pause(self, now: Timestamp) -> "UpdateStatus | None":
         """The status for a next version that must not end a user's pause; None without a pause."""

@@ -52,7 +52,7 @@ class Atomic(Record, frozen=True, kw_only=True):
     #: when it fails unless it has succeeded; 0 for never
     deadline: Timestamp = 0
     failed_at: Timestamp = 0
-    #: nobody asked for it, so `stacks.guard` may decide against the rollback; from
+    #: it is not taken back if a new image may have migrated data; from
     #: `features.ROLLOUT_LEVEL` on
     is_guarded: bool = False
     #: of a guarded one that is kept: the names of the services that were taken back all the same

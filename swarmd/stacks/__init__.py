@@ -13,7 +13,7 @@ commits    what came of a followed commit
 compare    the differences between two revisions
 basis      what a saved plan depends on, and what has changed since
 uploads    the mounted files of `swarmd up` that nothing needs
-guard      when a failed deployment of `swarmd up` is not taken back
+guard      what takes a deployment of `swarmd up` back, and which services object
 partial_rollback  which services then stay, while the others are taken back
 surplus    the containers that a deployment has yet to stop
 health_wait  when an unhealthy update has kept its service down for too long

@@ -4,6 +4,7 @@ The start deadline is generous, because it kills the task.  This wait only fails
 applies where a rollback would end an outage.
 """
 
+from swarmd.dispatcher.control.rollback import judge_rollback
 from swarmd.dispatcher.control.slots import current_tasks
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.scheduler.readiness import is_up
@@ -12,7 +13,6 @@ from swarmd.model.rollout import AUTO_ROLLBACK, HEALTH_WAIT
 from swarmd.model.service import Failure, Service
 from swarmd.model.settings import value
 from swarmd.model.spec import SECOND
-from swarmd.model.storage.migration import find_written_data, is_same_image
 from swarmd.model.task import NOT_READY, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
@@ -44,8 +44,9 @@ def _can_roll_back(view: View, service: Service) -> bool:
     current, good = view.current(service), last_good(view, service)
     if good is None or not current.is_untried or current.spec.runs_to_completion:
         return False
-    may_migrate = find_written_data(current.spec, good.spec) and not is_same_image(current, good)
-    return bool(value(current.spec.labels, AUTO_ROLLBACK)) and not may_migrate
+    if not value(current.spec.labels, AUTO_ROLLBACK):
+        return False
+    return not judge_rollback(view, service, [good], is_guarded=True).objection
 
 
 def _describe_check(task: Task) -> str:

@@ -6,6 +6,7 @@ its new version stays unless that version is what fails.
 
 from collections.abc import Collection
 
+from swarmd.dispatcher.control.migrations import list_started_versions, shares_format
 from swarmd.dispatcher.swarm_logins import repository_of
 from swarmd.model.dependencies import awaited_names
 from swarmd.model.names import BUILT
@@ -17,7 +18,6 @@ from swarmd.model.storage.migration import find_written_data, is_same_image
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import TaskState
 from swarmd.ports import Timestamp
-from swarmd.stacks.guard import list_started_versions, shares_format
 from swarmd.stacks.progress import State, judged
 from swarmd.store.view import View
 

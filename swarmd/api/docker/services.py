@@ -21,6 +21,7 @@ from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.quota import with_default_limits
 from swarmd.api.writes.route_guards import check_guards_are_kept, check_traefik_guards
 from swarmd.dispatcher.control.jobs import is_before_its_first_run
+from swarmd.dispatcher.control.migrations import list_data_warnings
 from swarmd.dispatcher.control.published import find_route_blockers, list_route_ports
 from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.dispatcher.control.versions import canary_share, last_good, previous
@@ -271,6 +272,7 @@ async def update(call: Call) -> Response:
         else [*pitfalls(spec), *_ignored_replicas(view, service, spec)]
     )
     before = previous(view, service) if service and is_rollback else None
+    warnings += list_data_warnings(view, service, before)
     if stored:
         new = before.spec if before else with_traefik(spec, view.cluster)
         if request.flag("keepGuards"):
@@ -318,6 +320,7 @@ async def roll_back(call: Call) -> Response:
     service = find_service(call.view, call.request.params["id"])
     good = last_good(call.view, service)
     warnings = describe_openings(call.view.spec(service), good.spec) if good else []
+    warnings += list_data_warnings(call.view, service, good)
     await call.write(decide_service.return_to_last_good(service.id, version))
     return respond.json({"Warnings": warnings or None})
 

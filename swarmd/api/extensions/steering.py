@@ -8,6 +8,9 @@ from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Response
 from swarmd.api.read import read_object_version
 from swarmd.api.writes.steering import VERBS, start_server, steer
+from swarmd.dispatcher.control.migrations import list_data_warnings
+from swarmd.dispatcher.control.versions import way_back
+from swarmd.store.find import find_service
 
 
 async def _steer(verb: str, call: Call) -> Response:
@@ -15,8 +18,12 @@ async def _steer(verb: str, call: Call) -> Response:
     version = read_object_version(call.request, "service") if has_version else None
     reference = call.request.params["id"]
     is_conditional = verb == "start" and call.request.flag("if-server")
+    warnings = []
+    if verb == "abort":
+        service = find_service(call.view, reference)
+        warnings = list_data_warnings(call.view, service, way_back(call.view, service))
     await call.write(start_server(reference) if is_conditional else steer(verb, reference, version))
-    return respond.empty()
+    return respond.json({"Warnings": warnings}) if warnings else respond.empty()
 
 
 HANDLERS: Mapping[str, CallHandler] = {f"service_{verb}": partial(_steer, verb) for verb in VERBS}

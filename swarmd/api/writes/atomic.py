@@ -5,6 +5,7 @@ Everything that the decision needs is in the store, so it depends on no client a
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -12,6 +13,7 @@ from msgspec.structs import replace
 from swarmd.api.writes.backups import add_inherited_backups
 from swarmd.api.writes.rollback import RollbackDecision
 from swarmd.dispatcher.control.monitor import find_pending_check
+from swarmd.dispatcher.control.rollback import HOW_TO_KEEP
 from swarmd.errors import ConflictError
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.spec import SECOND
@@ -28,7 +30,7 @@ from swarmd.stacks.content import (
 from swarmd.stacks.guard import find_risks, select_triggers
 from swarmd.stacks.outcome import find_bystanders, list_superseded
 from swarmd.stacks.partial_rollback import PartialRollback
-from swarmd.stacks.progress import PATIENCE, State, judged
+from swarmd.stacks.progress import PATIENCE, Progress, State, judged
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change, PutStackRevision
 from swarmd.store.view import View
@@ -55,10 +57,14 @@ def conclude(view: View, stack: str, now: Timestamp) -> Sequence[Change]:
     return _judged(view, revision, atomic, now)
 
 
+def _list_progress(view: View, stack: str, to: int, now: Timestamp) -> list[Progress]:
+    changed = written_since(view, stack, to)
+    services = [service for service in view.services_in(stack) if service.id in changed]
+    return judged(view, services, now, excused=find_bystanders(view, stack, to))
+
+
 def _judged(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp) -> list[Change]:
-    changed = written_since(view, revision.stack, atomic.to)
-    services = [service for service in view.services_in(revision.stack) if service.id in changed]
-    found = judged(view, services, now, excused=find_bystanders(view, revision.stack, atomic.to))
+    found = _list_progress(view, revision.stack, atomic.to, now)
     # No verdict on answers, nor the wait for one, puts an old image on a new one's data.
     guarded = replace(revision, atomic=replace(atomic, is_guarded=True))
     failures = [service for service in found if service.has_failed]
@@ -110,20 +116,32 @@ def _undone(
         problem = " ".join(str(error).split())[:_OUTCOME_CHARS]
         return [_put(revision, AtomicState.STUCK, f"{revision.outcome}; {problem}")]
     after = forked(view, whole.changes, now)
-    risks = find_risks(view, after, revision.stack) if atomic.is_guarded else {}
-    if not risks:
+    judge = partial(find_risks, view, stack=revision.stack, is_guarded=atomic.is_guarded)
+    if not (risks := judge(after)):
+        if _follows_label(view, revision.stack, atomic, now):
+            whole = whole._replace(notes=[*whole.notes, HOW_TO_KEEP])
         return _record(view, revision, whole, AtomicState.UNDONE, now)
+    atomic = replace(atomic, is_guarded=True)  # clients look for a partial rollback only then
+    revision = replace(revision, atomic=atomic)
     reason = f"not taken back, because {next(iter(risks.values()))[:_OUTCOME_CHARS]}"
     split = PartialRollback(view, after, revision.stack, now)
     kept = split.select_kept(risks)
     if undone := tuple(sorted(split.changed - kept)):
         with suppress(ConflictError):  # a kept service has the port of a former one, for example
             part = _plan_rollback(view, revision, atomic.to, now, kept)
-            if not find_risks(view, forked(view, part.changes, now), revision.stack):
+            if not judge(forked(view, part.changes, now)):
                 outcome = f"{revision.outcome}; {', '.join(sorted(kept))} {reason}"
-                partial = replace(revision, atomic=replace(atomic, undone=undone), outcome=outcome)
-                return _record(view, partial, part, AtomicState.KEPT, now)
+                in_part = replace(revision, atomic=replace(atomic, undone=undone), outcome=outcome)
+                return _record(view, in_part, part, AtomicState.KEPT, now)
     return [_put(revision, AtomicState.KEPT, f"{revision.outcome}; {reason}")]
+
+
+def _follows_label(view: View, stack: str, atomic: Atomic, now: Timestamp) -> bool:
+    """Whether a label has asked for the rollback.  Bad answers name their own."""
+    if not atomic.is_guarded:
+        return False
+    failures = [one for one in _list_progress(view, stack, atomic.to, now) if one.has_failed]
+    return any(not one.has_bad_answers for one in select_triggers(view, stack, atomic.to, failures))
 
 
 def _plan_rollback(

@@ -15,6 +15,7 @@ from swarmd.api.writes import service as decide_service
 from swarmd.api.writes.quota import with_default_limits
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.logins import login_for
+from swarmd.dispatcher.control.migrations import describe_migration, to_warning
 from swarmd.dispatcher.control.revisions import outdated
 from swarmd.dispatcher.control.versions import find_data_owner, last_good, missing, with_image_of
 from swarmd.dispatcher.scheduler.stateful import describe_wrong_home
@@ -42,6 +43,7 @@ from swarmd.model.storage.homes import describe_lost_protection
 from swarmd.model.storage.migration import explain_empty_start
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import Key, content_at, live, members, written_since
+from swarmd.stacks.guard import find_risks
 from swarmd.stacks.uploads import find_mounted, is_upload
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
 from swarmd.store.find import find_newest
@@ -56,7 +58,7 @@ class RollbackDecision:
         retired_networks: ids of networks that can be removed only after their tasks have stopped.
         images: the images that services return to.
         warnings: the objects that stay although the revision lacks them, the specs that never
-            worked, and the ports that open on all addresses.
+            worked, the ports that open on all addresses, and the data that may be migrated.
 
     With `avoids_untried`, a service that has changed since, and whose spec had not worked then,
     gets its last good one.  The services named in `kept` stay as they are, with all that they use.
@@ -89,7 +91,7 @@ class RollbackDecision:
             self._wanted.pop(key, None)
             self._extra.pop(key, None)
         self._write = Transaction(view, now)
-        self._view = self._write.view
+        self._before, self._view = view, self._write.view
         self._problems: list[str] = []
         self.retired_networks: list[str] = []
         self.images: list[str] = []
@@ -106,7 +108,7 @@ class RollbackDecision:
         """The changes.  Raises ConflictError, which lists what is missing or in the way."""
         try:
             self._check_names()
-            self._check_anonymous_volumes()
+            self._check_data()
             self._remove_services()
             self._restore_networks()
             for one in self._wanted.values():
@@ -124,9 +126,11 @@ class RollbackDecision:
                 f"stack {self._target.stack} cannot be rolled back to revision "
                 f"{self._target.number}, and nothing was changed:{lines}"
             )
+        risks = find_risks(self._before, self._view, self._target.stack)
+        self.warnings += map(to_warning, risks.values())
         return self._write.changes
 
-    def _check_anonymous_volumes(self) -> None:
+    def _check_data(self) -> None:
         """The leader's own rollback has the check of `stacks.guard`."""
         if self._is_automatic:
             return
@@ -135,8 +139,12 @@ class RollbackDecision:
         # These include the services that `down` has removed, whose volumes have stayed.
         latest = {version.name: version.service for version in by_age if version.service}
         for former in filter(None, (member.service for member in self._wanted.values())):
-            if why := explain_empty_start(latest[former.spec.name], former):
+            name = former.spec.name
+            if why := explain_empty_start(latest[name], former):
                 self._problems.append(why)
+            is_removed = self._view.service_named(name) is None
+            if is_removed and (risk := describe_migration(latest[name], former)):
+                self.warnings.append(to_warning(risk))
 
     def _new_id(self, one: StackObject) -> RequestID:
         return RequestID(id_from(self._request_id, one.kind, one.name))

@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from swarmd.api.writes.steering import aborted, promoted, with_status
 from swarmd.dispatcher.control.monitor import find_bad_answers, is_check_enforced
+from swarmd.dispatcher.control.rollback import judge_rollback
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.dispatcher.control.step import update_config
-from swarmd.dispatcher.control.versions import canary_share, canary_shares, way_back
-from swarmd.errors import PreconditionError
+from swarmd.dispatcher.control.versions import canary_share, canary_shares
 from swarmd.model.features import ANSWER_CHECK_LEVEL
 from swarmd.model.routes import CANARY_VERDICT
 from swarmd.model.service import (
@@ -29,7 +29,6 @@ from swarmd.model.spec import FailureAction
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.routes.verdict import FEW_REQUESTS, WARM_UP, Verdict, judge, plus
-from swarmd.stacks.guard import describe_service_risk
 from swarmd.store.entry import Change, PutSpec, level_of
 from swarmd.store.view import View
 
@@ -81,7 +80,8 @@ def weigh(
     if verdict is Verdict.PROMOTE:
         return promoted(view, service, status, now, f"canary promoted, because {text}")
     if verdict is Verdict.ABORT:
-        return _take_back(view, service, status, Failure(cause=text), now)
+        cause = f"{text}. Without the label {CANARY_VERDICT}, a canary waits for your decision"
+        return _take_back(view, service, status, Failure(cause=cause), now)
     return [with_status(service, status)] if status != service.update_status else ()
 
 
@@ -105,11 +105,7 @@ def record_check(
         return changes
     status = status or UpdateStatus(state=UpdateState.UPDATING, started_at=now)
     action = update_config(current.spec, is_rollback=False).failure_action
-    target = way_back(view, service)
-    if action is not FailureAction.ROLLBACK or target is None:
-        return [*changes, _pause(service, status, failure)]
-    if risk := describe_service_risk(view, service, target):
-        failure = replace(failure, cause=f"{failure.cause}; not rolled back, because {risk}")
+    if action is not FailureAction.ROLLBACK:
         return [*changes, _pause(service, status, failure)]
     return [*changes, *_take_back(view, service, status, failure, now)]
 
@@ -118,26 +114,21 @@ def _take_back(
     view: View, service: Service, status: UpdateStatus, failure: Failure, now: Timestamp
 ) -> Sequence[Change]:
     """If the service cannot go back, its update is paused, which stops the canaries too."""
+    ruling = judge_rollback(view, service, is_guarded=failure.has_bad_answers)
+    if ruling.objection:
+        return [_pause(service, status, ruling.annotate(failure))]
     action = "update rolled back" if failure.has_bad_answers else "canary aborted,"
-    try:
-        return aborted(
-            view,
-            service,
-            replace(status, failure=failure),
-            now,
-            f"{action} because {failure.cause}",
-        )
-    except PreconditionError as error:
-        return [_pause(service, status, failure, f"; {error}")]
+    status = replace(status, failure=ruling.annotate(failure))
+    return aborted(view, service, status, now, f"{action} because {failure.cause}")
 
 
-def _pause(service: Service, status: UpdateStatus, failure: Failure, note: str = "") -> Change:
+def _pause(service: Service, status: UpdateStatus, failure: Failure) -> Change:
     paused = replace(
         status,
         state=UpdateState.ROLLBACK_PAUSED if status.state.is_rollback else UpdateState.PAUSED,
         awaits=None,
         is_held=False,
-        message=f"update paused because {failure.cause}{note}",
+        message=f"update paused because {failure.cause}",
         failure=failure,
     )
     return with_status(service, paused)

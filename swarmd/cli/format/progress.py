@@ -100,7 +100,9 @@ def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Pro
     rollback = (Line("rollback", message),) if is_rolling_back and message else ()
     is_done = (found.is_done or _has_finished(service["Spec"], tasks)) and state not in _UPDATING
     is_rolled_back = is_done and is_rolling_back
-    warning = (Line("update", message),) if state == "completed" and "; " in message else ()
+    warning = (
+        (Line("update", message),) if state == "completed" and "; warning: " in message else ()
+    )
     lines = found.lines + (rollback or trial) + warning
     return Progress(lines, is_done, found.error, is_rolled_back)
 

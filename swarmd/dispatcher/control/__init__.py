@@ -20,13 +20,14 @@ kept_volumes     makes those homes follow the records of volumes; gives tasks th
 restart          replaces tasks that ended
 spared           keeps the tasks of a node that is down, while nothing can replace them
 stopping         stops, starts and restarts a service on a user's order
-update           rolling updates; decides whether a failed one pauses or rolls back
+update           rolling updates, and their failure actions
 canary           starts and stops the tasks that run beside the old version
 outdated         finds the slots that an update has yet to replace
 monitor          judges the tasks of an update
 prove            records that a version has worked
 versions         the last good version, and what a new one inherits
-rollback         makes the change back to an earlier version, and says what prevents it
+rollback         decides every automatic rollback; makes the change back to an earlier version
+migrations       finds the data that a new image may have migrated
 logins           the newest credentials for each registry
 revisions        updates services when their secrets and configs change
 allocate         assigns VNIs, subnets, addresses and ports

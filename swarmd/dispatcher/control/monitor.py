@@ -189,7 +189,8 @@ def find_bad_answers(view: View, service: Service, current: StoredSpec) -> Failu
     running = (task for task in current_tasks(view, service) if task.is_running)
     first = min(running, key=lambda task: task.running_at, default=None)
     task_id = first.id if first else None
-    return Failure(cause=current.answers.cause, task_id=task_id, has_bad_answers=True)
+    cause = f"{current.answers.cause} (the label {ANSWER_CHECK}={CheckMode.OFF} accepts that)"
+    return Failure(cause=cause, task_id=task_id, has_bad_answers=True)
 
 
 def is_exit_success(view: View, service: Service) -> bool:

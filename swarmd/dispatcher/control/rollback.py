@@ -4,27 +4,108 @@ A user's rollback goes to the previous spec, as in Docker, and an automatic one 
 version.  The tasks are then replaced as in any update (`update`), by the rollback config of the
 spec that is in force again.  A rollback is never rolled back itself.
 
+Whatever would go back by itself asks `judge_rollback` first: a failure action, an atomic deployment,
+the verdict on a canary or on answers, and a followed tag.
+
 Source: swarmkit orchestrator/update/updater.go (rollbackUpdate), manager/controlapi/service.go.
 """
+
+from collections.abc import Sequence
+from typing import NamedTuple
 
 import msgspec
 
 from swarmd.dispatcher.control.jobs import updated_job
 from swarmd.dispatcher.control.logins import login_for, registry_for, with_other_logins
+from swarmd.dispatcher.control.migrations import (
+    describe_service_risk,
+    describe_stack_risk,
+    list_data_warnings,
+    to_warning,
+)
 from swarmd.dispatcher.control.published import taken_port, taken_route
 from swarmd.dispatcher.control.revisions import outdated
-from swarmd.dispatcher.control.versions import missing
+from swarmd.dispatcher.control.slots import current_tasks
+from swarmd.dispatcher.control.versions import missing, way_back
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
 from swarmd.model.autoscale import policy_of
 from swarmd.model.names import registry_of
+from swarmd.model.project import is_compose
+from swarmd.model.rollout import AUTO_ROLLBACK
 from swarmd.model.routes import reads_traefik
 from swarmd.model.sameness import is_same_work
-from swarmd.model.service import Service, StoredSpec, UpdateState, UpdateStatus
+from swarmd.model.service import (
+    Failure,
+    Service,
+    StoredSpec,
+    UpdateState,
+    UpdateStatus,
+    with_warning,
+)
 from swarmd.model.storage.migration import explain_empty_start
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 
 BY_REQUEST = "manually requested rollback"
+#: For the message of a rollback that no failure action has asked for.
+HOW_TO_KEEP = f"the label {AUTO_ROLLBACK}=no keeps a failed version"
+
+
+class Ruling(NamedTuple):
+    """Whether an automatic rollback takes place."""
+
+    #: why the service stays, as a clause; empty if it goes back
+    objection: str = ""
+    #: of a service that goes back
+    warning: str = ""
+    #: of a service that goes back alone
+    to: StoredSpec | None = None
+
+    def annotate(self, failure: Failure) -> Failure:
+        """The failure with the objection or the warning, for all who show its cause."""
+        note = f"not rolled back, because {self.objection}" if self.objection else self.warning
+        return (
+            msgspec.structs.replace(failure, cause=f"{failure.cause}; {note}") if note else failure
+        )
+
+
+def judge_rollback(
+    view: View, service: Service, restored: Sequence[StoredSpec] | None = None, *, is_guarded: bool
+) -> Ruling:
+    """Decide whether a service goes back by itself, goes back with a warning, or stays.
+
+    Data that a new image may have migrated keeps a project's service from going back.  Another
+    service goes back as in Docker, unless the rollback `is_guarded`: its user has not asked for it,
+    or only answers speak for it.
+
+    `restored` are the versions that its whole stack would get.  Only their data is judged then,
+    because that rollback also restores what they need.
+    """
+    to = None
+    if restored is not None:
+        risk = describe_stack_risk(view, service, restored)
+    else:
+        to = way_back(view, service)
+        if why := obstacle(view, service, to) or _describe_untried(view, service, to):
+            return Ruling(objection=why)
+        assert to is not None, "that is an obstacle"
+        risk = describe_service_risk(view, service, to)
+    if risk and (is_guarded or is_compose(view.spec(service))):
+        advice = ". Correct the cause and deploy again: the former image may need a backup"
+        return Ruling(objection=risk + advice if to else risk)
+    return Ruling(warning=risk and to_warning(risk), to=to)
+
+
+def _describe_untried(view: View, service: Service, to: StoredSpec | None) -> str:
+    """Why a rollback to a spec that has never worked would make things worse; else empty."""
+    if to is None or not to.is_untried:
+        return ""
+    if view.current(service).proven_at:
+        return "the previous spec has never worked, and this one has"
+    runs = any(task.is_wanted and task.is_running for task in current_tasks(view, service))
+    if runs and not view.spec(service).runs_to_completion:
+        return "the previous spec has never worked, and some tasks of this one do"
+    return ""
 
 
 def rolled_back(
@@ -33,13 +114,14 @@ def rolled_back(
     """The service rolled back to one of its versions, with the newest login for its registry.
 
     After a user's rollback the spec that it had becomes the previous one, so that a second rollback
-    brings it back; a spec that failed by itself does not.
+    brings it back; a spec that failed by itself does not.  The message warns of migrated data.
     """
     registry = registry_of(to.spec.image)
     if not (auth := login_for(view, service, registry)):
         auth, registry = service.registry_auth, registry_for(view, service)
     job = updated_job(view, service, to.spec, now, is_rollback=True)
     is_same = is_same_work(view.spec(service), to.spec)
+    message = with_warning(message, "".join(list_data_warnings(view, service, to)))
     status = UpdateStatus(state=UpdateState.ROLLBACK_STARTED, started_at=now, message=message)
     changed = msgspec.structs.replace(
         service,

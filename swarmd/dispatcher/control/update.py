@@ -26,12 +26,11 @@ from swarmd.dispatcher.control.outdated import Work, work_of
 from swarmd.dispatcher.control.prove import evidence
 from swarmd.dispatcher.control.reasons import because
 from swarmd.dispatcher.control.restart import blocker, may_run
-from swarmd.dispatcher.control.rollback import obstacle, rolled_back
+from swarmd.dispatcher.control.rollback import judge_rollback, rolled_back
 from swarmd.dispatcher.control.slots import (
     Cleanliness,
     Slot,
     alone,
-    current_tasks,
     in_order,
     key_of,
     new_task,
@@ -64,6 +63,7 @@ from swarmd.model.service import (
     Service,
     UpdateState,
     UpdateStatus,
+    with_warning,
 )
 from swarmd.model.settings import (
     CANARY,
@@ -180,9 +180,10 @@ class _Update:
         is_open = work.dirty_count or is_in_doubt or self._is_suspended or self._check
         done_at = None if is_open else self._monitor.done_at()
         if done_at is not None and done_at <= now:
-            message, answers = f"{self._noun} completed", self._view.current(self._service).answers
-            if answers and answers.state is CheckState.PASSED and answers.cause:
-                message += f"; {answers.cause}"
+            answers, warning = self._view.current(self._service).answers, status.warning
+            if answers and answers.state is CheckState.PASSED:
+                warning = warning or answers.cause
+            message = with_warning(f"{self._noun} completed", warning)
             status = msgspec.structs.replace(
                 status, state=self._end_state, completed_at=now, message=message, is_held=False
             )
@@ -295,9 +296,9 @@ class _Update:
         view, service = self._view, self._service
         failure = self._build_failure(status, reason, why)
         if self._config.failure_action is FailureAction.ROLLBACK and not self._is_rollback:
-            target = way_back(view, service)
-            blocker = obstacle(view, service, target) or self._rollback_risk()
-            if target is not None and not blocker:
+            ruling = judge_rollback(view, service, is_guarded=False)
+            failure = failure and ruling.annotate(failure)
+            if target := ruling.to:
                 message = f"update rolled back {why}"
                 reverted = rolled_back(view, service, target, now, message=message, is_manual=False)
                 assert reverted.update_status is not None, "only a job has none"
@@ -312,7 +313,7 @@ class _Update:
                         *self._stop_unplaced(reason),
                     )
                 )
-            why += f"; cannot roll back: {blocker}"
+            why += f"; cannot roll back: {ruling.objection}"
         state = UpdateState.ROLLBACK_PAUSED if self._is_rollback else UpdateState.PAUSED
         is_held = reason.cause is Cause.DEPENDENCY_FAILED
         # Docker says "update paused" of a rollback, too.
@@ -339,19 +340,6 @@ class _Update:
             cause = f"{first.cause}; in the rollback, {failure.cause}"
             return Failure(cause=cause, task_id=first.task_id or failure.task_id)
         return failure
-
-    def _rollback_risk(self) -> str:
-        """Why a rollback to an untried previous spec would make things worse; else empty."""
-        view, service = self._view, self._service
-        target = way_back(view, service)
-        if target is None or not target.is_untried:
-            return ""
-        if view.current(service).proven_at:
-            return "the previous spec has never worked, and this one has"
-        runs = any(t.is_wanted and t.is_running for t in current_tasks(view, service))
-        if runs and not view.spec(service).runs_to_completion:
-            return "the previous spec has never worked, and some tasks of this one do"
-        return ""
 
     def _stop_unplaced(self, reason: Reason) -> tuple[Change, ...]:
         """Stop the new tasks that a failed dependency keeps pending."""

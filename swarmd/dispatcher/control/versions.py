@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from swarmd.model.features import CANARY_LEVEL, GOOD_VERSIONS_LEVEL
 from swarmd.model.ids import ID_LENGTH, ServiceID, Version
 from swarmd.model.payload import payload_references
+from swarmd.model.project import is_compose
 from swarmd.model.rollout import ANSWER_CHECK, AUTO_ROLLBACK, PULL_POLICY, CheckMode, PullPolicy
 from swarmd.model.routes import routes_of
 from swarmd.model.sameness import is_equivalent, is_same_work
@@ -131,9 +132,11 @@ def slot_version(view: View, service: Service, old: Task | None) -> Version:
     )
     if fallback and fallback is not old_version:
         fallback = find_data_owner(view, service, fallback)
-        has_crashed = status is not None and status.failed_tasks
-        newer = old_version or (view.current(service) if has_crashed else None)
-        fallback = newer if newer and _may_have_migrated(newer, fallback) else fallback
+        newer = old_version or view.current(service)
+        if _may_have_migrated(newer, fallback) and (
+            old_version or _has_reached_data(view, service)
+        ):
+            fallback = newer
     if (
         fallback
         and fallback.migrated_by
@@ -146,16 +149,26 @@ def slot_version(view: View, service: Service, old: Task | None) -> Version:
     )
 
 
+def _has_reached_data(view: View, service: Service) -> bool:
+    """Whether the current version has failed, or has started other than as a canary."""
+    if service.update_status and service.update_status.failed_tasks:
+        return True
+    return canary_share(view, service) is None and any(
+        task.spec_version == service.spec_version and (task.running_at or task.status.container)
+        for task in view.tasks_of(service.id).values()
+    )
+
+
 def _may_have_migrated(newer: StoredSpec, older: StoredSpec) -> bool:
     """Whether a guarded service must not fall back from one version to the other."""
     return _is_guarded_upgrade(newer, older) and bool(find_written_data(newer.spec, older.spec))
 
 
 def _is_guarded_upgrade(newer: StoredSpec, older: StoredSpec) -> bool:
-    """Whether `newer` changes the image, and has automatic rollback or failed answers."""
+    """Whether `newer` changes the image, and is a project's, or has a guarded rollback."""
     labels = newer.spec.labels
     is_guarded = value(labels, AUTO_ROLLBACK) or updates_image(labels) or newer.answers_failed_at
-    return bool(is_guarded) and not is_same_image(newer, older)
+    return bool(is_guarded or is_compose(newer.spec)) and not is_same_image(newer, older)
 
 
 def missing(view: View, spec: ServiceSpec) -> list[str]:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from swarmd.api.writes.atomic import failed
 from swarmd.api.writes.steering import aborted
 from swarmd.dispatcher.control.monitor import is_check_enforced
-from swarmd.dispatcher.control.rollback import obstacle
+from swarmd.dispatcher.control.rollback import HOW_TO_KEEP, judge_rollback
 from swarmd.dispatcher.control.step import update_config
 from swarmd.dispatcher.control.versions import way_back
 from swarmd.errors import PreconditionError, SwarmError
@@ -28,7 +28,6 @@ from swarmd.model.storage.operation import Action, Phase, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import changed_in, open_deployment, revisions
-from swarmd.stacks.guard import describe_service_risk
 from swarmd.stacks.outcome import AllExcept
 from swarmd.stacks.progress import Judge, State
 from swarmd.stacks.recording import Author, recorded
@@ -231,7 +230,7 @@ def _judge_update(view: View, service: Service, state: Following, now: Timestamp
         return put_state(service, unwatched)
     if verdict := _judge_release(view, service, state, progress.cause, now):
         return verdict
-    if risk := obstacle(view, service, target) or describe_service_risk(view, service, target):
+    if risk := judge_rollback(view, service, is_guarded=True).objection:
         return put_state(service, unwatched, f"the new image is not taken back, because {risk}")
     failure = Failure(
         cause=progress.cause,
@@ -239,7 +238,7 @@ def _judge_update(view: View, service: Service, state: Following, now: Timestamp
         has_bad_answers=progress.has_bad_answers,
     )
     status = UpdateStatus(state=UpdateState.PAUSED, failure=failure)
-    message = f"update rolled back because {failure.cause}"
+    message = f"update rolled back because {failure.cause}; {HOW_TO_KEEP}"
     return aborted(view, replace(service, following=unwatched), status, now, message)
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from swarmd.agent.worker import Worker
 from swarmd.api.writes import atomic as decide_atomic
-from swarmd.dispatcher.control import jobs, monitor, restart, update, versions
+from swarmd.dispatcher.control import jobs, monitor, restart, rollback, update, versions
 from swarmd.dispatcher.scheduler import readiness
 from swarmd.dispatcher.server import Dispatcher
 from swarmd.sim.outcome import Mix
@@ -23,7 +23,8 @@ def under(fault: str) -> Seed:
     "never worked",
 )
 def a_rollback_to_the_previous_spec(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(update, "way_back", versions.previous)
+    for module in (rollback, update):
+        patch.setattr(module, "way_back", versions.previous)
 
 
 @breaks(

@@ -106,6 +106,7 @@ def test_up_takes_a_bad_release_back_unless_a_label_forbids_it(shop: Shop):
     shop.wait(6)
     ran = run(shop, "up -d", web=web(BAD))
     assert (ran.code, FAULT in ran.err, list_tags(shop)) == (1, True, [OLD]), ran
+    assert f"the label {ANSWER_CHECK}=off" in ran.err
     assert run(shop, web=web(BAD, "report")).code == 1
     shop.wait(5)
     assert list_tags(shop) == [BAD]

@@ -3,6 +3,7 @@
 import click
 
 from swarmd.cli.command import Session, command, switch
+from swarmd.cli.commands.service.manage import show_warnings
 from swarmd.cli.wait import wait_on_service
 from swarmd.client.http import path
 from swarmd.client.polling import retry
@@ -46,7 +47,7 @@ def abort(session: Session, args: list[str], *, detach: bool, quiet: bool) -> No
 
 def _steer(session: Session, verb: str, reference: str, *, detach: bool, quiet: bool) -> None:
     client = session.client
-    client.post(path("swarmd", "services", reference, verb))
+    show_warnings(client.post(path("swarmd", "services", reference, verb)), "")
     click.echo(reference)
     if not detach:
         status = retry(lambda: client.get(path("services", reference))).get("UpdateStatus") or {}

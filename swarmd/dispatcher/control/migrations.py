@@ -1,0 +1,111 @@
+"""Finds the data that a new image may have migrated, and that a rollback gives to an old one."""
+
+from collections.abc import Iterator, Sequence
+
+from swarmd.dispatcher.control.versions import last_good, list_failed_releases, way_back
+from swarmd.dispatcher.swarm_logins import repository_of
+from swarmd.model.names import NAMESPACE_LABEL, short_image
+from swarmd.model.service import Service, StoredSpec
+from swarmd.model.settings import is_one_off
+from swarmd.model.storage.migration import find_adopted_path, find_written_data, is_same_image
+from swarmd.model.storage.volumes import REPLICA_SUFFIX
+from swarmd.model.task import Task, TaskState
+from swarmd.store.view import View
+
+
+def list_data_warnings(view: View, service: Service | None, to: StoredSpec | None) -> list[str]:
+    """What a user has to know of a service's data when it goes back to this version."""
+    risk = describe_service_risk(view, service, to) if service and to else ""
+    return [to_warning(risk)] if risk else []
+
+
+def to_warning(risk: str) -> str:
+    """The warning of a rollback that goes on despite this risk."""
+    return f"{risk}. If the former version cannot use it, deploy the new one or restore a backup"
+
+
+def describe_service_risk(view: View, service: Service, target: StoredSpec) -> str:
+    """Why one service must not go back to `target`; empty if that is safe for its data."""
+    stack = view.spec(service).labels.get(NAMESPACE_LABEL)
+    is_other_image = not is_same_image(view.current(service), target)
+    others = view.services_in(stack) if stack and is_other_image else ()
+    writers = (other for other in others if _may_write_new_format(view, other, target))
+    risks = (describe_stack_risk(view, writer, [target]) for writer in (service, *writers))
+    return next(filter(None, risks), "")
+
+
+def _may_write_new_format(view: View, writer: Service, target: StoredSpec) -> bool:
+    """Another program that has always written beside `target`, in one image, does not."""
+    current = view.current(writer)
+    is_familiar = (
+        writer.meta.created_at <= (target.proven_at or 0)
+        and repository_of(current.spec.image) != repository_of(target.spec.image)
+        and all(is_same_image(stored, current) for stored in view.specs_of(writer.id).values())
+    )
+    return shares_format(current, target) and not is_familiar
+
+
+def describe_stack_risk(view: View, service: Service, restored: Sequence[StoredSpec]) -> str:
+    """Why a service's data forbids that its stack gets these versions; empty if it does not."""
+    current, former = view.current(service), way_back(view, service)
+    own = next((stored for stored in restored if stored.service_id == service.id), None)
+    if own == current or is_one_off(current.spec.labels):
+        return ""
+    if own and not is_same_image(own, current) and former and former.migrated_by:
+        return (
+            f"a one-off command has run the image {short_image(former.migrated_by)} on the "
+            f"data of {service.name}, and may have migrated that data"
+        )
+    if own and (path := find_adopted_path(current, own)):
+        return f"{service.name} has its data at {path} in a volume that it did not mount before"
+    for started in list_started_versions(view, service):
+        users = [old for old in restored if find_written_data(started.spec, old.spec)]
+        users = [old for old in users if old is own] or users
+        if users and not any(is_same_image(started, old) for old in users):
+            return describe_migration(started, users[0])
+    return ""
+
+
+def describe_migration(started: StoredSpec, old: StoredSpec) -> str:
+    """How a version that has run may have changed the data of an older one; empty if it has not."""
+    source = find_written_data(started.spec, old.spec)
+    if not source or is_same_image(started, old):
+        return ""
+    return (
+        f"{started.spec.name} has started the new image {short_image(started.spec.image)} on "
+        f"{source.removesuffix(REPLICA_SUFFIX)}, and may have migrated that data"
+    )
+
+
+def shares_format(writer: StoredSpec, other: StoredSpec) -> bool:
+    """Another program that only reads the files, such as a web server, has no schema in them."""
+    if not find_written_data(writer.spec, other.spec):
+        return False
+    is_same_program = repository_of(writer.spec.image) == repository_of(other.spec.image)
+    return is_same_program or bool(find_written_data(other.spec, writer.spec))
+
+
+def list_started_versions(view: View, service: Service) -> Iterator[StoredSpec]:
+    """The last good version, and the later ones that may have had a process."""
+    good, status = last_good(view, service), service.update_status
+    versions = {t.spec_version for t in view.tasks_of(service.id).values() if _may_have_run(t)}
+    if status and any(view.task(task_id) is None for task_id in status.failed_tasks):
+        versions.add(service.spec_version)  # the history of tasks is too short to tell
+    versions.update(stored.version for stored in list_failed_releases(view, service))
+    if good:
+        yield good
+    for version in sorted(versions):
+        if good is None or version > good.version:
+            yield view.specs_of(service.id)[version]
+
+
+def _may_have_run(task: Task) -> bool:
+    """A node may have started a task without having reported it yet."""
+    if task.state is TaskState.SHUTDOWN:
+        return bool(task.running_at or task.status.container)
+    is_placed = task.state.rank >= TaskState.ASSIGNED.rank
+    return (
+        is_placed
+        and task.state is not TaskState.REJECTED
+        and task.desired_state is not TaskState.READY
+    )
