@@ -48,7 +48,7 @@ class Fences:
     """A core that tracks which containers have a fence, and which leases that confirms."""
 
     def __init__(self) -> None:
-        #: the running containers of sticky tasks; None until they have been inspected
+        #: the running ones, whose specs may be from before they were sticky; None until inspected
         self.containers: Mapping[TaskID, LocalContainer] | None = None
         #: the tasks that may have a fence
         self._fenced: set[TaskID] = set()
@@ -61,10 +61,10 @@ class Fences:
             container.task.id: container
             for container in containers
             if container.pid and not container.state.is_terminal
-            if is_sticky(container.spec.labels)
         }
-        # An earlier process may have fenced any container in the first list.
-        self._fenced = set(running) if self.containers is None else self._fenced & running.keys()
+        if self.containers is None:  # an earlier process may have fenced them
+            self._fenced = {key for key in running if is_sticky(running[key].spec.labels)}
+        self._fenced &= running.keys()
         self._written = {key: fence for key, fence in self._written.items() if key in running}
         self.containers = running
 

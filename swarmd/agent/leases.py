@@ -77,7 +77,7 @@ class LeaseKeeper:
 
     def find(self, spec: ServiceSpec, slot: int) -> Lease | None:
         """The lease of a slot, or of the home that it shares."""
-        return self._leases.get(_get_home_label(spec, slot))
+        return self._leases.get(_get_home_label(spec, slot)) if self._leases else None
 
     def list_saved_fences(self) -> set[str]:
         """The ids of the leases with a fence that a restart of swarmd would not forget."""

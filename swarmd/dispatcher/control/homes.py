@@ -26,6 +26,7 @@ from swarmd.store.homes import homes_of, is_down_since_restore, overruled, relab
 from swarmd.store.losses import record_loss, record_new_home, unmark_named_copies
 from swarmd.store.old_copies import list_old_mounts
 from swarmd.store.view import View
+from swarmd.store.volume_records import make_home_label
 from swarmd.store.volume_requests import request_home
 
 #: The shortest lease, in heartbeat periods: it must outlast an election.
@@ -178,7 +179,18 @@ def leases_on(view: View, node: Node) -> Leases:
     for record in filter(None, map(view.failovers().get, node.spec.labels)):
         if record.lease and record.node_id == node.id:
             leases[record.id] = record.lease
-    return leases
+    return dict(_list_aliases(view, node, leases)) | leases if leases else leases
+
+
+def _list_aliases(view: View, node: Node, leases: Leases) -> Iterator[tuple[str, Lease]]:
+    """Yield each lease under the label that a task's own spec gives its home.
+
+    A node knows only that spec, and a new `swarmd.shared-home` replaces no task.
+    """
+    for task in view.tasks_on(node.id).values():
+        service = None if task.is_terminal else view.service(task.service_id)
+        if service and (lease := leases.get(label_of(view, service, task.slot))):
+            yield make_home_label(view.spec_of(task), task.slot), lease
 
 
 def release_homes(view: View, service: Service, now: Timestamp) -> Step:
