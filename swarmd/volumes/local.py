@@ -4,6 +4,7 @@ The engine cannot rename a volume.  So a switch renames the directories below th
 their links into the pool.
 """
 
+import posixpath
 import time
 from collections.abc import Callable, Mapping, Sequence
 
@@ -11,7 +12,7 @@ from swarmd.agent.folders.store import add_to_store
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
 from swarmd.model.spec import SECOND
-from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, Operation
+from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, Action, Operation
 from swarmd.model.storage.pool import POOL_NAME, Snapshot
 from swarmd.model.storage.stamps import ExpectedCopy, admits, encode_stamp, parse_stamp
 from swarmd.ports import Timestamp, Volume
@@ -168,7 +169,7 @@ class LocalVolumes:
         for volume, new in zip(operation.volumes, incoming, strict=True):
             kept_name = _make_kept_name(operation, volume.name)
             has_files = await self._files.has_files(new.path)
-            if has_files is None and new.link:
+            if has_files is None and new.link and not await self._was_left_out(operation, new):
                 raise PreconditionError(describe_missing_files(new))
             # A dump has nothing of a volume that it left empty.  One that came as files is marked.
             is_restored = not operation.reads_dump or await self._files.is_marked(new.path)
@@ -193,6 +194,12 @@ class LocalVolumes:
             live = await self._engine.create_volume(stamp.name, labels[stamp.name])
             await self._files.write_stamp(live.mountpoint, encode_stamp(stamp))
         return tuple(kept)
+
+    async def _was_left_out(self, operation: Operation, new: Volume) -> bool:
+        """Whether a new volume in the pool has no files because the backup lacks it."""
+        if operation.action is not Action.RESTORE or self._ports.pool is None:
+            return False
+        return bool(await self._ports.pool.list_names(posixpath.dirname(new.path)))
 
     async def tidy(self, is_open: Callable[[str], bool]) -> Sequence[str]:
         """Remove the new volumes of operations that have ended.  Returns those that a container still has."""
