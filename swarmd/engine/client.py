@@ -340,13 +340,28 @@ class DockerEngine:
                 if name in held:
                     await self.remove_container(holder)
                 elif await self.inspect_volume(name):  # or the engine would create it
-                    await self.create_container(holder, volumes.build_holder_request(name))
+                    await self._create_holder(name)
             except EngineError as error:  # the other volumes still get theirs
                 if error.is_unreachable:
                     raise
                 errors.append(error)
         if errors:
             raise errors[0]
+        if held and not names:
+            with contextlib.suppress(EngineError):  # a prune has taken it, or will
+                await self.remove_image(volumes.HOLDER_IMAGE)
+
+    async def _create_holder(self, volume: str) -> None:
+        holder, image = volumes.name_holder(volume), volumes.HOLDER_IMAGE
+        request = volumes.build_holder_request(volume, image)
+        try:
+            await self.create_container(holder, request)
+        except EngineError as error:
+            if error.status != 404:
+                raise
+            query = {"fromSrc": "-", "repo": image}
+            await self._calls.call("POST", "/images/create", query, body=volumes.EMPTY_ARCHIVE)
+            await self.create_container(holder, request)
 
     async def _list_held(self) -> set[str]:
         filters = msgspec.json.encode({"label": [volumes.HOLDER_LABEL]}).decode()

@@ -17,6 +17,9 @@ from swarmd.wire.container import CLUSTER_LABEL
 
 #: On a container that never runs, and keeps a prune from deleting the volume that its value names.
 HOLDER_LABEL = "swarmd.keeps"
+#: Their image, which is empty.  Tools such as the Python SDK fail on a container without one.
+HOLDER_IMAGE = "swarmd-keeps:latest"
+EMPTY_ARCHIVE = bytes(1024)
 _ALIVE = ("running", "paused", "restarting")
 _ANONYMOUS = re.compile("[0-9a-f]{64}")
 
@@ -126,11 +129,12 @@ def name_holder(volume: str) -> str:
     return f"swarmd-keeps-{volume}"
 
 
-def build_holder_request(volume: str) -> bytes:
-    """The request for that container.  It has no image, so it keeps none from being pruned."""
+def build_holder_request(volume: str, image: str = "") -> bytes:
+    """The request for that container."""
     mount = {"Type": "volume", "Source": volume, "Target": "/kept", "ReadOnly": True}
     return msgspec.json.encode(
         {
+            "Image": image,
             "Entrypoint": ["/never-started"],
             "Labels": {HOLDER_LABEL: volume},
             "HostConfig": {

@@ -3,12 +3,14 @@
 The tests are the steps of one story, in this order.
 """
 
+import contextlib
 import json
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import docker
 import pytest
 
 from tests.advice import find_commands
@@ -117,6 +119,16 @@ def test_prunes_pass_over_the_current_and_the_old_copy(blog: Blog) -> None:
     blog.await_starts("db", 3, 5)
 
 
+def test_the_sdk_lists_the_images_of_all_containers(blog: Blog) -> None:
+    blog.swarm.engine_docker(2, "system", "prune", "--force")
+    blog.await_holder(2)
+    socket = blog.swarm.lab.socket_path(blog.swarm.host(2))
+    client = docker.DockerClient(f"unix://{socket}", version="auto")
+    with contextlib.closing(client):
+        images = {c.name: c.image.tags for c in client.containers.list(all=True)}
+    assert images[HOLDER] == ["swarmd-keeps:latest"]
+
+
 def test_a_slot_waits_for_a_volume_that_was_removed_behind_its_back(blog: Blog) -> None:
     swarm = blog.swarm
     blog.run("down")
@@ -148,4 +160,5 @@ def test_a_host_that_leaves_holds_nothing(blog: Blog) -> None:
     blog.await_holder(2)
     blog.swarm.docker(2, "swarm", "leave", "--force")
     assert blog.swarm.engine_docker(2, "ps", "--all", "--quiet") == ""
+    assert blog.swarm.engine_docker(2, "images", "--quiet", "swarmd-keeps") == ""
     assert blog.has_volume(2)
