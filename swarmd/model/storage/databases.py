@@ -1,12 +1,15 @@
 """Tells whether a spec starts the server of a known database, and on which volumes."""
 
 import posixpath
+import re
 
 from swarmd.lib.memo import Memo
+from swarmd.model.names import STACK_IMAGE_LABEL
 from swarmd.model.spec import ContainerSpec, ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.model.storage.writers import is_within
 
+_IMAGE_ID = re.compile("(sha256:)?[0-9a-f]{64}")
 #: A server's programs → where its usual images keep the files, and the names of those images.
 _DATABASES = {
     ("postgres",): (
@@ -35,7 +38,10 @@ def find_database_volumes(spec: ServiceSpec) -> tuple[str, ...]:
     container = spec.task_template.container_spec
     if container is None:
         return ()
-    image = container.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+    # After a take-over, or `up` of a local image, the spec may have only the image's id.
+    is_id = _IMAGE_ID.fullmatch(container.image)
+    reference = spec.labels.get(STACK_IMAGE_LABEL, "") if is_id else container.image
+    image = reference.partition("@")[0].rpartition("/")[2].partition(":")[0]
     for programs, (directories, images) in _DATABASES.items():
         program = _find_program(container)
         if program in programs or (not program and image in images):
