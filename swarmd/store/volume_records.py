@@ -14,13 +14,20 @@ from swarmd.model.features import STAMPS_LEVEL
 from swarmd.model.ids import NO_NODE, ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Availability, Node, NodeSpec, Role
+from swarmd.model.project import is_compose
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import ServiceSpec, VolumeOptions
 from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.model.storage.folders import is_store
 from swarmd.model.storage.stamps import Condition, KeptMount
 from swarmd.model.storage.volume_record import VolumeRecord
-from swarmd.model.storage.volumes import REPLICA_SUFFIX, VOLUME_NAME, home_slot, old_copy_label
+from swarmd.model.storage.volumes import (
+    REPLICA_SUFFIX,
+    SHARED_HOME,
+    VOLUME_NAME,
+    home_slot,
+    old_copy_label,
+)
 from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutVolume, level_of
@@ -146,8 +153,10 @@ def list_own_volumes(
 ) -> list[KeptVolume]:
     """The kept volumes that the spec mounts in this slot, with their records."""
     label = make_home_label(spec, slot)
+    # A project has each volume once, also while its services are being given one home.
+    is_shared = is_compose(spec) and bool(spec.labels.get(SHARED_HOME))
     return [
-        KeptVolume(name, stack, _find_record(view, name, stack, label, home))
+        KeptVolume(name, stack, _find_record(view, name, stack, label, home, is_shared=is_shared))
         for name, stack in list_kept_names(view, spec, slot, home).items()
     ]
 
@@ -166,7 +175,7 @@ def list_home_volumes(
 
 
 def _find_record(
-    view: View, name: str, stack: str, label: str, home: Node | None
+    view: View, name: str, stack: str, label: str, home: Node | None, *, is_shared: bool
 ) -> VolumeRecord | None:
     """The slot's own record, or that of the copy at its home, or one that its stack has left."""
     records = view.volumes_named(name)
@@ -180,7 +189,7 @@ def _find_record(
         for record in records
         if stack and record.stack == stack and record.condition is not Condition.UNCHECKED
         if any(former.endswith(f".{number}") for former in record.homes)
-        if not _is_in_use(view, record)
+        if is_shared or not _is_in_use(view, record)
     ]
     return free[0] if len(free) == 1 else None
 

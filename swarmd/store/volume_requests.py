@@ -16,7 +16,7 @@ from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import OLD_COPY, old_copy_label
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
-from swarmd.store.homes import homes_of, whereabouts
+from swarmd.store.homes import claims, homes_of, whereabouts
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     can_stamp,
@@ -76,20 +76,21 @@ def request_home(view: View, label: str, node: Node) -> Iterator[Change]:
     """
     for record in _list_named_records(view, node, label, {}):
         copy = record.find_copy(node.id)
-        is_heard = (copy and copy.is_rival) or not _has_moved_on(view, record, label)
+        is_heard = (copy and copy.is_rival) or not _has_moved_on(view, record, label, node)
         if record.node_id != node.id and is_heard:
             needs_proof = _is_unproven_claim(view, record, node)
             follow = volume_record.relocate if needs_proof else volume_record.request
             yield from store_record(view, follow(record, node.id))
 
 
-def _has_moved_on(view: View, record: VolumeRecord, label: str) -> bool:
-    """Whether the current copy is no longer that of the slot with this home label."""
+def _has_moved_on(view: View, record: VolumeRecord, label: str, claimant: Node) -> bool:
+    """Whether the current copy is no longer that of the slot which the node claims."""
     current, loss = find_current_node(view, record), view.losses().get(label)
     if current is None or label in current.spec.labels:
         return False
     is_last_home = loss is not None and loss.node_id == current.id
-    return not is_last_home or any(home in current.spec.labels for home in record.homes)
+    others = current.spec.labels.keys() - claims(claimant).keys()
+    return not is_last_home or not others.isdisjoint(record.homes)
 
 
 def _is_unproven_claim(view: View, record: VolumeRecord, node: Node) -> bool:

@@ -146,6 +146,7 @@ def _describe_stay(view: View, slot: Slot, problem: str, now: Timestamp) -> str:
         )
     return (
         f"{cause} stays in this host's volumes, and the slot waits until this host joins again. "
+        "Prune no volumes here meanwhile. "
         f"Otherwise, {advise_restore(view, [slot], now)}"
     )
 

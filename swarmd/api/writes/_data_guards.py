@@ -12,7 +12,7 @@ from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.store.entry import Change, PutSpec
 from swarmd.store.view import View
-from swarmd.store.volume_records import list_kept_mounts, list_kept_names
+from swarmd.store.volume_records import has_open_loss, list_kept_mounts, list_kept_names
 
 
 def check_data_guards(view: View, changes: Sequence[Change]) -> None:
@@ -41,9 +41,10 @@ def _check_owner(view: View, spec: ServiceSpec) -> None:
 
 
 def _is_at_home(view: View, record: VolumeRecord) -> bool:
-    """Whether a slot has had the current copy.  A node's report alone makes no owner."""
+    """Whether a slot has had the current copy, even if that is lost.  A node's report alone makes no owner."""
     node = view.node(record.node_id)
-    return node is not None and not node.spec.labels.keys().isdisjoint(record.homes)
+    is_home = node is not None and not node.spec.labels.keys().isdisjoint(record.homes)
+    return is_home or has_open_loss(view, record)
 
 
 def _is_mounted(view: View, stack: str, name: str) -> bool:

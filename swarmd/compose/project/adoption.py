@@ -132,7 +132,7 @@ def describe_empty_volumes(
 
 def _find_removed(swarm: Swarm, name: str) -> set[str]:
     """The nodes that should have the current copy of a volume which no node has shown."""
-    stamped = (Condition.STAMPED, Condition.MISSING)
+    stamped = (Condition.STAMPED, Condition.CLAIMED, Condition.MISSING)
     silent = {node["NodeID"] for node in swarm.volumes()["Missing"]}
     return {key for key, state in swarm.find_current(name).items() if state in stamped} - silent
 

@@ -157,7 +157,7 @@ def _begin_generation(
             yield from store_record(view, volume_record.remove_home(record, label))
             yield from store_record(view, volume_record.add_home(other, label, ""))
             return
-    condition = Condition.CHOSEN if record.requested_node == node.id else Condition.NEW
+    condition = _choose_condition(record, node)
     if record.node_id != node.id and _serves_other_slot(view, record, label):
         # The slots part, and each has a volume of its own from now on.
         rest = volume_record.remove_home(volume_record.discard(record, node.id), label)
@@ -166,7 +166,18 @@ def _begin_generation(
         yield from store_record(view, replace(own, condition=condition))
         return
     generation = next_generation(view, record, now)
-    yield from store_record(view, volume_record.switch(record, node.id, generation, condition))
+    switched = volume_record.switch(record, node.id, generation, condition)
+    if condition is not Condition.NEW and record.condition is Condition.STAMPED:
+        switched = volume_record.note_own_writes(switched, record.node_id)
+    yield from store_record(view, switched)
+
+
+def _choose_condition(record: VolumeRecord, node: Node) -> Condition:
+    """What the node has to find.  Whoever has asked for a rival did not ask for an empty volume."""
+    if record.requested_node != node.id:
+        return Condition.NEW
+    copy = record.find_copy(node.id)
+    return Condition.CLAIMED if copy and copy.is_rival and copy.generation else Condition.CHOSEN
 
 
 def _serves_other_slot(view: View, record: VolumeRecord, label: str) -> bool:

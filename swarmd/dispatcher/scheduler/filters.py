@@ -229,7 +229,9 @@ def _home_filter(view: View, task: Task) -> Filter | None:
     return Filter(
         passes=lambda c: c.node.id in nodes,
         explain=lambda _: f"the data of slot {task.slot} is on {host}",
-        tell=lambda _: refusals.not_home(label, host),
+        tell=lambda _: refusals.not_home(
+            label, host, _name_uniquely(view, min(nodes, key=nodes.__getitem__))
+        ),
     )
 
 
@@ -478,3 +480,10 @@ def _topology_filter(view: View, task: Task, term: Term, labels: Mapping[str, st
         on_placed=tally.add,
         grouping=tally if term.operator == "GROUP_BY" else None,
     )
+
+
+def _name_uniquely(view: View, node_id: NodeID) -> str:
+    """The node's hostname, unless another node has it too, as after a second join."""
+    hostname = view.nodes()[node_id].hostname
+    is_unique = sum(node.hostname == hostname for node in view.nodes().values()) == 1
+    return hostname if is_unique else node_id

@@ -63,9 +63,12 @@ def not_ready(node: Node) -> Refusal:
     return Refusal(text=f"is {state}", remedy=activate, gaps=(gap,))
 
 
-def not_home(label: str, home: str) -> Refusal:
-    """The refusal of a node that lacks a slot's data.  The change loses data, so it ranks last."""
-    release = shlex.join(("swarmd", "node", "update", "--label-rm", label, home))
+def not_home(label: str, home: str, reference: str = "") -> Refusal:
+    """The refusal of a node that lacks a slot's data.  The change loses data, so it ranks last.
+
+    `reference` names the home in the command, if its hostname would not.
+    """
+    release = shlex.join(("swarmd", "node", "update", "--label-rm", label, reference or home))
     gap = Gap("home", home, "no data", f"start without the data (`{release}`)", 10)
     return Refusal(text=f"lacks the slot's data, which is on {home}", gaps=(gap,))
 

@@ -31,6 +31,7 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.databases import find_database_volumes
 from swarmd.model.storage.migration import find_written_data
 from swarmd.model.storage.operation import Action, operation_id
+from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.model.storage.writers import describe_source
 from swarmd.model.task import Task
@@ -39,6 +40,7 @@ from swarmd.store.losses import Slot, find_newest_copy, find_old_copies, keeps_d
 from swarmd.store.old_copies import find_old_mounts
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
+    can_stamp,
     find_data_node,
     list_kept_mounts,
     list_own_volumes,
@@ -229,7 +231,13 @@ def doubt(view: View, service: Service, slot: int) -> str:
     if other == name:
         other = f"node {location.claimant.id}"
         if home.status.state is NodeState.DOWN:
-            rejoined = f"{name} has joined again with the data of slot {slot}, as {other}"
+            records = view.volumes_of_home(label)
+            is_unseen = can_stamp(view, location.claimant) and any(
+                record.condition is Condition.STAMPED and not record.find_copy(location.claimant.id)
+                for record in records
+            )
+            data = f"{'but has not shown' if is_unseen else 'with'} the data of slot {slot}"
+            rejoined = f"{name} has joined again {data}, as {other}"
             return f"{rejoined}. To start there, {go}"
     if _is_earlier_rival(view, label, location.claimant):
         return (

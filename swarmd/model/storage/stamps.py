@@ -56,6 +56,8 @@ class Condition(StrEnum):
     NEW = "new"
     #: likewise, but a person has chosen whatever is there
     CHOSEN = "chosen"
+    #: likewise, but it was chosen for the stamp that it had shown, and so has to have one
+    CLAIMED = "claimed"
     STAMPED = "stamped"
     #: a driver keeps the files, so there is no place for a stamp
     UNCHECKED = "unchecked"
@@ -69,7 +71,7 @@ class Condition(StrEnum):
     @property
     def awaits_stamp(self) -> bool:
         """Whether the node is to write the first stamp."""
-        return self in (Condition.NEW, Condition.CHOSEN)
+        return self in (Condition.NEW, Condition.CHOSEN, Condition.CLAIMED)
 
     @property
     def blocks_starts(self) -> bool:
@@ -88,7 +90,7 @@ class ExpectedCopy(Record, frozen=True, kw_only=True):
     def is_confirmed_by(self, sighting: "Sighting | None") -> bool:
         """Whether the record says already what the node has found."""
         if sighting is None:
-            return self.condition.awaits_stamp or self.condition is Condition.MISSING
+            return self.condition in (Condition.NEW, Condition.CHOSEN, Condition.MISSING)
         if sighting.is_unchecked:
             return self.condition is Condition.UNCHECKED
         return self.condition is Condition.STAMPED and sighting.stamp == self.stamp
@@ -151,7 +153,9 @@ def admits(expected: ExpectedCopy, sighting: Sighting) -> bool:
         return True
     if expected.condition in (Condition.NEW, Condition.UNCHECKED):
         return not sighting.is_damaged and (found is None or found.role is CopyRole.CURRENT)
-    return found is not None and found.is_of(expected.stamp) and found.role is not CopyRole.OLD
+    if found is None or found.role is CopyRole.OLD:
+        return False
+    return expected.condition is Condition.CLAIMED or found.is_of(expected.stamp)
 
 
 def needs_stamp(expected: ExpectedCopy, sighting: Sighting) -> bool:

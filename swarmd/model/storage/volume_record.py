@@ -1,6 +1,6 @@
 """The record of a kept volume, and all its transitions.  Only the leader applies them.
 
-    NEW, CHOSEN ──the node stamps it──▶ STAMPED ──the node reports──▶ MISSING, DAMAGED, REPLACED
+    yet to be stamped ──by its node───▶ STAMPED ──the node reports──▶ MISSING, DAMAGED, REPLACED
          ▲                                 ▲                                  │
          └── a person's choice, a lost home └── a move, restore or import ◀────┘
 
@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from swarmd.model.base import Record
 from swarmd.model.ids import NO_NODE, NodeID
-from swarmd.model.storage.stamps import Condition, CopyRole, ExpectedCopy, Sighting, Stamp
+from swarmd.model.storage.stamps import Condition, CopyRole, ExpectedCopy, Sighting, Stamp, admits
 
 #: The home labels that a record keeps, and its copies on nodes that were removed.
 _MAX_HOMES, _MAX_REMOVED_COPIES = 16, 3
@@ -27,6 +27,8 @@ class Copy(Record, frozen=True, kw_only=True):
     #: 0 if it has no stamp
     generation: int = 0
     is_rival: bool = False
+    #: a person has chosen another copy, to which the writes of this one were not carried
+    has_own_writes: bool = False
 
 
 class VolumeRecord(Record, frozen=True, kw_only=True):
@@ -132,7 +134,10 @@ def switch(
     record: VolumeRecord, node_id: NodeID, generation: int, condition: Condition
 ) -> VolumeRecord:
     """Begin a generation on this node.  All other copies are old from now on."""
-    copies = [replace(copy, is_rival=False) for copy in _without_copy(record, node_id)]
+    copies = [
+        replace(copy, is_rival=False, has_own_writes=copy.has_own_writes or copy.is_rival)
+        for copy in _without_copy(record, node_id)
+    ]
     if record.node_id not in (NO_NODE, node_id):
         copies.append(Copy(node_id=record.node_id, generation=record.generation))
     is_outdated = record.condition is Condition.REPLACED
@@ -146,6 +151,14 @@ def switch(
         requested_node=NO_NODE,
         chosen_at=generation if gives_up_newer else record.chosen_at,
     )
+
+
+def note_own_writes(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
+    """The node's old copy has writes that no other has, although a person has given them up."""
+    copies = (
+        replace(c, has_own_writes=c.has_own_writes or c.node_id == node_id) for c in record.copies
+    )
+    return _change(record, copies=tuple(copies))
 
 
 def relocate(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
@@ -202,7 +215,9 @@ def observe_current(
         condition = Condition.UNCHECKED
     elif found and found.is_of(expected) and found.role is not CopyRole.OLD:
         condition = Condition.STAMPED
-    elif record.condition is Condition.CHOSEN:
+    elif record.condition.awaits_stamp and admits(
+        record.expect(record.node_id), sighting or Sighting()
+    ):
         return record
     elif sighting and sighting.is_damaged:
         condition = Condition.DAMAGED
