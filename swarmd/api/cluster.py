@@ -23,6 +23,7 @@ from swarmd.model.assignment import LogBatch, LogOptions
 from swarmd.model.features import DEPLOYMENTS_LEVEL, ROLLOUT_LEVEL
 from swarmd.model.ids import NodeID, RequestID, Version
 from swarmd.model.networking.dataplane import PlaneNetwork
+from swarmd.model.project import Source
 from swarmd.model.stack import AtomicState
 from swarmd.model.task import Task
 from swarmd.model.user import Rights
@@ -30,7 +31,7 @@ from swarmd.ports import CertificateFacts, Timestamp
 from swarmd.ports.dns_zones import DnsZones
 from swarmd.ports.notifier import Notifier
 from swarmd.ports.registries import Registries
-from swarmd.stacks.recording import Author
+from swarmd.stacks.recording import Author, Remarks
 from swarmd.store.entry import Change
 from swarmd.store.sequencer import Write
 from swarmd.store.view import View
@@ -175,6 +176,7 @@ class Call:
         self.index = Version(0)
         #: for the revision that the write makes, if it changes a stack
         self.author = _author(request)
+        self.remarks = Remarks(source=_read_source(request))
 
     @property
     def view(self) -> View:
@@ -204,7 +206,9 @@ class Call:
             if self.author.is_guarded:
                 check_level(view, ROLLOUT_LEVEL, "guarded deployments")
             changes = self.permitted(view, decide(view, now), now)
-            return apply_policies(view, changes, now, self.author, self.request.caller)
+            return apply_policies(
+                view, changes, now, self.author, self.request.caller, self.remarks
+            )
 
         write = Write(
             request_id=self.request_id, principal=self.author.principal, decide=with_revisions
@@ -221,6 +225,14 @@ class Call:
 
         await self.cluster.write(Write(request_id=RequestID(""), principal="", decide=look))
         return times[-1]
+
+
+def _read_source(request: Request) -> str:
+    """The `Source` among the terms of the deployment, if any."""
+    if not (header := request.header(DEPLOYMENT_HEADER)):
+        return ""
+    terms = {term.strip() for term in header.split(";")}
+    return next((source.value for source in Source if f"source={source}" in terms), "")
 
 
 def _author(request: Request) -> Author:

@@ -30,6 +30,7 @@ from swarmd.api.extensions import (
 from swarmd.api.extensions.expiries import ExpiryHandlers
 from swarmd.api.extensions.logins import Logins
 from swarmd.api.extensions.plan import Planning
+from swarmd.api.extensions.projects import inspect_project
 from swarmd.api.extensions.receivers import Receivers
 from swarmd.api.extensions.reveal import reveal_secret
 from swarmd.api.extensions.saved_plans import SavedPlans
@@ -68,6 +69,7 @@ _ROUTED: Mapping[str, CallHandler] = {
         name: partial(_answer_branch, name) for name in routes.BY_NAME if name.startswith("branch_")
     },
     **stacks.HANDLERS,
+    "stack_project": inspect_project,
     **quotas.HANDLERS,
 }
 

@@ -40,22 +40,15 @@ from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionE
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.lib.sites import is_host
 from swarmd.model.names import APP_RECORD_LABEL
-from swarmd.model.settings import BACKUP, FOLLOW_IMAGE, MOVE_AFTER, RESTORE_COMMAND
-from swarmd.model.storage.volumes import DUMP_COVERS, FAILOVER_MAX_LOSS, MIRROR, Spec
+from swarmd.model.project import Source
+from swarmd.model.settings import (
+    OPERATOR_SETTINGS,
+)
+from swarmd.model.storage.volumes import Spec
 
 #: These give nothing of a host: its time zone, and devices that each container has anyway.
 _HARMLESS_GRANTS = frozenset(
     f"bind={path}:ro" for path in ("/etc/localtime", "/etc/timezone", "/dev/random", "/dev/urandom")
-)
-#: How the settings begin that are the operator's business, and that an upgrade therefore keeps.
-_KEPT_SETTINGS = (
-    BACKUP,
-    RESTORE_COMMAND,
-    DUMP_COVERS,
-    MIRROR,
-    FAILOVER_MAX_LOSS,
-    MOVE_AFTER,
-    FOLLOW_IMAGE,
 )
 
 
@@ -208,7 +201,7 @@ def keep_settings(app: App, old: Record, deployed: Mapping[str, Spec]) -> App:
     model = copy.deepcopy(app.project.model)
     for name, service in model["services"].items():
         for label, text in deployed.get(name_in(old.stack, name), {}).get("Labels", {}).items():
-            if label.startswith(_KEPT_SETTINGS) and label not in old.labels.get(name, ()):
+            if label.startswith(OPERATOR_SETTINGS) and label not in old.labels.get(name, ()):
                 service.setdefault("deploy", {}).setdefault("labels", {}).setdefault(label, text)
     return replace(app, project=replace(app.project, model=model))
 
@@ -294,7 +287,7 @@ def plan_app(
     record = {RECORD_CONFIG: {"content": "{}", "labels": {APP_RECORD_LABEL: "yes"}}}
     texts = {PROJECT_FILE: render({**model, "configs": model["configs"] | record})}
     supplied = [f"{stack}_{name}" for name in app.passwords]
-    request = replace(request, remove_orphans=True, supplied_secrets=supplied)
+    request = replace(request, remove_orphans=True, supplied_secrets=supplied, source=Source.APP)
     with tempfile.TemporaryDirectory(prefix="swarmd-app-") as folder:
         write_files(Path(folder), app.project.files)
         project = _AppProject(
@@ -366,7 +359,7 @@ def _list_objections(
         f"{name}: {label} is {text}, and the service is removed"
         for name in sorted(deployed.keys() - after.keys())
         for label, text in deployed[name]["Labels"].items()
-        if label.startswith(_KEPT_SETTINGS)
+        if label.startswith(OPERATOR_SETTINGS)
     ]
     if undone:
         yield "The upgrade would undo these changes to the app:"

@@ -52,7 +52,7 @@ def wait_on_service(
                 break
     except KeyboardInterrupt:
         display.message(advice)
-        return
+        raise
     if now.is_rolled_back and not is_rollback:
         raise PreconditionError(
             "the update failed and was rolled back: the service runs as before. To see why: "

@@ -35,6 +35,9 @@ class PlannedClient(Client):
         #: the next writes, each with its answer
         self._foreseen: deque[tuple[Json, Json]] = deque()
         self._seed = os.urandom(12).hex()
+        #: the leader's warnings about the recorded writes, and those that are `Risks`
+        self.warnings: list[str] = []
+        self.risks: list[str] = []
 
     @property
     def has_written(self) -> bool:
@@ -71,6 +74,9 @@ class PlannedClient(Client):
             raise _merge_refusals([answer, *later])
         if is_write:
             self._written.append(asked)
+            told = answer["Body"] if isinstance(answer["Body"], dict) else {}
+            self.warnings += told.get("Warnings") or ()
+            self.risks += told.get("Risks") or ()
         return JsonResponse(answer)
 
     def foresee(self, writes: Sequence[Write]) -> None:
@@ -113,6 +119,7 @@ class PlannedClient(Client):
     ) -> Json:
         """As `outcome`, and the cluster keeps the plan.  If it cannot, a warning says why."""
         body = {"Requests": self._written, "Seed": self._seed, "Files": files}
+        body["Warnings"] = self.warnings
         try:
             answer = super().call("POST", path("swarmd", "stacks", stack, "plan"), body=body)
         except ApiError as error:

@@ -30,6 +30,7 @@ Inside, in the order in which a file goes through them:
     selection     the services that `swarmd up` is asked for
     pin           the swarms that a project may go to
     json_schema   what a shape accepts, as JSON Schema      editor_schema that of a whole file
+    fixed_options changes that a network or a volume cannot take once it exists
     unstartable   paths with which no engine starts a container
 
 There are two dialects, and one way through.  Each `Document` knows whether it means what it means

@@ -18,6 +18,7 @@ For a user who is limited to stacks or has the role deploy, it asks with that us
     actions    scale, update, restart, roll back, steer an update and drain, each with its plan
     stacks     deploys uploaded Compose files, and rolls stacks back
     planner    plans an upload with `swarmd.deploy`, in a process with limits
+    projects   plans and deploys one there as `swarmd up` does, if that has made the stack
     apps       offers the templates of the operator's catalogue
     installer  plans and installs one of them with `swarmd.apps`, in the planner's process
     logs terminal    the two streams from containers

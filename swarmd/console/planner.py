@@ -16,15 +16,17 @@ from swarmd.client.http import Client, Json
 from swarmd.client.planned import PlannedClient
 from swarmd.deploy.files import load_files
 from swarmd.deploy.messages import Messages
+from swarmd.deploy.sources import fetch_project
 from swarmd.deploy.steps import Options, prepare, send
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import in_lines
+from swarmd.model.project import Source
 
 
 def main() -> None:
     """Read `memory_bytes`, `host`, `headers` and a job; write the outcome.  As JSON.
 
-    The job is an `app` for `installer`, or the options of `_plan` for the upload in the current
+    The job is an `app` for `installer`, or the options for the upload in the current
     directory.  After an error the plan is null, and the last note says why.
     """
     asked = json.load(sys.stdin)
@@ -42,7 +44,7 @@ def main() -> None:
 
             plan = installer.run(Client(host), asked["app"], notes.append)
         else:
-            plan = _plan(PlannedClient(host), notes.append, **asked)
+            plan = _handle_upload(Client(host), notes.append, asked)
     except SwarmError as error:
         notes.append(in_lines(str(error)))
     except OSError as error:
@@ -52,6 +54,17 @@ def main() -> None:
     # A message may quote bytes of a file that are no UTF-8.
     shown = [note.encode(errors="backslashreplace").decode() for note in notes]
     json.dump({"plan": plan, "notes": shown}, sys.stdout)
+
+
+def _handle_upload(client: Client, warn: Callable[[str], None], job: Json) -> Json:
+    """A stack keeps the meaning that its files have had: Compose's, or that of `stack deploy`."""
+    job, deployed = {"version": "", **job}, fetch_project(client, job["stack"])
+    if deployed.is_compose or deployed.source is not Source.FILES or job["version"]:
+        from swarmd.console import projects  # noqa: PLC0415 - slow to import
+
+        return projects.run(client, job, deployed, warn)
+    del job["version"]
+    return _plan(PlannedClient(client.host), warn, **job)
 
 
 def _uploaded(name: str) -> str:

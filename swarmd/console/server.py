@@ -115,7 +115,7 @@ class Console:
             ("POST", "/apps/plan", deploy, self._app_step("plan")),
             ("POST", "/apps/apply", deploy, self._app_step("apply")),
             ("POST", "/stacks/plan", deploy, self._plan_upload),
-            ("POST", "/stacks/apply", deploy, self._change(stacks.deploy, stacks.StackChange)),
+            ("POST", "/stacks/apply", deploy, self._change(self._deploy_upload, stacks.Consent)),
             (
                 "POST",
                 "/revert/plan",
@@ -254,6 +254,10 @@ class Console:
         upload = await _body(request, stacks.Upload)
         with self._reserve_planner(user):
             return await stacks.plan(self._client.of(user), user, upload)
+
+    async def _deploy_upload(self, client: Client, user: User, consent: stacks.Consent) -> None:
+        with self._reserve_planner(user):
+            await stacks.deploy(client, user, consent)
 
     def _app_step(self, step: Step) -> _Call:
         async def run(client: Client, user: User, form: Form) -> object:

@@ -1,7 +1,7 @@
 """Deploys uploaded Compose files, and rolls stacks back.
 
 `planner` reads an upload in a private directory, with the same steps as the command line.
-Deploying applies the plan that it saved.
+Deploying applies the plan that it saved.  A project's plan cannot be saved; see `projects`.
 """
 
 import asyncio
@@ -30,6 +30,10 @@ log = logging.getLogger(__name__)
 #: Uploads may hold secrets, so they stay in memory.  macOS has no such folder.
 _MEMORY = "/dev/shm"  # noqa: S108 - only as the parent of a private directory
 PLANNER_TIMEOUT_S = 300
+#: A project's deployment pulls images.
+_DEPLOY_TIMEOUT_S = 1800
+#: How the version of a project's plan begins.
+PROJECT_VERSION = "project-"
 #: What planning may allocate: it runs on a manager.
 _MEMORY_BYTES = 1 << 30
 
@@ -55,26 +59,44 @@ class Upload(StackChange, frozen=True, kw_only=True):
     prune: bool = False
 
 
+class Consent(StackChange, frozen=True, kw_only=True):
+    """A user's word for the plan of an upload.  That of a project needs the upload again."""
+
+    main: str = ""
+    files: Annotated[dict[str, bytes], msgspec.Meta(max_length=200)] = {}
+    prune: bool = False
+
+
 class StackRollback(StackChange, frozen=True, kw_only=True):
     """A return to an earlier revision."""
 
     to: int
 
 
-async def plan(client: Client, user: User, upload: Upload) -> Json:
-    """What deploying would change."""
+async def _run_upload(
+    client: Client, user: User, upload: Upload, version: str = ""
+) -> tuple[Json, str, str]:
+    """Return the planner's result, its notes, and the folder that it had.  Raises HttpError."""
     job = {
         "may_read_host": user.rights.is_root,
         "stack": upload.stack,
         "file": upload.main,
         "prune": upload.prune,
+        "version": version,
     }
     with _unpacked(upload) as folder:
-        found = await run_planner(client, job, folder, PLANNER_TIMEOUT_S)
+        timeout_s = _DEPLOY_TIMEOUT_S if version else PLANNER_TIMEOUT_S
+        found = await run_planner(client, job, folder, timeout_s)
     notes = "\n".join(found["notes"]).replace(f"{folder}/", "").strip()
     if found["plan"] is None:
         raise HttpError(400, notes)
-    differences, saved = found["plan"]["Differences"], found["plan"].get("ID", "")
+    return found["plan"], notes, folder
+
+
+async def plan(client: Client, user: User, upload: Upload) -> Json:
+    """What deploying would change."""
+    planned, notes, folder = await _run_upload(client, user, upload)
+    differences, saved = planned["Differences"], planned.get("ID", "")
     if folder.encode() in msgspec.json.encode(differences):
         raise HttpError(400, "An uploaded file cannot mount a relative path. Use an absolute path.")
     if not saved and any(one["Action"] for one in differences):
@@ -85,13 +107,18 @@ async def plan(client: Client, user: User, upload: Upload) -> Json:
         "differences": differences if saved else [],
         "notes": "\n\n".join(paragraphs),
         "version": saved,
+        "lines": planned.get("Lines", []),
     }
 
 
 async def deploy(client: Client, user: User, planned: StackChange) -> None:
-    """Apply a saved plan.  The daemon refuses one that is out of date."""
-    path = f"/swarmd/stacks/{planned.stack}/apply"
-    await client.post(path, query={"plan": planned.version})
+    """Apply a plan, unless it is out of date."""
+    if isinstance(planned, Consent) and planned.version.startswith(PROJECT_VERSION):
+        upload = Upload(**msgspec.structs.asdict(planned))
+        await _run_upload(client, user, upload, planned.version)
+    else:
+        path = f"/swarmd/stacks/{planned.stack}/apply"
+        await client.post(path, query={"plan": planned.version})
     log.info("%s deployed the stack %s", user.name, planned.stack)
 
 

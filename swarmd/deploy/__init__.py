@@ -5,6 +5,7 @@
     remove    removes objects of a stack
     revision  makes the requests one revision; applies a saved plan
     project   finds the files, variables and name of a project, and reads what it mounts
+    sources   what the swarm knows of a deployed project
     pipeline  the sequence of steps that `swarmd up`, `run` and `pull` share
     up down   what `swarmd up` and `down` add to a deployment and a removal
     rollout   the safeguards of `swarmd up`
@@ -27,6 +28,7 @@
     volume_copies   imports and exports a volume of any node
     volume_targets  finds the volume that a project's short name means
     folders         plans and sends the files of mounted folders
+    _folder_plans   the plan for one of them, and its texts
     folder_scans    lists such a folder, and packs a version of it
     long_calls      repeats a pull or a folder query after an outage
     tar_streams     reads a folder or an archive as a stream

@@ -3,18 +3,23 @@
 import contextlib
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from swarmd import compose
 from swarmd.client.files import text
 from swarmd.client.http import Json
-from swarmd.compose.envfile import EMPTIED_NOTE
+from swarmd.compose.envfile import EMPTIED_NOTE, parse_as_compose
 from swarmd.compose.interpolate import UNSET_NOTE
 from swarmd.compose.project.mounts import find_uses
 from swarmd.deploy.builds import replace_builds
 from swarmd.deploy.project import Asked, NoProjectError, Project, confine, find, normalize_name
 from swarmd.errors import InvalidArgumentError
+
+#: Shorter values, such as 1 or true, occur in messages by chance.
+_MIN_MASKED_CHARS = 6
+#: Suggested commands and grants must work as they are printed.
+_ADVICE = r"(`swarmd [^`]*`|(?m:^ *swarmd .*)|the grant \S+)"
 
 
 def name_project(url: str, given: str) -> str:
@@ -53,7 +58,19 @@ def open_checkout(root: Path, asked: Asked, variables: str) -> Project:
         variables=found.variables,
         root=root,
         private_file=dotenv,
+        private_variables=variables,
     )
+
+
+def mask_variables(message: str, variables: str) -> str:
+    """Refusals and warnings are stored and sent to receivers, so they must not quote these values."""
+    parts = re.split(_ADVICE, message)  # prose and advice in turn
+    with contextlib.suppress(InvalidArgumentError):  # then no value was used
+        values = parse_as_compose(variables, {}, name=".env", warn=lambda _: None)
+        for name, value in sorted(values.items(), key=lambda item: -len(item[1])):
+            if len(value) >= _MIN_MASKED_CHARS:
+                parts[::2] = [part.replace(value, f"(the value of {name})") for part in parts[::2]]
+    return "".join(parts)
 
 
 def _refuse(warning: str) -> None:
@@ -64,6 +81,11 @@ def _refuse(warning: str) -> None:
 class _Checkout(Project):
     #: the `.env`, if variables were added to it
     private_file: Path | None
+    private_variables: str = field(default="", repr=False)
+
+    def mask(self, message: str) -> str:
+        """See `mask_variables`."""
+        return mask_variables(message, self.private_variables)
 
     def load(
         self, profiles: Sequence[str] = (), named: Sequence[str] = ()
@@ -100,7 +122,7 @@ class _Checkout(Project):
 
 
 def _check_variables(loaded: compose.Loaded) -> None:
-    """Nobody reads a follower's warnings, and an empty password must not go live."""
+    """A warning would come too late: an empty password must not go live."""
     for note in loaded.notes:
         if note.text.endswith(EMPTIED_NOTE):
             _refuse(note.text)

@@ -1,7 +1,7 @@
 """Decides what `swarmd down` keeps, and removes a project's volumes once its services are gone."""
 
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -64,6 +64,19 @@ def own_volumes(
         return ("volume", original) not in external and matches(original) is not None
 
     return is_own
+
+
+def skip_foreign_volumes(stack: str, volumes: Sequence[Json], messages: Messages) -> Iterator[Json]:
+    """Leave out, with a message, the volumes that the files name and another stack owns."""
+    owners = {v["Name"]: v["Stack"] for v in volumes if v.get("Stack") not in (None, "", stack)}
+    own = {(v["Name"], v["NodeID"]) for v in volumes if v.get("Stack") == stack}
+    for volume in volumes:
+        name = volume["Name"]
+        if name in owners and (name, volume["NodeID"]) not in own:
+            subject = f"volume {name} on {volume['Hostname']}"
+            messages.progress(one_line(f"Keeping {subject}: it belongs to stack {owners[name]}"))
+        else:
+            yield volume
 
 
 def check_may_remove(client: Client, stack: str, swarm: Swarm, volumes: Sequence[Json]) -> None:

@@ -8,6 +8,8 @@ import tarfile
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from swarmd.compose.project.mounts import Folder
 from swarmd.compose.project.versions import Scan
 from swarmd.deploy.tar_streams import TarStream, describe_change, explain_errors, join_pieces
@@ -26,11 +28,14 @@ _CHUNK_BYTES = 256 << 10
 _BLOCK_BYTES = 4096
 
 
-def scan_folder(project: Path, folder: Folder) -> Scan:
-    """List a folder's entries with their digests.  Follows no link in it, and reads no database."""
+def scan_folder(project: Path, folder: Folder, owner: tuple[int, int] | None = None) -> Scan:
+    """List a folder's entries with their digests.  Follows no link in it, and reads no database.
+
+    `owner` is the uid and gid for files that have none of their own, as those of a commit.
+    """
     root, root_name = Path(os.path.realpath(folder.path)), folder.file_name or ROOT
     origin = hashlib.sha256(os.fsencode(f"{platform.node()}:{root}")).hexdigest()[:8]
-    scan = Scan(origin=origin, covered=folder.covered)
+    scan = Scan(origin=origin, covered=folder.covered, has_owners=owner != (0, 0))
     if not os.path.lexists(root):
         return scan
     if not root.is_relative_to(project.resolve()):  # the Compose file does not reveal the link
@@ -53,6 +58,9 @@ def scan_folder(project: Path, folder: Folder) -> Scan:
         if len(scan.entries) + len(pending) > MAX_ENTRIES:
             return Scan(problems={ROOT: f"it has more than {MAX_ENTRIES:,} files"})
     _drop_placeholders(scan, folder)
+    if owner:
+        uid, gid = owner
+        scan.entries.update({n: replace(e, uid=uid, gid=gid) for n, e in scan.entries.items()})
     return scan
 
 

@@ -6,9 +6,8 @@ starts, so a deployment that is refused or interrupted changes no file.
 
 import functools
 import os
-import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
 
 import msgspec
@@ -18,10 +17,19 @@ from swarmd.client.http import Client, Json, path
 from swarmd.client.planned import PlannedClient
 from swarmd.client.progress import report_upload
 from swarmd.compose.project.data import Group
-from swarmd.compose.project.folders import mount_versions
+from swarmd.compose.project.folders import find_owner, mount_versions
 from swarmd.compose.project.mounts import Folder
 from swarmd.compose.project.versions import Scan, Update, plan_adoption, plan_update
 from swarmd.compose.relations import name_in
+from swarmd.deploy._folder_plans import (
+    FolderPlan,
+    check_complete,
+    check_not_stale,
+    describe_changes,
+    describe_conflicts,
+    describe_omissions,
+    describe_volume,
+)
 from swarmd.deploy.folder_scans import pack_version, scan_folder
 from swarmd.deploy.long_calls import post_with_retry
 from swarmd.deploy.messages import Messages
@@ -29,61 +37,17 @@ from swarmd.deploy.tar_streams import TarStream, read_folder
 from swarmd.deploy.up import DataPlan
 from swarmd.deploy.volume_copies import Target, import_volume
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
-from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.features import FOLDERS_LEVEL
 from swarmd.model.storage.folders import (
-    REPLACED,
     STORE_SUFFIX,
     UNKNOWN_VERSION,
     find_versions,
-    make_store_target,
 )
-from swarmd.model.storage.merge import Entries, FolderQuery, FolderState, is_directory
+from swarmd.model.storage.merge import Entries, FolderQuery, FolderState
 from swarmd.model.storage.volumes import Spec, expand_slot, volumes
 from swarmd.model.storage.writers import is_within
 from swarmd.ports.trees import ROOT, EntryKind
-
-_MAX_NAMED_PATHS = 10
-
-
-@dataclass(kw_only=True, slots=True)
-class _FolderPlan:
-    folder: Folder
-    scan: Scan
-    is_new: bool
-    node_id: str = ""
-    state: FolderState = field(default_factory=FolderState)
-    update: Update = field(default_factory=Update)
-    #: the version that the specs name; empty for a folder without files
-    version: str = ""
-    #: the folder is imported as a whole before its first version
-    is_seeded: bool = False
-    #: why nothing is sent
-    obstacle: str = ""
-    #: for a new folder: the volume that a deployed service writes to in its place
-    former_volume: str = ""
-
-    @property
-    def needs_sending(self) -> bool:
-        return (
-            bool(self.update.version and not self.obstacle)
-            and self.version not in self.state.stored
-        )
-
-    def join(self, paths: Collection[str]) -> str:
-        folder, more = self.folder, len(paths) - _MAX_NAMED_PATHS
-        shown = (
-            folder.shown if folder.file_name or name == ROOT else f"{folder.shown}/{name}"
-            for name in sorted(paths)[:_MAX_NAMED_PATHS]
-        )
-        return ", ".join(shown) + (f" and {more:,} more" if more > 0 else "")
-
-    def make_flag(self, flag: str, paths: Collection[str]) -> str:
-        """Format the flag once for each path, or with a placeholder if there are many."""
-        if len(paths) > _MAX_NAMED_PATHS:
-            return f"{flag} PATH"
-        return " ".join(f"{flag} {shlex.quote(self.join([name]))}" for name in sorted(paths))
 
 
 class FolderPlanner:
@@ -111,12 +75,12 @@ class FolderPlanner:
         self._project, self._adopted = Path(plan.files.loaded.folder), adopted
         self._keep = self._resolve(keep, plan.files.folders)
         self._overwrite = self._resolve(overwrite, plan.files.folders)
-        self._plans = [self._plan_folder(folder, plan.groups) for folder in plan.files.folders]
+        self._plans = [self._plan_folder(folder, plan) for folder in plan.files.folders]
         for item in self._plans:
             item.former_volume = _find_former_volume(plan, item.folder) if item.is_new else ""
             if item.folder.volume not in self._overwrite:
-                _check_not_stale(item)
-        if conflicts := [text for item in self._plans for text in _describe_conflicts(item)]:
+                check_not_stale(item)
+        if conflicts := [text for item in self._plans for text in describe_conflicts(item)]:
             raise PreconditionError("\n".join(map(one_line, conflicts)))
         self._versions = {item.folder.volume: item.version for item in self._plans}
         uncopied = [item.folder.volume for item in self._plans if self._keeps_owner(item, plan)]
@@ -140,19 +104,22 @@ class FolderPlanner:
             paths.setdefault(folder.volume, []).append(os.path.relpath(full, folder.path))
         return paths
 
-    def _plan_folder(self, folder: Folder, groups: Sequence[Group]) -> _FolderPlan:
-        swarm, scan = self._swarm, scan_folder(self._project, folder)
-        group, deployed = _find_group(groups, folder), self._list_deployed_versions(folder.volume)
-        item = _FolderPlan(
+    def _plan_folder(self, folder: Folder, plan: DataPlan) -> FolderPlan:
+        owner = find_owner(plan.files.loaded, plan.stack, folder) if plan.root else None
+        swarm, scan = self._swarm, scan_folder(self._project, folder, owner)
+        group = _find_group(plan.groups, folder)
+        deployed = self._list_deployed_versions(folder.volume)
+        item = FolderPlan(
             folder=folder,
             scan=scan,
+            owner=owner,
             is_new=not (folder.volume in self._adopted or swarm.has_volume(folder.volume)),
             node_id=group.node_id if group else "",
             version=max(deployed.values(), default=""),
             obstacle=self._explain_obstacle(group),
         )
         if item.is_new:
-            _check_complete(item)
+            check_complete(item)
             item.is_seeded = not item.obstacle and _needs_seed(scan)
         has_store = item.version or (not deployed and swarm.copies(folder.volume + STORE_SUFFIX))
         if not (scan.has_files or has_store) or (item.obstacle and not item.is_new):
@@ -169,7 +136,7 @@ class FolderPlanner:
             item.version = item.state.version or (item.version in item.state.stored) * item.version
         return item
 
-    def _plan_update(self, item: _FolderPlan) -> Update:
+    def _plan_update(self, item: FolderPlan) -> Update:
         folder = item.folder
         if item.is_seeded or folder.volume in self._adopted:
             return plan_adoption(item.scan, item.state)
@@ -190,12 +157,12 @@ class FolderPlanner:
             overwrite=self._overwrite.get(folder.volume, ()),
         )
 
-    def _query_node(self, item: _FolderPlan, query: FolderQuery) -> object:
+    def _query_node(self, item: FolderPlan, query: FolderQuery) -> object:
         url = path("swarmd", "volumes", item.folder.volume, "files")
         body = msgspec.to_builtins(query)
         return post_with_retry(self._client, url, body, {"node": item.node_id})
 
-    def _fetch_state(self, item: _FolderPlan) -> FolderState:
+    def _fetch_state(self, item: FolderPlan) -> FolderState:
         return msgspec.convert(self._query_node(item, FolderQuery()), FolderState)
 
     def _list_deployed_versions(self, volume: str) -> dict[str, str]:
@@ -220,7 +187,7 @@ class FolderPlanner:
         reason = f"{self._swarm.names({group.node_id})} is {state}: run `swarmd up` when it is back"
         return "" if state == "ready" else reason
 
-    def _keeps_owner(self, item: _FolderPlan, plan: DataPlan) -> bool:
+    def _keeps_owner(self, item: FolderPlan, plan: DataPlan) -> bool:
         """Whether to set NoCopy, or an empty volume gets the image's owner, whatever `user` is."""
         volume = item.folder.volume
         if deployed := [
@@ -248,13 +215,25 @@ class FolderPlanner:
     def describe(self) -> Iterator[str]:
         """Yield the plan as lines for the user."""
         for item in self._plans:
-            yield _describe_volume(item)
-            yield from (f"  {line}" for line in _describe_changes(item))
+            yield describe_volume(item)
+            yield from (f"  {line}" for line in describe_changes(item))
 
     def list_warnings(self) -> Iterator[str]:
         """Yield a warning for the project's files that are not sent."""
         for item in self._plans:
-            yield from map(one_line, _describe_omissions(item))
+            yield from map(one_line, describe_omissions(item))
+
+    def list_changed(self) -> list[str]:
+        """The folders that have a volume already, and get a new version."""
+        return [item.folder.shown for item in self._plans if item.needs_sending and not item.is_new]
+
+    def list_contents(self) -> dict[str, object]:
+        """By volume, what the project's folders have now, or why that is not sent."""
+        return {
+            item.folder.volume: item.obstacle
+            or {name: (e.content, e.mode, e.uid) for name, e in item.scan.entries.items()}
+            for item in self._plans
+        }
 
     def send(
         self, plan: DataPlan, simulate: Callable[[], PlannedClient], messages: Messages
@@ -383,39 +362,13 @@ def _find_former_volume(plan: DataPlan, folder: Folder) -> str:
     return ""
 
 
-def _describe_replacement(item: _FolderPlan) -> str:
-    return (
-        f"{item.folder.shown} takes the place of volume {item.former_volume}, and gets nothing that "
-        "the application wrote there. To go on with that data, write the mount as it was"
-    )
-
-
-def _check_not_stale(item: _FolderPlan) -> None:
-    """Refuse a renamed folder's database: under Compose it is current, here it is an old copy."""
-    if item.former_volume and item.scan.databases:
-        flag = item.make_flag("--overwrite-files", [ROOT])
-        raise PreconditionError(
-            one_line(
-                f"nothing was deployed: {_describe_replacement(item)}. To start from the project's "
-                f"copy of the database, which may be older, add `{flag}`"
-            )
-        )
-
-
-def _check_complete(item: _FolderPlan) -> None:
-    """Refuse a new volume if some of its files cannot be sent."""
-    for name, reason in sorted(item.scan.problems.items()):
-        advice = "correct that, or copy it into the image instead"
-        if item.folder.is_written and not item.folder.file_name:
-            command = f"swarmd volume import SERVICE {shlex.quote(item.folder.shown)}"
-            advice = f"to bring the folder's data along, run `{command}` first"
-        raise PreconditionError(f"{item.join([name])} cannot be sent ({reason}): {advice}")
-
-
-def _list_archives(item: _FolderPlan) -> Iterator[tuple[str, TarStream]]:
+def _list_archives(item: FolderPlan) -> Iterator[tuple[str, TarStream]]:
     folder, root = item.folder, Path(item.folder.path)
     if item.is_seeded:
-        yield folder.volume, read_folder(root, with_files=bool(item.scan.databases))
+        yield (
+            folder.volume,
+            read_folder(root, with_files=bool(item.scan.databases), owner=item.owner),
+        )
     if item.update.version and item.needs_sending:
         files = {
             root if folder.file_name else root / name: entry
@@ -423,76 +376,3 @@ def _list_archives(item: _FolderPlan) -> Iterator[tuple[str, TarStream]]:
             if entry and entry.kind is EntryKind.FILE
         }
         yield folder.volume + STORE_SUFFIX, pack_version(item.update.version, files)
-
-
-def _describe_volume(item: _FolderPlan) -> str:
-    folder = item.folder
-    if not folder.is_written:
-        return f"{folder.shown} cannot be an upload: it is volume {folder.volume}, and is read-only"
-    label = "takes writes" if folder.file_name else "is a data directory"
-    line = f"{folder.shown} {label}: it is volume {folder.volume}"
-    if not item.is_new:
-        return line
-    if item.scan.databases:
-        return f"{line}, and starts as a copy"
-    if item.scan.has_files:
-        return f"{line}. If it is only read, add :ro, and it ties no service to a node"
-    return f"{line}, and is new and empty"
-
-
-def _describe_changes(item: _FolderPlan) -> Iterator[str]:
-    update, found = item.update, item.update.found
-    files = {
-        name: entry
-        for name, entry in update.merged.changes.items()
-        if not is_directory(entry or found.get(name))
-    }
-    size = size_text(sum(entry.size for entry in files.values() if entry))
-    store = make_store_target(item.folder.volume, item.version)
-    databases = "copied once, and never updated" if item.is_seeded else "left as the volume has it"
-    for label, paths in (
-        (f"sent ({size})", [name for name, entry in files.items() if entry]),
-        ("deleted", [name for name, entry in files.items() if not entry]),
-        (
-            f"overwritten, with the application's copy in {store}/{REPLACED}",
-            files.keys() & found.keys() & set(update.version.forced if update.version else ()),
-        ),
-        ("left as the volume has it, because of --keep-files", update.declined),
-        (f"a database, {databases}", item.scan.databases),
-        (
-            "missing here, but may be data, so deleted only with --overwrite-files",
-            update.spared,
-        ),
-    ):
-        if paths:
-            yield f"{label}: {item.join(paths)}"
-
-
-def _describe_omissions(item: _FolderPlan) -> Iterator[str]:
-    if item.former_volume:
-        yield _describe_replacement(item)
-    if item.obstacle and (item.scan.has_files or (item.is_new and item.scan.databases)):
-        yield f"Nothing in {item.folder.shown} is sent, because {item.obstacle}"
-    for reason in sorted(set(item.scan.problems.values())):
-        names = [name for name, text in item.scan.problems.items() if text == reason]
-        yield f"Not sent ({reason}): {item.join(names)}"
-    if names := list(item.update.untouchable):
-        yield f"Not sent, because the volume has a database or a special file there: {item.join(names)}"
-    if names := list(item.update.stale):
-        yield (
-            f"Not sent, because the volume's data is newer: {item.join(names)}. To leave it so, "
-            f"add `{item.make_flag('--keep-files', names)}`; to send yours, use --overwrite-files"
-        )
-
-
-def _describe_conflicts(item: _FolderPlan) -> Iterator[str]:
-    if paths := item.update.merged.conflicts:
-        yield (
-            f"both the project and the application have changed {item.join(paths)}, so nothing was "
-            "deployed. To keep the application's, run swarmd up with "
-            f"`{item.make_flag('--keep-files', paths)}`. "
-            f"To send yours and set the application's aside, run it with `"
-            f"{item.make_flag('--overwrite-files', paths)}`"
-        )
-        if any(is_directory(item.update.found.get(name)) for name in paths):
-            yield "A directory is overwritten only if it has no files of the application."

@@ -1,26 +1,29 @@
 """Deploys the commit that the follower has fetched, and tells its faults from passing ones."""
 
-import contextlib
+import hashlib
+import json
 import re
+import shlex
 from pathlib import Path
 
-from swarmd.client.http import Client
-from swarmd.compose.envfile import parse_as_compose
-from swarmd.compose.pin import Pin
-from swarmd.deploy.checkout import open_checkout
-from swarmd.deploy.messages import SILENT
-from swarmd.deploy.pipeline import Request, plan_project
-from swarmd.deploy.project import Asked
-from swarmd.deploy.pulls import MissingImageError
-from swarmd.deploy.revision import terms_of
-from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError
-from swarmd.model.branch import BranchSpec, describe_commit
-from swarmd.ports.follower import FollowerJob
+from msgspec.structs import replace
 
-#: Shorter values, such as 1 or true, occur in messages by chance.
-_MIN_MASKED_CHARS = 6
-#: Suggested commands and grants must work as they are printed.
-_ADVICE = r"(`swarmd [^`]*`|(?m:^ *swarmd .*)|the grant \S+)"
+from swarmd.client.http import Client
+from swarmd.compose.pin import Pin
+from swarmd.deploy.checkout import mask_variables, open_checkout
+from swarmd.deploy.messages import SILENT
+from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project
+from swarmd.deploy.project import Asked
+from swarmd.deploy.pulls import MissingImageError, look_up_digest
+from swarmd.deploy.revision import terms_of
+from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError, UnavailableError
+from swarmd.model.branch import BranchSpec, describe_commit
+from swarmd.model.project import Source
+from swarmd.ports.follower import FollowerJob, FollowerResult
+
+#: The flags that a refusal of `up` may advise, and that following does not take.
+_ONE_TIME_FLAGS = re.compile("--(overwrite-files|keep-files|ignore-node)")
+_FINGERPRINT_BYTES = 16
 _TRANSIENT = (
     ErrorCode.NO_LEADER,
     ErrorCode.NO_QUORUM,
@@ -34,26 +37,85 @@ _TRANSIENT = (
 
 
 def deploy_commit(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> str:
-    """Send the project as `swarmd up` does, and return the refusal if there is one.
+    """`send_commit`, and return only its refusal."""
+    return send_commit(host, root, job, spec).refusal
+
+
+def send_commit(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> FollowerResult:
+    """Send the project as `swarmd up` does, unless it is unchanged, refused or held.
 
     Raises SwarmError or OSError if another attempt may succeed.
     """
-    asked = Asked(files=spec.files, name=job.stack, directory=spec.directory)
-    request = Request(profiles=spec.profiles, remove_orphans=spec.remove_orphans)
-    terms = terms_of(describe_commit(job.commit), is_atomic=False, timeout=0)
+    variables = job.variables.decode("utf-8-sig", errors="replace")
     try:
-        project = open_checkout(root, asked, job.variables.decode("utf-8-sig"))
-        _check_pin(project.pin, spec.swarm)
-        plan = plan_project(Client(host), project, request, SILENT.warn)
-        plan.rehearse(plan.specs)
-        if plan.rollout.images:
-            plan.rollout.images.check_available()
-        plan.deploy(plan.prepare(SILENT), terms, SILENT)
+        result = _send(host, root, job, spec)
     except (SwarmError, OSError, UnicodeError) as error:
-        if _is_transient(error):
+        message = str(error).encode(errors="replace").decode()
+        if _ONE_TIME_FLAGS.search(message):
+            message += f"\n{_advise_one_time_flag(job, spec)}"
+        if not _is_transient(error):
+            return FollowerResult(commit=job.commit, refusal=mask_variables(message, variables))
+        if message == str(error):
             raise
-        return _mask(str(error).encode(errors="replace").decode(), job.variables)
-    return ""
+        raise UnavailableError(mask_variables(message, variables)) from error
+    return replace(result, refusal=mask_variables(result.refusal, variables))
+
+
+def _send(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> FollowerResult:
+    asked = Asked(files=spec.files, name=job.stack, directory=spec.directory)
+    request = Request(
+        profiles=spec.profiles, remove_orphans=spec.remove_orphans, source=Source.BRANCH
+    )
+    project = open_checkout(root, asked, job.variables.decode("utf-8-sig"))
+    _check_pin(project.pin, spec.swarm)
+    plan = plan_project(Client(host), project, request, SILENT.warn)
+    result = FollowerResult(commit=job.commit, fingerprint=_compute_fingerprint(plan))
+    if result.fingerprint == job.fingerprint and not _has_new_images(plan):
+        return result
+    risks = [*plan.list_risks(), *plan.rehearse(plan.specs)]
+    if risks and job.is_cautious:
+        refusal = "\n".join(("Nothing was deployed, because of what the commit would do:", *risks))
+        return FollowerResult(commit=job.commit, refusal=refusal, is_held=True)
+    if plan.rollout.images:
+        plan.rollout.images.check_available()
+    terms = terms_of(describe_commit(job.commit), is_atomic=False, timeout=0)
+    plan.deploy(plan.prepare(SILENT), terms, SILENT)
+    return result
+
+
+def _compute_fingerprint(plan: ProjectPlan) -> str:
+    """Hash the project as the commit has it, and nothing that depends on the swarm's state."""
+    loaded, _ = plan.project.load(plan.request.profiles)
+    payloads = (plan.specs.secrets.specs, plan.specs.configs.specs)
+    parts = (loaded.model, payloads, plan.folders.list_contents())
+    data = json.dumps(parts, sort_keys=True, default=repr).encode()
+    return hashlib.blake2b(data, digest_size=_FINGERPRINT_BYTES).hexdigest()
+
+
+def _has_new_images(plan: ProjectPlan) -> bool:
+    """Whether a tag stands for another image now, as with `pull_policy: always`."""
+    deployed = plan.data.swarm.services
+    for name, image in plan.rollout.lookups.items():
+        digest = image.partition("@")[2] or look_up_digest(plan.client, None, image)
+        running = (
+            deployed[name]["TaskTemplate"]["ContainerSpec"]["Image"] if name in deployed else ""
+        )
+        if not (digest and running.endswith(digest)):
+            return True
+    return False
+
+
+def _advise_one_time_flag(job: FollowerJob, spec: BranchSpec) -> str:
+    words = ["--git", f"{spec.url}#{job.commit}", "-p", job.stack]
+    words += [word for name in spec.files for word in ("-f", name)]
+    words += [word for name in spec.profiles for word in ("--profile", name)]
+    words += ["--project-directory", spec.directory] if spec.directory else []
+    words += ["--env-file", "FILE"] if spec.env_secret else []
+    variables = f", where FILE has what secret {spec.env_secret} has" if spec.env_secret else ""
+    return (
+        f"Following takes no such flag. Add it to `swarmd up {shlex.join(words)}`{variables}. Then "
+        f"run `swarmd stack follow --resume {job.stack}`."
+    )
 
 
 def _check_pin(pin: Pin | None, swarm: str) -> None:
@@ -70,14 +132,3 @@ def _is_transient(error: BaseException | None) -> bool:
     if isinstance(error, SwarmError) and error.code in _TRANSIENT:
         return True
     return error is not None and _is_transient(error.__cause__)
-
-
-def _mask(refusal: str, variables: bytes) -> str:
-    """A refusal is stored and sent to receivers, so it must not quote the secret."""
-    parts = re.split(_ADVICE, refusal)  # prose and advice in turn
-    with contextlib.suppress(InvalidArgumentError, UnicodeError):  # then no value was used
-        values = parse_as_compose(variables.decode(), {}, name=".env", warn=SILENT.warn)
-        for name, value in sorted(values.items(), key=lambda item: -len(item[1])):
-            if len(value) >= _MIN_MASKED_CHARS:
-                parts[::2] = [part.replace(value, f"(the value of {name})") for part in parts[::2]]
-    return "".join(parts)

@@ -56,12 +56,12 @@ def main(socket_path: Path) -> None:
                 commit = git.find_head(spec.url, spec.branch, environ=environ)
     except git.LoginError as error:
         raise ProgramError(f"{error.failure}. {_LOGIN_ADVICE}") from error
-    refusal = ""
+    result = FollowerResult(commit=commit)
     if job.commit:
-        from swarmd.deploy.followed_commit import deploy_commit  # noqa: PLC0415 - slow to import
+        from swarmd.deploy.followed_commit import send_commit  # noqa: PLC0415 - slow to import
 
-        refusal = deploy_commit(f"unix://{FOLLOWER_SOCKET}", _CHECKOUT, job, spec)
-    sys.stdout.buffer.write(msgspec.json.encode(FollowerResult(commit=commit, refusal=refusal)))
+        result = send_commit(f"unix://{FOLLOWER_SOCKET}", _CHECKOUT, job, spec)
+    sys.stdout.buffer.write(msgspec.json.encode(result))
 
 
 def _make_credential_files(url: str, secret: bytes) -> dict[str, bytes]:

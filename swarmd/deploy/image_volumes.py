@@ -23,7 +23,7 @@ from swarmd.deploy.long_calls import post_with_retry
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.tasks import TaskPlan
 from swarmd.deploy.up import DataPlan
-from swarmd.errors import PreconditionError
+from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import IMAGE_VOLUMES_LEVEL
 from swarmd.model.names import BUILT, is_image
@@ -171,7 +171,7 @@ class VolumePlanner:
                 wanted = filters({"service": [name], "desired-state": ["running"]})
                 nodes = [task.get("NodeID", "") for task in self._client.list("/tasks", wanted)]
                 if problem := self._swarm.explain_silence(f"an anonymous volume of {name}", nodes):
-                    raise PreconditionError(problem)
+                    raise PreconditionError(problem).with_code(ErrorCode.UNAVAILABLE)
 
     def _plan_homes(self) -> None:
         """Choose the homes of the slots that adopt volumes.

@@ -13,3 +13,13 @@ class Messages(NamedTuple):
 
 #: For dry runs, whose messages the real deployment would repeat.
 SILENT = Messages(lambda _: None, lambda _: None)
+
+
+def record_warnings(messages: Messages, record: Callable[[str], None]) -> Messages:
+    """Messages whose warnings also go to `record`."""
+
+    def warn(text: str) -> None:
+        record(text)
+        messages.warn(text)
+
+    return messages._replace(warn=warn)

@@ -7,15 +7,17 @@
 import contextlib
 import functools
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from swarmd import compose
 from swarmd.client.http import Client, Json
 from swarmd.client.planned import PlannedClient
+from swarmd.compose.fixed_options import check_volume_options
 from swarmd.compose.project.backups import describe_backup_stops
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.departures import describe_departures
 from swarmd.compose.project.inheritance import inherit
+from swarmd.compose.project.risks import describe_unmounted, describe_unprotected
 from swarmd.compose.project.tasks import check_data_nodes
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen, only
@@ -24,15 +26,16 @@ from swarmd.deploy.folders import FolderPlanner
 from swarmd.deploy.generated import check_generated
 from swarmd.deploy.grants import find_missing_grants, name_missing_grants
 from swarmd.deploy.image_volumes import VolumePlanner, look_up_volumes, read_built_volumes
-from swarmd.deploy.messages import SILENT, Messages
+from swarmd.deploy.messages import SILENT, Messages, record_warnings
 from swarmd.deploy.project import Project
 from swarmd.deploy.pulls import Logins, ProjectImages, look_up_digest, read_policies
 from swarmd.deploy.revision import Deployment, DeploymentClient
 from swarmd.deploy.rollout import Rollout, plan_rollout
 from swarmd.deploy.ship import build_and_ship
 from swarmd.deploy.ship.copies import PendingCopies
+from swarmd.deploy.sources import DeployedProject, fetch_project
 from swarmd.deploy.steps import Options, send
-from swarmd.deploy.take_over.images import fetch_former_specs
+from swarmd.deploy.take_over.images import fetch_former_specs, fetch_last_specs
 from swarmd.deploy.take_over.plan import TakeOver
 from swarmd.deploy.take_over.search import check_installations, find_origin
 from swarmd.deploy.tasks import TaskPlan, plan_tasks
@@ -40,7 +43,9 @@ from swarmd.deploy.up import DataPlan, check_builds, look_at, plan_data, unbuilt
 from swarmd.deploy.writers import check_writers
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.names import NOT_BUILT, registry_of
+from swarmd.model.project import Source
 from swarmd.model.rollout import PullPolicy
+from swarmd.model.settings import describe_kept_settings
 from swarmd.model.storage.volumes import Spec
 
 
@@ -70,6 +75,9 @@ class Request:
     #: `swarmd run`: the one named service stays as it is, and a copy of it runs a command
     is_one_off: bool = False
     take_over: bool = False
+    source: Source = Source.FILES
+    #: what the swarm knows of the project, if the caller has asked already
+    deployed: DeployedProject | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,6 +98,11 @@ class ProjectPlan:
     #: None for a one-off, whose anonymous volumes are its own, as in Compose
     volumes: VolumePlanner | None = None
     take_over: TakeOver | None = None
+    deployed: DeployedProject = field(default_factory=DeployedProject)
+    #: the last specs of the services that are new, but were deployed before a `down`
+    former_specs: Mapping[str, Spec] = field(default_factory=dict)
+    #: those that the steps have given so far
+    warnings: list[str] = field(default_factory=list)
 
     @property
     def options(self) -> Options:
@@ -102,6 +115,7 @@ class ProjectPlan:
             is_awaited=True,
             is_manager_checked=self.data.swarm.has_safeguards(),
             restarted=self._list_recreated() | self.folders.restarted,
+            source=self.request.source,
         )
 
     @property
@@ -117,6 +131,7 @@ class ProjectPlan:
         yield from self.folders.list_warnings()
         if self.request.is_one_off:
             return
+        yield from self.list_risks()
         yield from map(str, self.data.files.loaded.notes)
         yield from self.tasks.warnings(self.specs)
         yield from self.volumes.warnings() if self.volumes else ()
@@ -125,6 +140,18 @@ class ProjectPlan:
         orphans = ", ".join(sorted(self.data.swarm.services.keys() - known))
         if orphans and not self.request.remove_orphans:
             yield f"The files no longer have {orphans}: add --remove-orphans to remove that"
+
+    def list_risks(self) -> Iterator[str]:
+        """Yield the warnings about data that is left behind, or unprotected.  The leader has more."""
+        before, known = self.data.swarm.services, {*self.specs.services, *self.specs.left_out}
+        is_pruned = self.request.remove_orphans
+        removed = {name: spec for name, spec in before.items() if is_pruned and name not in known}
+        after: dict[str, Spec] = {
+            name: spec for name, spec in before.items() if name not in removed
+        }
+        after |= self.specs.services
+        yield from describe_unmounted(before, after.values())
+        yield from describe_unprotected({**self.former_specs, **removed}, after)
 
     def describe(self) -> Iterator[str]:
         """Yield the plan as lines for the user."""
@@ -135,6 +162,7 @@ class ProjectPlan:
         yield from self.volumes.lines(filled) if self.volumes else ()
         yield from self.tasks.lines(self.specs)
         yield from describe_backup_stops(self.specs, self._list_untouched())
+        yield from self._describe_kept_settings()
         yield from self.rollout.lines
         private = filter(self.request.logins, self._list_images()) if self.request.logins else ()
         for registry in sorted(set(map(registry_of, private))):
@@ -142,6 +170,12 @@ class ProjectPlan:
         yield from describe_departures(
             self.data.files.loaded, self.project.name, self.specs.services, self.data.swarm.services
         )
+
+    def _describe_kept_settings(self) -> Iterator[str]:
+        services: Mapping[str, Spec] = self.specs.services
+        for name, labels in sorted(self.deployed.manual_settings.items()):
+            if name in services and (kept := set(labels) - services[name]["Labels"].keys()):
+                yield describe_kept_settings(name, kept)
 
     def preview(self, warn: Callable[[str], None]) -> PlannedClient:
         """Make a dry run, and return the client that has its outcome."""
@@ -151,9 +185,13 @@ class ProjectPlan:
             self.volumes.check(lambda: planned)
         return planned
 
-    def rehearse(self, specs: compose.StackSpecs) -> None:
-        """Dry-run the specs and raise any refusal, so that no deployment stops half way."""
-        self._simulate(specs, replace(self.options, resolve_image="never", lookups={}), SILENT)
+    def rehearse(self, specs: compose.StackSpecs) -> list[str]:
+        """Dry-run the specs and raise any refusal, so that no deployment stops half way.
+
+        Returns the leader's warnings about the protections that they would end.
+        """
+        options = replace(self.options, resolve_image="never", lookups={})
+        return self._simulate(specs, options, SILENT).risks
 
     def prepare(
         self,
@@ -165,6 +203,7 @@ class ProjectPlan:
         """Build and pull images, adopt volumes and upload folders; return the final specs."""
         project, loaded = self.project, self.data.files.loaded
         built: dict[str, Json] = {}
+        messages = record_warnings(messages, self.warnings.append)
         if self.needs_build:
             loaded = build_and_ship(
                 self.client,
@@ -214,7 +253,15 @@ class ProjectPlan:
     ) -> Deployment:
         """Send the specs of `prepare` as one revision."""
         stack = self.project.name
-        sender = DeploymentClient(self.client.host, [*terms, *self.rollout.terms], messages.warn)
+        terms = [*terms, *self.rollout.terms, f"source={self.request.source}"]
+        sender = DeploymentClient(self.client.host, terms, messages.warn)
+
+        def record(warning: str) -> None:
+            sender.warnings.append(self.project.mask(warning))
+
+        for warning in (*self.list_warnings(), *self.warnings):
+            record(warning)
+        messages = record_warnings(messages, record)
         with sender.reporting(stack, self.files):
             service_ids = send(sender, specs, self.options, messages)
             service_ids += self.folders.update_others(sender, specs)
@@ -260,6 +307,8 @@ def plan_project(
     client: Client, project: Project, request: Request, warn: Callable[[str], None]
 ) -> ProjectPlan:
     """Decide all that `up` or `run` will do.  Raises SwarmError for what cannot work."""
+    warnings: list[str] = []
+    warn = record_warnings(SILENT._replace(warn=warn), warnings.append).warn
     loaded, files = project.load(request.profiles, request.names)
     wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
     swarm = look_at(client, project.name, request.ignored_nodes)
@@ -300,6 +349,7 @@ def plan_project(
         data, tasks = volumes.plan, replace(tasks, stopped={**tasks.stopped, **started})
     specs = data.specs(data.files.loaded)
     check_data_nodes(specs.services, data.groups, swarm)
+    check_volume_options(specs, swarm)
     check_writers(client, data, specs, warn)
     check_generated(
         client, specs, warn, is_take_over=take_over is not None, supplied=request.supplied_secrets
@@ -318,7 +368,17 @@ def plan_project(
         specs=rollout.guard(take_over.complete(specs) if take_over else specs),
         take_over=take_over,
         volumes=volumes,
+        deployed=request.deployed or fetch_project(client, project.name),
+        former_specs=_fetch_former_keepers(client, data),
+        warnings=warnings,
     )
+
+
+def _fetch_former_keepers(client: Client, data: DataPlan) -> Mapping[str, Spec]:
+    """The last specs of the removed services that are to return to their data."""
+    returning = (group.owner for group in data.groups if group.node_id)
+    names = {name for name in returning if name not in data.swarm.services}
+    return fetch_last_specs(client, data.stack, names) if names else {}
 
 
 @contextlib.contextmanager

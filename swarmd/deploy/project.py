@@ -82,6 +82,10 @@ class Project:
         """Whether a file may be uploaded only as a secret, whatever its mode."""
         return False
 
+    def mask(self, message: str) -> str:
+        """Remove from a message what only the holder of the project's variables may read."""
+        return message
+
     def load(
         self, profiles: Sequence[str] = (), named: Sequence[str] = ()
     ) -> tuple[compose.Loaded, list[Json]]:

@@ -59,6 +59,8 @@ class DeploymentClient(Client):
         #: the revision that the writes have made, once it is reported; None if there is none
         self.revision: Json | None = None
         self._has_written = False
+        #: what the revision keeps
+        self.warnings: list[str] = []
 
     def call(
         self,
@@ -90,6 +92,7 @@ class DeploymentClient(Client):
         """Report the deployment's files and outcome, and keep the resulting revision."""
         if not self._has_written:
             return
+        body = {**body, "Warnings": self.warnings} if self.warnings else body
         try:
             response = self.post(path("swarmd", "stacks", stack, "report"), body)
         except SwarmError as error:

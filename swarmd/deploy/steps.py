@@ -15,6 +15,7 @@ from swarmd.client.payload_refs import named, with_ids
 from swarmd.client.planned import PlannedClient, Write
 from swarmd.client.services import is_scheduled, warnings_of
 from swarmd.compose.data_notes import placement_notes
+from swarmd.compose.fixed_options import find_changed_networks, find_changed_volumes
 from swarmd.compose.payloads import ReadData
 from swarmd.compose.unstartable import start_notes
 from swarmd.deploy.followed import keep_followed_image
@@ -48,6 +49,8 @@ class Options:
     restarted: frozenset[str] = frozenset()
     #: service → the reference whose digest it gets, whatever `resolve_image` says
     lookups: Mapping[str, str] = field(default_factory=dict)
+    #: a `Source`, if the caller has made sure that it may deploy from there
+    source: str = ""
 
 
 def prepare(
@@ -76,13 +79,15 @@ def send(
     if not options.is_manager_checked:
         _check_manager(client)
 
-    def plan() -> Sequence[compose.Operation]:
-        existing = _fetch_existing(client, specs)
+    def plan(existing: compose.Existing | None = None) -> Sequence[compose.Operation]:
+        existing = existing or _fetch_existing(client, specs)
         return compose.stack_plan(
             specs, existing, prune=options.prune, resolve_image=options.resolve_image
         )
 
-    operations = plan()
+    existing = _fetch_existing(client, specs)
+    operations = plan(existing)
+    _check_fixed_options(specs, existing, messages)
     # The wait shows the services that really change.
     is_shown = options.is_awaited and (
         options.is_manager_checked or has_progress(client, specs.stack)
@@ -99,6 +104,20 @@ def send(
             if (service_id := _execute_with_replan(deployer, operation, plan))
         ]
     return service_ids
+
+
+def _check_fixed_options(
+    specs: compose.StackSpecs, existing: compose.Existing, messages: Messages
+) -> None:
+    """Refuse a project's change that would be ignored.  A stack gets a warning, and goes on as in Docker."""
+    for error in find_changed_networks(specs, existing.networks):
+        if specs.is_compose:
+            raise error
+        messages.warn(in_lines(str(error)))
+    if not specs.is_compose:  # the plan of a project has asked the nodes
+        services: Sequence[Mapping[str, Any]] = existing.services
+        for _, error in find_changed_volumes(specs, (service["Spec"] for service in services)):
+            messages.warn(in_lines(str(error)))
 
 
 def rehearse(client: Client, specs: compose.StackSpecs, options: Options) -> None:
@@ -176,7 +195,7 @@ class _Deployer:
         self._client = client
         self._specs = specs
         self._logins, self._lookups = options.logins, options.lookups
-        self._restarted = options.restarted
+        self._restarted, self._source = options.restarted, options.source
         self._messages = messages
         self._digests = Digests(client)
         self._names_services = names_services
@@ -299,9 +318,11 @@ class _Deployer:
                 "TaskTemplate": {**template, "ForceUpdate": template["ForceUpdate"] + 1},
             }
         target = path("services", operation.id, "update")
-        query = {"version": str(operation.version)}
+        query = {"version": str(operation.version), "keepSettings": "1"}
         if any(label == ROUTE or label.startswith("traefik.") for label in spec["Labels"]):
-            query["keepGuards"] = "1"
+            query["keepGuards"] = "1"  # for a leader of 0.4
+        if self._source:
+            query["source"] = self._source
         return Write("POST", target, query, headers, spec), warning
 
     def _was_rebuilt(self, service_id: str, spec: Json) -> bool:

@@ -58,17 +58,20 @@ class TarStream(NamedTuple):
     first_name: str = "."
 
 
-def read_folder(folder: Path, *, with_files: bool = True) -> TarStream:
+def read_folder(
+    folder: Path, *, with_files: bool = True, owner: tuple[int, int] | None = None
+) -> TarStream:
     """Stream a folder as a tar archive, with owners, modes, times, links and attributes.
 
-    A file is read like a folder that has only that file.  Raises InvalidArgumentError.
+    A file is read like a folder that has only that file.  `owner` replaces all uids and gids.
+    Raises InvalidArgumentError.
     """
     with explain_errors(str(folder)):
         size, fingerprint = _fingerprint(folder)
 
     def generate() -> Iterator[bytes]:
         with explain_errors(str(folder)):
-            yield from _pack(folder, with_files=with_files)
+            yield from _pack(folder, owner, with_files=with_files)
             if _fingerprint(folder) != (size, fingerprint):
                 raise describe_change(folder)
 
@@ -193,10 +196,11 @@ def _fingerprint(folder: Path) -> tuple[int, bytes]:
     return size, digest.digest()
 
 
-def _pack(folder: Path, *, with_files: bool) -> Iterator[bytes]:
+def _pack(folder: Path, owner: tuple[int, int] | None, *, with_files: bool) -> Iterator[bytes]:
     first_names: dict[tuple[int, int], str] = {}
     for name, path, info in _walk(folder):
         header = _make_header(name, path, info)
+        header.uid, header.gid = owner or (header.uid, header.gid)
         if not (with_files or header.isdir()):
             continue
         if header.isreg() and info.st_nlink > 1:

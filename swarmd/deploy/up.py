@@ -275,7 +275,7 @@ def _has_data_directory(stack: str, swarm: Swarm, volume: str) -> bool:
         )
     )
     if problem := swarm.explain_doubt(volume, former_homes):
-        raise PreconditionError(problem)
+        raise PreconditionError(problem).with_code(swarm.classify_doubt(former_homes))
     return False
 
 

@@ -1,19 +1,25 @@
 """Stacks that do not run the newest commit of their branch.  Pure."""
 
+import re
 from collections.abc import Iterator
 
 from msgspec.structs import replace
 
 from swarmd.health.deployments import of_stack, stack_key
-from swarmd.health.problem import CERTAIN, SLOW, Problem, Topic
+from swarmd.health.problem import CERTAIN, DAY, SLOW, Problem, Topic
 from swarmd.model.branch import Commit, CommitState, describe_commit
+from swarmd.model.project import Source
 from swarmd.ports import Timestamp
 from swarmd.stacks.branches import list_followed
+from swarmd.stacks.sources import list_deployments
 from swarmd.store.view import View
+
+_LINE_NUMBER = re.compile(r":[0-9]+:")
+_MAX_WARNINGS = 3
 
 
 def find_branch_problems(view: View, now: Timestamp) -> Iterator[Problem]:
-    """Yield suspensions, failed checks and failed commits."""
+    """Yield suspensions, failed checks, commits that are held or have failed, and new warnings."""
     for _, branch in list_followed(view.cluster):
         stack, name = branch.stack, branch.spec.branch
         problem = Problem(
@@ -33,6 +39,29 @@ def find_branch_problems(view: View, now: Timestamp) -> Iterator[Problem]:
             yield problem
         if branch.commit and branch.commit.state is CommitState.FAILED:
             yield from _describe_failure(view, problem, branch.commit, now)
+        yield from _describe_warnings(view, problem, now)
+
+
+def _describe_warnings(view: View, template: Problem, now: Timestamp) -> Iterator[Problem]:
+    """Nobody has watched the last commit deploy, so its new warnings are a problem for a day."""
+    stack, deployments = template.stack, list_deployments(view, template.stack)
+    if len(deployments) < 2:  # the command that starts following has printed them
+        return
+    before, last = deployments[-2:]
+    known = {_LINE_NUMBER.sub("", text) for text in before.warnings}
+    new = [text for text in last.warnings if _LINE_NUMBER.sub("", text) not in known]
+    if new and last.source == Source.BRANCH and now - last.created_at < DAY:
+        cause = ". ".join(text.rstrip(".") for text in new[:_MAX_WARNINGS])
+        yield replace(
+            template,
+            key=f"warnings/{stack}",
+            title=f"the deployment of {stack} has new warnings",
+            cause=f"{cause}. This is listed until the next deployment, or for a day",
+            command=f"swarmd stack history {stack}",
+            since=last.created_at,
+            grace=CERTAIN,
+            occasion=last.number,
+        )
 
 
 def _describe_failure(
@@ -46,7 +75,7 @@ def _describe_failure(
         yield replace(
             template,
             key=stack_key(stack) if commit.revision else f"commit/{stack}",
-            title=f"the deployment of {stack} failed ({name})",
+            title=f"the deployment of {stack} {'waits for you' if commit.is_held else 'failed'} ({name})",
             cause=cause,
             grace=CERTAIN,
             occasion=commit.revision or int(commit.id[:7], 16),

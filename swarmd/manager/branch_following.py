@@ -1,6 +1,7 @@
 """The leader's loop that follows git branches.  A follower process reads each repository."""
 
 import asyncio
+import functools
 import logging
 from collections.abc import Callable, Sequence
 
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 from swarmd.errors import NotFoundError, ProgramError, UnavailableError
 from swarmd.lib.bell import Bell
 from swarmd.model.branch import CommitState, FollowedBranch
+from swarmd.model.features import PROJECTS_LEVEL
 from swarmd.model.ids import RequestID
 from swarmd.model.payload import unseal
 from swarmd.model.spec import SECOND
@@ -19,7 +21,7 @@ from swarmd.ports.follower import FollowerJob, FollowerResult
 from swarmd.routes.secrets import find_secret
 from swarmd.stacks.branches import list_followed, with_branch
 from swarmd.stacks.commits import is_due, judge_commit, note_head, note_sent
-from swarmd.store.entry import Change, Kind, PutCluster
+from swarmd.store.entry import Change, Kind, PutCluster, level_of
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View
@@ -84,8 +86,8 @@ class _Poller:
             head = (await self._run_follower(branch)).commit
             await self._update(lambda view, stored: note_head(view, stored, head))
             if (current := self._get_branch()) and is_due(self._store.glance(), current):
-                refusal = _shorten((await self._run_follower(branch, head)).refusal)
-                await self._update(lambda _view, stored: note_sent(stored, refusal))
+                result = await self._run_follower(current, head)
+                await self._update(functools.partial(_note_result, result))
         except (ProgramError, NotFoundError) as error:
             cause = _shorten(str(error))
             await self._update(lambda _view, stored: replace(stored, error=cause))
@@ -99,6 +101,8 @@ class _Poller:
             commit=commit,
             credentials=self._read_secret(branch.spec.git_secret),
             variables=self._read_secret(branch.spec.env_secret) if commit else b"",
+            fingerprint=branch.commit.fingerprint if branch.commit else "",
+            is_cautious=_can_hold(self._store.glance()) and commit != branch.approved_commit,
         )
         timeout_s = _DEPLOY_TIMEOUT_S if commit else _LOOKUP_TIMEOUT_S
         try:
@@ -129,6 +133,17 @@ class _Poller:
         if decide(self._store.glance(), self._store.now()):
             write = Write(request_id=RequestID(""), principal="swarmd", decide=decide)
             await self._store.write(write)
+
+
+def _can_hold(view: View) -> bool:
+    """Whether all managers would remember a person's approval."""
+    return level_of(view.cluster) >= PROJECTS_LEVEL
+
+
+def _note_result(result: FollowerResult, view: View, branch: FollowedBranch) -> FollowedBranch:
+    fingerprint = result.fingerprint if _can_hold(view) else ""
+    is_held = result.is_held and _can_hold(view)
+    return note_sent(branch, _shorten(result.refusal), is_held=is_held, fingerprint=fingerprint)
 
 
 def _shorten(text: str) -> str:

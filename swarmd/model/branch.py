@@ -48,6 +48,11 @@ class Commit(Record, frozen=True, kw_only=True):
     #: the revision that it has made; 0 for none
     revision: int = 0
     failure: str = ""
+    #: it has failed because it would drop data or a protection, which a person has to approve; from
+    #: `features.PROJECTS_LEVEL` on
+    is_held: bool = False
+    #: of the project as it deploys it; while it is pending, of the project that runs.  Likewise
+    fingerprint: str = ""
 
 
 class FollowedBranch(Record, frozen=True, kw_only=True):
@@ -61,6 +66,8 @@ class FollowedBranch(Record, frozen=True, kw_only=True):
     error: str = ""
     #: why following is suspended; empty if it is not
     suspension: str = ""
+    #: the held commit that a person has approved; from `features.PROJECTS_LEVEL` on
+    approved_commit: str = ""
 
 
 def describe_commit(commit_id: str) -> str:

@@ -185,3 +185,8 @@ MIRROR_LEVEL = 9
 STAMPS_LEVEL = 10
 #: Adds to a followed tag the manifests of its images.
 MANIFESTS_LEVEL = 10
+#: Adds to a revision its source and warnings, to a service the settings of its files, and to a
+#: followed commit its fingerprint and whether it waits for a person.
+PROJECTS_LEVEL = 10
+#: The leader finishes a drain with data.
+DRAINS_LEVEL = 10

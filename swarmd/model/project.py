@@ -5,6 +5,7 @@ replace the running tasks of a project that an earlier version has deployed.
 """
 
 from collections.abc import Mapping
+from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from swarmd.model.features import COMPOSE_LEVEL
@@ -28,6 +29,15 @@ SETTINGS = {
     COMPOSE: Setting(COMPOSE, YES_NO, _COMPOSE_HELP, level=COMPOSE_LEVEL, has_flag=False),
     START_DEADLINE: Setting(START_DEADLINE, DURATION, _DEADLINE_HELP, level=COMPOSE_LEVEL),
 }
+
+
+class Source(StrEnum):
+    """Where a project's Compose files come from."""
+
+    #: a folder, an upload or a single commit, from any machine
+    FILES = "files"
+    BRANCH = "branch"
+    APP = "app"
 
 
 def is_compose(spec: "ServiceSpec") -> bool:

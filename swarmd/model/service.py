@@ -310,6 +310,8 @@ class Service(Record, frozen=True, kw_only=True, weakref=True):
     order: Order | None = None
     #: from `model.features.FOLLOW_IMAGE_LEVEL` on
     following: Following | None = None
+    #: see `stacks.manual_settings`; None until a deployment has told, from `PROJECTS_LEVEL` on
+    file_settings: tuple[str, ...] | None = None
 
     def __repr__(self) -> str:
         return redacted(self, "registry_auth", "previous_registry_auth", "other_logins")

@@ -6,10 +6,11 @@ docs/settings.md and its entry in the schema for editors.
 """
 
 import functools
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.printable import quote_word
 from swarmd.model import container_settings, features, project, rollout, routes
 from swarmd.model.labels import ONE_SHOT_LABEL
 from swarmd.model.setting_types import (
@@ -470,6 +471,23 @@ def min_running(labels: Mapping[str, str], replicas: int) -> int | None:
 def is_autoscaled(labels: Mapping[str, str]) -> bool:
     """Whether the labels turn autoscaling on.  Without a limit, they predate their meaning."""
     return bool(labels.get(MAX) and (labels.get(AUTOSCALE) or labels.get(TIMETABLE)))
+
+
+#: How the settings begin that are the operator's business; see `stacks.manual_settings`.
+OPERATOR_SETTINGS = (
+    *(BACKUP, RESTORE_COMMAND, volumes.DUMP_COVERS),
+    *(volumes.MIRROR, volumes.FAILOVER_MAX_LOSS, MOVE_AFTER, FOLLOW_IMAGE),
+)
+
+
+def describe_kept_settings(service: str, labels: Iterable[str]) -> str:
+    """Say that a deployment keeps these labels, which were set by hand, and how to remove them."""
+    names = sorted(labels)
+    flags = " ".join(f"--label-rm {quote_word(name)}" for name in names)
+    return (
+        f"{service} keeps {', '.join(names)}, set by hand. To end that, run "
+        f"`swarmd service update {flags} {service}`"
+    )
 
 
 def autoscaled_hint(name: str) -> str:

@@ -79,6 +79,10 @@ class StackRevision(Record, frozen=True, kw_only=True):
     #: from `features.DEPLOYMENTS_LEVEL` on
     message: str = ""
     atomic: Atomic | None = None
+    #: a `project.Source`, if the client has named one; from `features.PROJECTS_LEVEL` on
+    source: str = ""
+    #: what its client was warned of; likewise
+    warnings: tuple[str, ...] = ()
 
     @property
     def id(self) -> str:

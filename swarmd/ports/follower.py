@@ -17,6 +17,10 @@ class FollowerJob(msgspec.Struct, frozen=True, kw_only=True):
     commit: str = ""
     credentials: bytes = b""
     variables: bytes = b""
+    #: of the project that runs; a commit with the same one is not deployed
+    fingerprint: str = ""
+    #: the commit is not deployed if it would drop data or a protection
+    is_cautious: bool = False
 
     def __repr__(self) -> str:
         return redacted(self, "credentials", "variables")
@@ -28,6 +32,9 @@ class FollowerResult(msgspec.Struct, frozen=True, kw_only=True):
     commit: str
     #: why that commit cannot be deployed
     refusal: str = ""
+    #: the refusal is that of `FollowerJob.is_cautious`
+    is_held: bool = False
+    fingerprint: str = ""
 
 
 class Follower(Protocol):

@@ -9,6 +9,8 @@ convergence  when a command on a single service stops waiting
 stopped    tells a server that has stopped from a one-shot
 outcome    what came of a revision
 branches   the git branches that stacks follow, and what suspends that
+sources    where a stack comes from: files, a branch or an app
+manual_settings  which settings a deployment keeps although its files lack them
 commits    what came of a followed commit
 compare    the differences between two revisions
 basis      what a saved plan depends on, and what has changed since

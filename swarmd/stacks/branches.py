@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from swarmd.errors import ConflictError
 from swarmd.model.branch import FollowedBranch
 from swarmd.model.cluster import Cluster
+from swarmd.model.project import Source
 from swarmd.model.user import Caller, Token
 from swarmd.stacks.content import ROLLBACK
 from swarmd.stacks.recording import Author, touched_stacks
@@ -36,9 +37,9 @@ def suspend_all(cluster: Cluster, reason: str) -> Cluster:
 
 
 def add_suspensions(
-    view: View, changes: Sequence[Change], author: Author, caller: Caller | None
+    view: View, changes: Sequence[Change], author: Author, caller: Caller | None, source: str = ""
 ) -> Sequence[Change]:
-    """Let a client's rollback or removal of a stack suspend following, in the same write.
+    """Let a client's rollback, replacement or removal of a stack suspend following, in the same write.
 
     Raises ConflictError for a late write of a suspended follower.
     """
@@ -49,17 +50,21 @@ def add_suspensions(
             if branch.suspension:
                 raise ConflictError(f"following is suspended: {branch.suspension}")
         elif not branch.suspension and (
-            action := _find_action(view, changes, author, branch.stack)
+            action := _find_action(view, changes, author, source, branch.stack)
         ):
             suspended = replace(branch, suspension=f"{author.principal} has {action}")
             cluster = with_branch(cluster, token, suspended)
     return changes if cluster is view.cluster else [*changes, PutCluster(record=cluster)]
 
 
-def _find_action(view: View, changes: Sequence[Change], author: Author, stack: str) -> str:
+def _find_action(
+    view: View, changes: Sequence[Change], author: Author, source: str, stack: str
+) -> str:
     """Describe what a write does that the next commit must not undo; empty if nothing."""
     if author.action.startswith(ROLLBACK) and stack in dict(touched_stacks(view, changes)):
         return "rolled back the stack"
+    if source in (Source.FILES, Source.APP) and stack in dict(touched_stacks(view, changes)):
+        return "deployed other files"
     services = {service.id: service for service in view.services_in(stack)}
     for change in changes:
         if isinstance(change, PutService) and (old := services.get(change.record.id)):

@@ -12,6 +12,7 @@ from swarmd.ports import Timestamp
 from swarmd.stacks.content import open_deployment, revisions
 from swarmd.stacks.outcome import find_bystanders
 from swarmd.stacks.progress import State, judged
+from swarmd.stacks.sources import list_deployments
 from swarmd.store.view import View
 
 #: Each interrupted deployment may restart tasks.
@@ -23,14 +24,31 @@ def note_head(view: View, branch: FollowedBranch, head: str) -> FollowedBranch:
     if branch.commit and branch.commit.id == head:
         return branch if branch.commit.state is CommitState.PENDING else replace(branch, error="")
     newest = max((revision.number for revision in revisions(view, branch.stack)), default=0)
-    return replace(branch, commit=Commit(id=head, base_revision=newest), error="")
+    commit = Commit(id=head, base_revision=newest, fingerprint=_find_fingerprint(view, branch))
+    return replace(branch, commit=commit, error="")
 
 
-def note_sent(branch: FollowedBranch, refusal: str) -> FollowedBranch:
+def _find_fingerprint(view: View, branch: FollowedBranch) -> str:
+    """That of the last commit, if nothing but changes by hand has come after it."""
+    commit, deployments = branch.commit, list_deployments(view, branch.stack)
+    if commit is None or commit.state is not CommitState.DEPLOYED:
+        return ""
+    is_last = not deployments or deployments[-1].number <= max(
+        commit.revision, commit.base_revision
+    )
+    return commit.fingerprint if is_last else ""
+
+
+def note_sent(
+    branch: FollowedBranch, refusal: str, *, is_held: bool = False, fingerprint: str = ""
+) -> FollowedBranch:
     """Record that the follower has sent the pending commit, or why it cannot be deployed."""
     assert branch.commit is not None
     state = CommitState.FAILED if refusal else CommitState.SENT
-    return replace(branch, commit=replace(branch.commit, state=state, failure=refusal), error="")
+    commit = replace(
+        branch.commit, state=state, failure=refusal, is_held=is_held, fingerprint=fingerprint
+    )
+    return replace(branch, commit=commit, error="")
 
 
 def is_due(view: View, branch: FollowedBranch) -> bool:
@@ -52,7 +70,10 @@ def judge_commit(view: View, branch: FollowedBranch, now: Timestamp) -> Followed
     ]
     last = attempts[-1] if attempts else None
     if last:
-        commit = replace(commit, revision=last.number)
+        is_pending = commit.state is CommitState.PENDING  # its fingerprint is no longer true
+        commit = replace(
+            commit, revision=last.number, fingerprint="" if is_pending else commit.fingerprint
+        )
     if last and commit.state is CommitState.PENDING:
         if last.files:  # a client reports them after its last change
             commit = replace(commit, state=CommitState.SENT)

@@ -8,13 +8,14 @@ configs.  Its passes know nothing of stacks.  `catch_up` records their changes b
 revision starts, and readers apply it to a fork.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from swarmd.errors import ConflictError
-from swarmd.model.features import STACKS_LEVEL
+from swarmd.lib.printable import one_line
+from swarmd.model.features import PROJECTS_LEVEL, STACKS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.payload import payload_ids, with_ids
 from swarmd.model.spec import SECOND, ServiceMode, ServiceSpec
@@ -56,6 +57,8 @@ WINDOW = 10 * SECOND
 KEPT = 20
 #: Principals named in one revision.
 _PRINCIPALS = 5
+#: Warnings kept with one revision, and the length of each.
+_WARNINGS, _WARNING_CHARS = 20, 500
 
 
 class Author(NamedTuple):
@@ -75,6 +78,13 @@ class Author(NamedTuple):
     is_guarded: bool = False
     #: the client means the stack to have a TTL
     is_expiring: bool = False
+
+
+class Remarks(NamedTuple):
+    """More fields of the revision that a write may start; see `StackRevision`."""
+
+    source: str = ""
+    warnings: Sequence[str] = ()
 
 
 def recorded(
@@ -183,6 +193,34 @@ def _start_revision(
         message=author.message,
         atomic=atomic,
     )
+
+
+def add_remarks(view: View, changes: Sequence[Change], remarks: Remarks) -> Sequence[Change]:
+    """The changes of `recorded`, with the remarks on the revision that they start for a client."""
+    if not any(remarks) or level_of(view.cluster) < PROJECTS_LEVEL:
+        return changes
+
+    def annotate(change: Change) -> Change:
+        if not isinstance(change, PutStackRevision) or not (revision := change.record).principals:
+            return change
+        if any(known.number == revision.number for known in revisions(view, revision.stack)):
+            return change
+        warnings = limit_warnings(view, remarks.warnings)
+        return replace(change, record=replace(revision, source=remarks.source, warnings=warnings))
+
+    return list(map(annotate, changes))
+
+
+def limit_warnings(view: View, warnings: Iterable[str]) -> tuple[str, ...]:
+    """What a revision keeps of a client's warnings."""
+    if level_of(view.cluster) < PROJECTS_LEVEL:
+        return ()
+    texts = list(
+        dict.fromkeys(one_line(" ".join(text.split()))[:_WARNING_CHARS] for text in warnings)
+    )
+    if (more := len(texts) - _WARNINGS) > 0:
+        return (*texts[:_WARNINGS], f"and {more} more")
+    return tuple(texts)
 
 
 def _closed(view: View, revision: StackRevision) -> Change:

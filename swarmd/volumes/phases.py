@@ -50,6 +50,7 @@ from swarmd.store.losses import end_loss, record_new_home
 from swarmd.store.view import View
 from swarmd.volumes import scratch
 from swarmd.volumes.archive_requests import check_unmounted
+from swarmd.volumes.drains import continue_drain
 from swarmd.volumes.failover import record_lost_writes
 from swarmd.volumes.lookups import absence, homes_of, name_of, sharers
 from swarmd.volumes.mirrors.plan import restart_mirror
@@ -97,6 +98,7 @@ def advance(view: View, now: Timestamp, leader: NodeID) -> list[Change]:
         except Exception as error:  # its bug must not hold up the others, nor keep its slot stopped
             changes = fail_or_hold(draft.after, operation, f"on the leader: {log_bug(error)}", now)
         draft.add(change for change in changes if change != PutOperation(record=operation))
+        draft.add(list(continue_drain(draft.after, operation.id, now)))
     return draft.changes()
 
 

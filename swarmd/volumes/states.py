@@ -9,6 +9,7 @@ from typing import NamedTuple
 import msgspec
 
 from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
@@ -73,6 +74,10 @@ class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     tasks: Mapping[str, TaskID] = {}
     #: a fail-over has left it behind, with writes that its slot lacks
     has_lost_writes: bool = False
+    #: of its driver's options; their values may hold a password
+    option_names: tuple[str, ...] = ()
+    #: the stack that owns it, if any
+    stack: str = ""
 
 
 class _Reference(NamedTuple):
@@ -123,18 +128,27 @@ def node_volumes(
                 has_loss=has_loss,
                 has_lost_writes=has_lost_writes,
                 target=volume.target,
+                option_names=tuple(sorted(volume.options)),
+                stack=_find_owner(view, node, volume),
                 tasks=dict(_find_last_tasks(view, volume)),
             )
+
+
+def _find_owner(view: View, node: Node, volume: Volume) -> str:
+    record = find_record_on(view, volume.name, node.id)
+    return (record and record.stack) or volume.labels.get(NAMESPACE_LABEL, "")
 
 
 def _lacks_successor(
     view: View, node: Node, name: str, stamps: Mapping[tuple[NodeID, str], bytes | None]
 ) -> bool:
-    """Whether an old copy's volume has a record, but no node has just shown its current copy."""
+    """Whether an old copy's volume has a record, but no node has just shown a copy with its data."""
     record, own = (
         find_record_on(view, name, node.id),
         parse_stamp(name, stamps.get((node.id, name))),
     )
+    if record and (copy := record.find_copy(node.id)) and copy.has_own_writes:
+        return True
     if record and own.stamp and own.stamp.role is CopyRole.CURRENT:
         return own.stamp.generation > record.generation or not _was_seen(view, record, stamps)
     records = [record] if record else view.volumes_named(name)

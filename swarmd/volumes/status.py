@@ -98,6 +98,7 @@ class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_na
     warnings: tuple[str, ...] = ()
     #: present only for a failed fail-over, which a cancellation keeps from being tried again
     is_retried: bool | msgspec.UnsetType = msgspec.UNSET
+    is_for_drain: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 def shown_backup(service: str, backup: Backup) -> ShownBackup:
@@ -152,6 +153,7 @@ def shown(view: View, operation: Operation) -> ShownOperation:
         ),
         warnings=operation.warnings,
         is_retried=operation.is_retried or msgspec.UNSET,
+        is_for_drain=operation.is_for_drain or msgspec.UNSET,
     )
 
 

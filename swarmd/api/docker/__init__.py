@@ -6,6 +6,7 @@ external_ca        checks external CAs before a change of settings
 acme_dns           tries the credentials for DNS-01 before a change of settings
 floating_address   refuses one that could not work
 nodes services     list, inspect and change them
+_copy_warnings     what a service's backups and mirrors leave out
 payloads           secrets and configs
 networks           the cluster's part of `/networks`
 network_members    the members that `network inspect` shows

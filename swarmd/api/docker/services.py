@@ -11,11 +11,13 @@ from swarmd.api.access.ownership import sees
 from swarmd.api.access.placement import ON_WORKERS
 from swarmd.api.access.writes import as_written, check_kept_login, lock_out_warnings
 from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.docker._copy_warnings import describe_copies
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Request, Response
 from swarmd.api.read import Filters, read_filters, read_json, read_object_version
 from swarmd.api.writes import payload_refs as decide_payload_refs
 from swarmd.api.writes import service as decide_service
+from swarmd.api.writes._deployments import ServiceDeployment, is_deployment
 from swarmd.api.writes.following import check_followable, describe_retry, show_following
 from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.quota import with_default_limits
@@ -30,16 +32,13 @@ from swarmd.lib.memo import Memo
 from swarmd.model.autoscale import policy_of, scaled
 from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
-from swarmd.model.node import PoolState
 from swarmd.model.route_guards import describe_openings, list_guard_warnings
 from swarmd.model.routes import ROUTE, with_traefik
 from swarmd.model.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import BACKUP, autoscaled_hint
+from swarmd.model.settings import autoscaled_hint
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.coverage import describe_unmirrored_mounts, describe_unsaved_mounts
-from swarmd.model.storage.homes import describe_lost_protection
-from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import TaskState
 from swarmd.model.task_api import socket_warning
 from swarmd.model.validation.pitfalls import pitfalls
@@ -47,9 +46,9 @@ from swarmd.model.validation.spec_size import body_problem, size_problem
 from swarmd.model.validation.validate import check_service, normalised
 from swarmd.routes.auth_services import describe_auth_problem
 from swarmd.stacks.convergence import judge_convergence
+from swarmd.stacks.sources import describe_bypass
 from swarmd.store.find import find_service
 from swarmd.store.view import View
-from swarmd.volumes.repository import NO_REPOSITORY, location_of
 from swarmd.wire.codec import parse, unknown_keys
 from swarmd.wire.container import check_templates
 from swarmd.wire.filters import SERVICE_KEYS, service_matches
@@ -83,7 +82,7 @@ async def create(call: Call) -> Response:
     await call.write(decide_service.create(call.request_id, spec, _registry_auth(request)))
     identity = decide_service.service_id(call.request_id)
     warnings = [*pitfalls(spec), *_first_run(call, identity)]
-    warnings += _describe_copies(call.view, None, spec)
+    warnings += describe_copies(call.view, None, spec)
     warnings += _sockets(call, None, spec)
     warnings += _list_limitations(call.view, None, spec)
     warnings += _describe_forward_auth(call, spec)
@@ -142,50 +141,6 @@ def _list_limitations(view: View, old: ServiceSpec | None, new: ServiceSpec) -> 
             f"all {new.replicas} replicas of {new.name} run on the node that has its data. To spread "
             "them, keep that data on shared storage, such as an NFS volume"
         )
-
-
-def _describe_mirror(view: View, old: ServiceSpec | None, new: ServiceSpec) -> Iterator[str]:
-    if not new.labels.get(MIRROR):
-        return
-    yield from describe_unmirrored_mounts(new)
-    if sum(node.pool is PoolState.READY for node in view.nodes().values()) < 2:
-        yield (
-            f"{new.name} is not mirrored until two nodes have a pool: run "
-            "`swarmd volume pool create --size SIZE` on each"
-        )
-    if old and not old.labels.get(MIRROR):
-        yield f"each slot of {new.name} stops once, briefly, unless its volumes are in a pool already"
-
-
-def _describe_copies(view: View, old: ServiceSpec | None, new: ServiceSpec) -> Iterator[str]:
-    """Warnings about backups, mirrors and fail-overs."""
-    if old:
-        yield from describe_lost_protection(old, new)
-    if new.labels.get(BACKUP) and not location_of(view):
-        yield NO_REPOSITORY
-    else:
-        yield from _list_sharers_gaps(view, new)
-    yield from _describe_mirror(view, old, new)
-
-
-def _list_sharers_gaps(view: View, spec: ServiceSpec) -> list[str]:
-    """What the backups of a shared home leave out, for whichever service is deployed later."""
-    if not (owner := spec.labels.get(SHARED_HOME)):
-        return []
-    # Only of its stack: the caller may see no other.
-    stored = map(view.spec, filter(None, (view.service_named(owner), *view.sharers(owner))))
-    stack = spec.labels.get(NAMESPACE_LABEL)
-    specs = {
-        other.name: other for other in (*stored, spec) if other.labels.get(NAMESPACE_LABEL) == stack
-    }
-    if owner not in specs or not specs.pop(owner).labels.get(BACKUP):
-        return []
-    return [
-        warning
-        for sharer in specs.values()
-        if sharer.labels.get(SHARED_HOME) == owner and spec.name in (owner, sharer.name)
-        for warning in describe_unsaved_mounts(sharer, is_owner=False)
-    ]
 
 
 def _first_run(call: Call, identity: str) -> list[str]:
@@ -262,7 +217,12 @@ async def update(call: Call) -> Response:
     if service and not sees(call.rights, "service", view.spec(service)):
         service = None  # the write refuses the other name
     stored = view.spec(service) if service else None
-    if not is_rollback:
+    deployment = (
+        ServiceDeployment(view, service, spec) if service and is_deployment(request) else None
+    )
+    if deployment and not is_rollback:
+        spec = deployment.complete(_check)
+    elif not is_rollback:
         _check(spec, stored)
     elif not size_problem(spec):  # the client sends the current spec, which may predate the limits
         check_service(spec, stored)
@@ -275,31 +235,48 @@ async def update(call: Call) -> Response:
     warnings += list_data_warnings(view, service, before)
     if stored:
         new = before.spec if before else with_traefik(spec, view.cluster)
-        if request.flag("keepGuards"):
+        if deployment:
             check_guards_are_kept(view, stored, new)
-        has_settings = stored.has_settings or new.has_settings
-        if has_settings or stored.reads_traefik:
-            warnings += describe_openings(stored, new)
-        warnings += list_guard_warnings(new)
-        warnings += describe_retry(service, new)
-        if has_settings:
-            warnings += _describe_copies(view, stored, new)
-        warnings += lock_out_warnings(view, stored, new)
-        warnings += _sockets(call, stored, new)
-        if has_settings:
-            warnings += _describe_forward_auth(call, new)
-            warnings += _list_limitations(view, stored, new)
+            warnings += deployment.describe_kept()
+        warnings += _describe_change(call, service, stored, new)
     reference = request.params["id"]
     decide = (
         decide_service.roll_back(reference, version)
         if is_rollback
         else decide_service.update(
-            reference, version, spec, _registry_auth(request), auth_from=auth_from
+            reference,
+            version,
+            spec,
+            _registry_auth(request),
+            auth_from=auth_from,
+            file_labels=deployment.sent.labels if deployment else None,
         )
     )
     await call.write(decide)
     warnings += _no_run(call, service)
-    return respond.json({"Warnings": warnings or None})
+    risks = {"Risks": deployment.list_risks()} if deployment else {}
+    return respond.json({"Warnings": warnings or None, **risks})
+
+
+def _describe_change(
+    call: Call, service: Service | None, stored: ServiceSpec, new: ServiceSpec
+) -> list[str]:
+    """The warnings about an update or a rollback that follow from both specs."""
+    view, warnings = call.view, list[str]()
+    has_settings = stored.has_settings or new.has_settings
+    if has_settings or stored.reads_traefik:
+        warnings += describe_openings(stored, new)
+    warnings += list_guard_warnings(new)
+    warnings += describe_retry(service, new)
+    if has_settings:
+        warnings += describe_copies(view, stored, new)
+    warnings += lock_out_warnings(view, stored, new)
+    warnings += _sockets(call, stored, new)
+    if has_settings:
+        warnings += _describe_forward_auth(call, new)
+        warnings += _list_limitations(view, stored, new)
+        warnings += describe_bypass(view, stored, new, call.request.query.get("source", ""))
+    return warnings
 
 
 def _untried_previous(view: View, service: Service | None) -> list[str]:

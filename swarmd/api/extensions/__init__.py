@@ -8,6 +8,7 @@ offline        the same predictions from a backup
 history        past events and past states
 log_search     the logs of present and past tasks, merged by time
 stacks         revisions of stacks, and their rollback
+projects       where a stack comes from, and what a deployment keeps
 branches       the git branches that stacks follow
 logins         the swarm's logins at registries
 take_over      a project's containers under Docker Compose, and their take-over

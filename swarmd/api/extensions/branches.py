@@ -26,6 +26,7 @@ from swarmd.model.user import Token, UserRole
 from swarmd.ports import Timestamp
 from swarmd.routes.secrets import find_secret
 from swarmd.stacks.branches import list_followed, with_branch
+from swarmd.stacks.content import revisions
 from swarmd.store.entry import Change, PutCluster
 from swarmd.store.view import View
 
@@ -43,7 +44,9 @@ class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=
 async def inspect(call: Call) -> Response:
     """The branch, its newest commit, and its token's name and grants."""
     token, branch = _find(call.view, call.request.params["id"])
-    commit = branch.commit
+    commit, kept = branch.commit, revisions(call.view, branch.stack)
+    made = (revision for revision in kept if commit and revision.number == commit.revision)
+    warnings = next((revision.warnings for revision in made), ())
     return respond.json(
         {
             "Spec": branch.spec,
@@ -52,6 +55,8 @@ async def inspect(call: Call) -> Response:
             "Commit": commit.id if commit else "",
             "State": commit.state if commit else "",
             "Failure": commit.failure if commit else "",
+            "IsHeld": commit is not None and commit.is_held,
+            "Warnings": warnings if call.rights.sees_specs else (),
             "Error": branch.error,
             "Suspension": branch.suspension,
         }
@@ -110,12 +115,15 @@ async def suspend(call: Call) -> Response:
 
 
 async def resume(call: Call) -> Response:
-    """Deploy the newest commit now, even if it has failed or was rolled back, and go on."""
+    """Deploy the newest commit now, even if it is held, has failed or was rolled back, and go on."""
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
         token, branch = _find(view, call.request.params["id"])
         renewed = replace(token, digest=_make_digest(call))
-        return _store(view, renewed, FollowedBranch(stack=branch.stack, spec=branch.spec))
+        commit = branch.commit
+        approved = commit.id if commit and commit.is_held else branch.approved_commit
+        resumed = FollowedBranch(stack=branch.stack, spec=branch.spec, approved_commit=approved)
+        return _store(view, renewed, resumed)
 
     await call.write(decide)
     return respond.empty()

@@ -26,7 +26,7 @@ from swarmd.dispatcher.scheduler.lost_data import (
 )
 from swarmd.dispatcher.scheduler.misplaced_data import list_unusable
 from swarmd.errors import BadRequestError, NotFoundError, PreconditionError, SwarmError
-from swarmd.model.features import ARCHIVES_LEVEL, OPERATIONS_LEVEL
+from swarmd.model.features import ARCHIVES_LEVEL, DRAINS_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.settings import home_label
 from swarmd.model.storage.failover import Failover
@@ -36,7 +36,7 @@ from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Kind, PutFailover, PutOperation
+from swarmd.store.entry import Change, Kind, PutFailover, PutOperation, level_of
 from swarmd.store.homes import whereabouts
 from swarmd.store.losses import Slot, accept_loss, find_last_backup, find_newest_copy, keeps_data
 from swarmd.store.old_copies import list_home_members
@@ -190,9 +190,13 @@ async def create(call: Call) -> Response:
     check_constraints(call.view, request.slot, request.constraints, call.request.caller)
     if not (call.rights.is_root or covers(call.rights.grants, MANAGERS)):
         request = msgspec.structs.replace(request, constraints=(*request.constraints, ON_WORKERS))
+    # The leader then moves the slots of all stacks.
+    may_drain = call.rights.is_root and level_of(call.view.cluster) >= DRAINS_LEVEL
+    is_for_drain = may_drain and request.action is Action.MOVE and call.request.flag("drain")
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        return [PutOperation(record=_requested(view, request, run, now))]
+        operation = _requested(view, request, run, now)
+        return [PutOperation(record=msgspec.structs.replace(operation, is_for_drain=is_for_drain))]
 
     if not call.request.flag("dry-run"):
         if request.after:

@@ -46,6 +46,7 @@ class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     requests: tuple[Asked, ...] = ()
     seed: str = ""
     files: tuple[StackFile, ...] = ()
+    warnings: tuple[str, ...] = ()
 
 
 class _Sealed(msgspec.Struct, frozen=True, kw_only=True):
@@ -151,6 +152,7 @@ class SavedPlans:
             files=body.files,
             atomic=call.author.atomic and AtomicState.WATCHED,
         )
+        call.remarks = call.remarks._replace(warnings=body.warnings)
         await call.write(decide)
         return written(call)
 

@@ -21,6 +21,7 @@ from swarmd.errors import BadRequestError, ConflictError, InvalidArgumentError, 
 from swarmd.model.features import DEPLOYMENTS_LEVEL, STACKS_LEVEL
 from swarmd.model.ids import Version
 from swarmd.model.stack import AtomicState, StackFile, StackRevision
+from swarmd.model.user import Rights
 from swarmd.ports import Seconds, Timestamp
 from swarmd.stacks.compare import compared
 from swarmd.stacks.content import (
@@ -36,7 +37,7 @@ from swarmd.stacks.content import (
 )
 from swarmd.stacks.outcome import find_bystanders, list_superseded, outcome
 from swarmd.stacks.progress import judged
-from swarmd.stacks.recording import catch_up, purged
+from swarmd.stacks.recording import catch_up, limit_warnings, purged
 from swarmd.stacks.surplus import list_stopping_services
 from swarmd.stacks.uploads import find_unneeded
 from swarmd.store.entry import Change, Kind, PutStackRevision
@@ -61,6 +62,7 @@ class _Report(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
     files: tuple[StackFile, ...] = ()
     error: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 async def list_(call: Call) -> Response:
@@ -85,7 +87,7 @@ async def history(call: Call) -> Response:
     """The kept revisions of a stack, oldest first."""
     stack = call.request.params["id"]
     view = _current(call.view, stack)
-    found = [_summary(view, one) for one in revisions(view, stack)]
+    found = [_summary(view, one, call.rights) for one in revisions(view, stack)]
     if not call.rights.sees_specs:  # the cause of a failure may quote a spec
         found = [
             {**one, "Outcome": "failed"} if str(one["Outcome"]).startswith("failed") else one
@@ -104,7 +106,9 @@ async def inspect(call: Call) -> Response:
         stored = member.service if call.request.flag("specs") else None
         spec = {"Spec": to_docker(stored.spec)} if stored else {}
         objects.append({"Kind": member.kind, "Name": member.name, **spec})
-    return respond.json({**_summary(view, revision), "Files": revision.files, "Objects": objects})
+    return respond.json(
+        {**_summary(view, revision, call.rights), "Files": revision.files, "Objects": objects}
+    )
 
 
 async def diff(call: Call) -> Response:
@@ -146,6 +150,7 @@ async def rollback(call: Call) -> Response:
             files=target.files,
             retired_networks=tuple(decision.retired_networks),
         )
+        call.remarks = call.remarks._replace(warnings=decision.warnings)
         return changes
 
     await call.write(decide)
@@ -189,7 +194,7 @@ def written(call: Call) -> Response:
     """Respond with the revision that this request made; `Revision` is null if nothing changed."""
     view = call.view
     revision = _made_by(view, call.request.params["id"], call.request_id)
-    return respond.json({"Revision": _summary(view, revision) if revision else None})
+    return respond.json({"Revision": _summary(view, revision, call.rights) if revision else None})
 
 
 async def report(call: Call) -> Response:
@@ -203,7 +208,8 @@ async def report(call: Call) -> Response:
         revision = _made_by(view, call.request.params["id"], call.author.deployment)
         if revision is None:
             return ()
-        revision, atomic = replace(revision, files=told.files), revision.atomic
+        warnings = limit_warnings(view, told.warnings)
+        revision, atomic = replace(revision, files=told.files, warnings=warnings), revision.atomic
         is_sending = atomic is not None and atomic.state is AtomicState.SENDING
         if told.error and (atomic is None or is_sending):
             return [
@@ -219,7 +225,7 @@ async def report(call: Call) -> Response:
 
     await call.write(decide)
     made = _made_by(call.view, call.request.params["id"], call.author.deployment)
-    return respond.json({"Revision": _summary(call.view, made) if made else None})
+    return respond.json({"Revision": _summary(call.view, made, call.rights) if made else None})
 
 
 def _remove_uploads(view: View, revision: StackRevision) -> list[Change]:
@@ -261,7 +267,7 @@ async def progress(call: Call) -> Response:
             "Since": base,
             "Superseded": list_superseded(view, stack, base),
             "Stopping": list_stopping_services(view, stack),
-            "Revision": revision and _summary(view, revision),
+            "Revision": revision and _summary(view, revision, call.rights),
         }
     )
 
@@ -314,7 +320,7 @@ def _made_by(view: View, stack: str, deployment: str) -> StackRevision | None:
     return next((r for r in reversed(revisions(view, stack)) if r.deployment == deployment), None)
 
 
-def _summary(view: View, revision: StackRevision) -> Mapping[str, object]:
+def _summary(view: View, revision: StackRevision, rights: Rights) -> Mapping[str, object]:
     changed = changed_in(view, revision)
     return {
         "Number": revision.number,
@@ -327,6 +333,9 @@ def _summary(view: View, revision: StackRevision) -> Mapping[str, object]:
         "Message": revision.message,
         "Images": sorted({one.service.spec.image for one in changed if one.service}),
         "Atomic": _atomic(view, revision),
+        **({"Source": revision.source} if revision.source else {}),
+        # A warning may quote a spec.
+        **({"Warnings": revision.warnings} if revision.warnings and rights.sees_specs else {}),
         **({"IsEmpty": True} if _is_empty(view, revision) else {}),
     }
 

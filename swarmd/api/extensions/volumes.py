@@ -281,16 +281,16 @@ def _own_task_names(view: View, rights: Rights) -> set[str]:
 
 
 def _hide_other_users(view: View, rights: Rights, volume: NodeVolume) -> NodeVolume:
-    """Leave out the services and tasks of stacks that the caller does not see."""
+    """Leave out the stacks that the caller does not see, and their services and tasks."""
 
     def is_shown(user: str) -> bool:
         service = view.service_named(user.partition(".")[0])
         return service is None or rights.sees(stack_of(view.spec(service)))
 
     tasks = {name: task_id for name, task_id in volume.tasks.items() if is_shown(name)}
-    return msgspec.structs.replace(
-        volume, used_by=tuple(filter(is_shown, volume.used_by)), tasks=tasks
-    )
+    stack = volume.stack if rights.sees(volume.stack) else ""
+    used_by = tuple(filter(is_shown, volume.used_by))
+    return msgspec.structs.replace(volume, used_by=used_by, tasks=tasks, stack=stack)
 
 
 def _why(node: Node) -> str:

@@ -9,17 +9,25 @@ from swarmd.model.user import Caller
 from swarmd.ports import Timestamp
 from swarmd.stacks.branches import add_suspensions
 from swarmd.stacks.expiring import track_expiries
-from swarmd.stacks.recording import Author, recorded
+from swarmd.stacks.recording import Author, Remarks, add_remarks, recorded
 from swarmd.store.entry import Change
 from swarmd.store.view import View
 
+_NO_REMARKS = Remarks()
+
 
 def apply_policies(
-    view: View, changes: Sequence[Change], now: Timestamp, author: Author, caller: Caller | None
+    view: View,
+    changes: Sequence[Change],
+    now: Timestamp,
+    author: Author,
+    caller: Caller | None,
+    remarks: Remarks = _NO_REMARKS,
 ) -> Sequence[Change]:
     """The changes with their effects on stacks and backups.  Raises SwarmError for a refusal."""
     check_quotas(view, changes, now)
     check_data_guards(view, changes)
-    changes = add_suspensions(view, changes, author, caller)
+    changes = add_suspensions(view, changes, author, caller, remarks.source)
     changes = track_expiries(view, changes, author)
-    return recorded(view, add_inherited_backups(view, changes, now), now, author)
+    changes = recorded(view, add_inherited_backups(view, changes, now), now, author)
+    return add_remarks(view, changes, remarks)

@@ -2,7 +2,6 @@
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import quote_word
-from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.route_guards import (
     describe_dropped_guard,
     describe_ineffective_guards,
@@ -12,7 +11,7 @@ from swarmd.model.route_guards import (
     list_lost_middlewares,
 )
 from swarmd.model.spec import ServiceSpec
-from swarmd.stacks.content import changed_in, revisions
+from swarmd.stacks.manual_settings import find_deployed_spec
 from swarmd.store.view import View
 
 
@@ -44,7 +43,7 @@ def check_guards_are_kept(view: View, old: ServiceSpec, new: ServiceSpec) -> Non
     labels, middlewares = list_lost_guards(old, new), list_lost_middlewares(old, new)
     if not (labels or middlewares):
         return
-    deployed = _find_deployed_spec(view, old)
+    deployed = find_deployed_spec(view, old)
     problem = f"the routes of {new.name} would lose a guard that no recent deployment has set"
     for label in labels:
         if not (deployed and label in deployed.labels) or label in list_lost_guards(old, deployed):
@@ -59,13 +58,3 @@ def check_guards_are_kept(view: View, old: ServiceSpec, new: ServiceSpec) -> Non
                 f"{problem}: add the middleware {name:.80} to its router in deploy.labels. To do "
                 "without that guard, first remove it from the router with `swarmd service update`"
             )
-
-
-def _find_deployed_spec(view: View, spec: ServiceSpec) -> ServiceSpec | None:
-    """Return the service as a deployment last wrote it; None if the history has no such revision."""
-    for revision in reversed(revisions(view, spec.labels.get(NAMESPACE_LABEL, ""))):
-        if (revision.deployment or revision.files) and "rollback" not in revision.action:
-            for version in changed_in(view, revision):
-                if version.service and version.name == spec.name:
-                    return version.service.spec
-    return None

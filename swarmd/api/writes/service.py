@@ -6,7 +6,7 @@ addresses and ports, and the end of a removed service's tasks, are the leader's 
 Source: swarmkit manager/controlapi/service.go, moby daemon/cluster/services.go.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
@@ -73,6 +73,7 @@ from swarmd.model.storage.operation import describe_incoming_mount
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME
 from swarmd.model.validation.needed_level import has_secret_variables
 from swarmd.ports import Timestamp
+from swarmd.stacks.manual_settings import track_file_settings
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
 from swarmd.store.find import check_new, find_network, find_service
 from swarmd.store.sequencer import check_version
@@ -119,12 +120,18 @@ def create(request_id: RequestID, spec: ServiceSpec, registry_auth: str) -> Deci
 
 
 def update(
-    reference: str, version: int, spec: ServiceSpec, registry_auth: str, *, auth_from: str
+    reference: str,
+    version: int,
+    spec: ServiceSpec,
+    registry_auth: str,
+    *,
+    auth_from: str,
+    file_labels: Mapping[str, str] | None = None,
 ) -> Decide:
     """The write that updates a service's spec; the current one becomes the previous spec.
 
     Without new credentials, the service keeps its own or takes those of its previous spec.
-    Credentials for one registry are never sent to another.
+    Credentials for one registry are never sent to another.  A deployment gives `file_labels`.
     """
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
@@ -181,6 +188,7 @@ def update(
             client_version=None,
             scaling=service.scaling if stays_autoscaled else None,
             job=updated_job(view, service, chosen.spec, now),
+            file_settings=track_file_settings(view, service, spec, file_labels),
         )
         changed = with_other_logins(view, changed, changed.registry or registry_of(spec.image))
         scaled = _good_scaled(view, service, chosen.spec) if is_scaled else ()

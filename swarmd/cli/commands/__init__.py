@@ -7,6 +7,7 @@ daily/                           Compose's daily commands, such as ps, logs and 
 node network config secret user  the other groups
 node_logs                        the log of a node's daemon
 project                          up and down
+_replacing                       asks before `up` replaces a followed branch or an app
 up_git                           `up --git`, and `--follow-branch`
 app app_catalogue                applications from templates
 status notify                    what is wrong now; who is told of it

@@ -11,6 +11,7 @@ import click
 
 from swarmd import compose
 from swarmd.cli.command import Parsed, Session, SeveralError, command, repeated, switch
+from swarmd.cli.commands._replacing import confirm_replacement, replace_flag
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.ttl import TtlPlan, ttl_flag
 from swarmd.cli.commands.stack.wait import wait_for
@@ -29,6 +30,7 @@ from swarmd.deploy.down import (
     forget_homes,
     own_volumes,
     remove_volumes,
+    skip_foreign_volumes,
 )
 from swarmd.deploy.generated import list_generated, may_leave_data, remove_generated
 from swarmd.deploy.messages import SILENT
@@ -37,6 +39,7 @@ from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.remove import remove_app_record
 from swarmd.deploy.revision import Deployment, terms_of
 from swarmd.deploy.ship.copies import PendingCopies
+from swarmd.deploy.sources import fetch_project
 from swarmd.deploy.up import (
     addresses,
     look_at,
@@ -45,6 +48,7 @@ from swarmd.deploy.up import (
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds
 from swarmd.lib.printable import in_lines, one_line
+from swarmd.model.project import Source
 from swarmd.model.rollout import PullPolicy
 
 
@@ -81,6 +85,7 @@ def _warn(text: str) -> None:
 @switch(
     "--take-over", text="Replace the project's containers of Docker Compose, and keep their data"
 )
+@replace_flag
 @switch("--no-deps", text="Leave out the services that the named ones depend on")
 @switch("--remove-orphans", text="Remove the services that the files no longer have")
 @click.option(
@@ -129,7 +134,7 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
 def _deploy(project: Project, request: Request, flags: Mapping[str, Any], session: Session) -> int:
     terms = terms_of(flags["message"], is_atomic=False, timeout=0)
     client = session.client
-    plan = plan_project(client, project, request, _warn)
+    plan = plan_project(client, project, _add_source(client, project, request, flags), _warn)
     is_for_run = flags.get("is_for_run", False)
     if not is_for_run or _changes_services(plan):
         _print_plan(plan)
@@ -177,6 +182,20 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
             click.echo(hint)
         print_addresses_once()
     return 0
+
+
+def _add_source(
+    client: Client, project: Project, request: Request, flags: Mapping[str, Any]
+) -> Request:
+    """A commit of the followed project is the same source.  Any other needs the user's word."""
+    deployed = fetch_project(client, project.name)
+    if not deployed.is_replaced_by(Source.FILES, flags.get("commit_source")):
+        return replace(request, source=deployed.source, deployed=deployed)
+    if flags["dry_run"]:
+        _warn(f"Project {project.name} {deployed.describe_source()}: this would replace it")
+    else:
+        confirm_replacement(project.name, deployed, is_given=flags["replace"])
+    return replace(request, deployed=deployed)
 
 
 def _changes_services(plan: ProjectPlan) -> bool:
@@ -313,7 +332,8 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     are_its_files = bool(flags["file"]) or not flags["project_name"]  # as in Compose
     is_own = own_volumes(project.name, swarm, loaded, are_its_files=are_its_files)
     listed = swarm.volumes()
-    volumes = [one for one in listed["Volumes"] if is_own(one["Name"])]
+    named = [volume for volume in listed["Volumes"] if is_own(volume["Name"])]
+    volumes = list(skip_foreign_volumes(project.name, named, PRINTED))
     check_may_remove(client, project.name, swarm, volumes)
     stop_following(client, project.name)
     generated = list_generated(client, project.name, external)

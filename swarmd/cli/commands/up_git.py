@@ -27,7 +27,7 @@ _OPTIONS = (
 _FOLLOW_FLAGS = {"follow_branch", "follow_interval", "git_secret", "env_secret", "grant"}
 #: The other flags that work with --follow-branch.
 _PROJECT_FLAGS = {"git", "file", "project_name", "project_directory", "profile", "remove_orphans"}
-_WAIT_FLAGS = {"timeout", "wait"}
+_COMMAND_FLAGS = {"timeout", "wait", "replace"}
 _ALTERNATIVES = {
     "env_file": "store the file with `swarmd secret create`, and name it with --env-secret",
     "ttl": "deploy each commit of a preview with `swarmd up --git URL#BRANCH --ttl DURATION`",
@@ -46,7 +46,7 @@ def git_flags(up: Callable[..., int]) -> Callable[..., int]:
         from swarmd.cli.commands.stack import from_git  # noqa: PLC0415 - slow to import
 
         if flags["git"] is not None and flags["follow_branch"] is not None:
-            _refuse(given - _FOLLOW_FLAGS - _PROJECT_FLAGS - _WAIT_FLAGS, "with --follow-branch")
+            _refuse(given - _FOLLOW_FLAGS - _PROJECT_FLAGS - _COMMAND_FLAGS, "with --follow-branch")
             if names:
                 raise InvalidArgumentError("a whole project follows a branch: name no services")
             from_git.follow_branch(session, flags)

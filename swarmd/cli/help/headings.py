@@ -86,7 +86,7 @@ OPTION_HEADINGS: Mapping[str, Mapping[str, str]] = {
         "Project options": _PROJECT,
         "Images": "build no-build pull with-registry-auth quiet-*",
         "Git": "git* follow-* env-secret grant",
-        "Nodes and data": "node take-over keep-files overwrite-files ignore-node ttl",
+        "Nodes and data": "node take-over replace keep-files overwrite-files ignore-node ttl",
         "Waiting": "timeout wait*",
     },
     "run": {

@@ -9,6 +9,7 @@ Modules:
     tasks    the replicas, node and labels of services
     rollout  the labels that make updates safe
     backups  which services a scheduled backup stops
+    risks    the data and the protection that a deployment leaves behind
 
     image_volumes  names the volumes that images declare
     adoption       what becomes of the anonymous volumes of deployed tasks; what starts empty

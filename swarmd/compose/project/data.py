@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.data_notes import pins
 from swarmd.compose.errors import ComposeError
+from swarmd.errors import ErrorCode
 from swarmd.model.container_options import PARTNER_LABELS
 from swarmd.model.features import ROLLOUT_LEVEL
 from swarmd.model.settings import (
@@ -70,6 +71,11 @@ class Swarm:
     def explain_doubt(self, volume: str, node_ids: Collection[str]) -> str:
         """Why one of these nodes may have a volume that the list lacks; empty if none can."""
         return self.explain_silence(f"volume {volume}", node_ids) or self.explain_hidden(volume)
+
+    def classify_doubt(self, node_ids: Collection[str]) -> ErrorCode:
+        """The code of a refusal by `explain_doubt`: a silent node may return."""
+        is_silent = self.explain_silence("it", node_ids)
+        return ErrorCode.UNAVAILABLE if is_silent else ErrorCode.NOT_PERMITTED
 
     def explain_silence(self, what: str, node_ids: Collection[str]) -> str:
         """The refusal for one of these nodes that gave no list; empty if all did."""
@@ -362,13 +368,21 @@ class _Placing:
             )
 
     def _check_answer(self, nodes: set[str]) -> None:
-        if silent := nodes & self._silent():
+        swarm, silent = self._swarm, nodes & self._silent()
+        answering = {swarm.names({key}) for key in swarm.nodes.keys() - self._silent()}
+        for former in sorted(key for key in silent if swarm.names({key}) in answering):
+            raise self._refusal(
+                self._owner,
+                f"{swarm.names({former})} may have its data, and has joined again as another node: "
+                f"remove the former one with `swarmd node rm {former}`",
+            )
+        if silent:
             raise self._refusal(
                 self._owner,
                 f"{self._swarm.names(silent)} may have its data, and does not answer: start that "
                 f"node. {self._swarm.advise_if_lost(silent)}`swarmd doctor` says how to remove a "
                 "lost node",
-            )
+            ).with_code(ErrorCode.UNAVAILABLE)
 
     def _silent(self) -> set[str]:
         return {
@@ -382,6 +396,9 @@ class _Placing:
         sticky = (spec for spec in users if is_sticky(spec["Labels"]))
         owners = [home_slot(spec["Labels"], spec["Name"], 1) for spec in sticky]
         found = set[str]().union(*(swarm.homes(name) for name, _ in owners))
+        if len(found) > 1 and self._by_records(store) & found:
+            # The home of a service without tasks may lag behind its data.
+            found -= swarm.labelled(old_copy_label(store.name).__eq__)
         if not (found and all(spec["Labels"].get(SHARED_HOME) for spec in users)):
             found = self._by_use(store, found) or self._by_records(store) or self._by_copies(store)
         if len(found) > 1:
@@ -396,7 +413,7 @@ class _Placing:
                 f"NODE`. {_OPT_OUT}",
             )
         if not found and (doubt := swarm.explain_doubt(store.name, swarm.nodes)):
-            raise self._refusal(store.service, doubt)
+            raise self._refusal(store.service, doubt).with_code(swarm.classify_doubt(swarm.nodes))
         if store.is_external and not found:
             raise self._refusal(
                 store.service,

@@ -6,6 +6,7 @@ uploaded stays an upload where nothing shows that it is written, and where that 
 
 import copy
 import posixpath
+import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
@@ -236,3 +237,14 @@ def mount_versions(
                 loaded.model["volumes"][store["source"]] = {}
                 service["volumes"] += [store] * (store not in service["volumes"])
     return loaded
+
+
+def find_owner(loaded: Loaded, stack: str, folder: Folder) -> tuple[int, int]:
+    """The numeric `user` of the first service that writes to the folder's volume, or else root."""
+    for service in loaded.model["services"].values():
+        written = (mount for mount in service.get("volumes", ()) if not mount.get("read_only"))
+        user = re.fullmatch("([0-9]{1,9})(?::([0-9]{1,9})|:.+)?", str(service.get("user", "")))
+        is_writer = any(f"{stack}_{mount.get('source')}" == folder.volume for mount in written)
+        if is_writer and user and int(user[1]):
+            return int(user[1]), int(user[2] or 0)
+    return 0, 0

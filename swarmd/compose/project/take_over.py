@@ -23,7 +23,7 @@ from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.storage.folders import FILE_SUFFIX
 from swarmd.model.storage.take_over import Copy, Installation
-from swarmd.model.storage.volumes import Spec, expand_slot, home_slot
+from swarmd.model.storage.volumes import Spec, expand_slot, home_slot, old_copy_label
 from swarmd.model.storage.writers import describe_source, is_within
 from swarmd.ports.compose import ComposeContainer, ComposeMount
 
@@ -261,6 +261,19 @@ class Origin:
             return f"mount that absolute path at {use.mount.target} of {service}. If it is only read, add :ro"
         return f"give {service} a new, writable named volume at {use.mount.target}, which gets the data"
 
+    def _check_current(self, copy: Copy, swarm: Swarm) -> None:
+        current = swarm.find_current(copy.volume)
+        if self.node_id not in current and (others := set(current)):
+            update, mark = "swarmd node update", old_copy_label(copy.volume)
+            unmark = self.node_id in swarm.labelled(mark.__eq__)
+            commands = [f"`{update} --label-add {mark}=yes {key}`" for key in sorted(others)]
+            commands += [f"`{update} --label-rm {mark} {self.node_id}`"] if unmark else []
+            raise self.refuse(
+                f"the swarm has gone on with volume {copy.volume} on {swarm.names(others)}. To run "
+                "on that, remove Compose's containers, and leave out --take-over. Only if Compose's "
+                f"copy is the one that counts, first run {' and '.join(commands)}"
+            )
+
     def _check_copy(self, use: Use, copy: Copy, swarm: Swarm) -> None:
         engine = swarm.nodes[self.node_id].get("Description", {}).get("Engine", {})
         major = engine.get("EngineVersion", "").partition(".")[0]
@@ -276,6 +289,7 @@ class Origin:
                 "run on it, leave out --take-over. Only if nothing in it counts, delete it with "
                 f"`swarmd volume rm --force {where}`"
             )
+        self._check_current(copy, swarm)
         for writer in self._list_strangers(swarm):
             is_shared = any(is_within(source, use.mount.source) for source in writer["Sources"])
             if is_shared and writer["IsRunning"]:

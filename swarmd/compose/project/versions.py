@@ -40,6 +40,8 @@ class Scan:
     problems: dict[str, str] = field(default_factory=dict)
     #: other mounts hide these paths
     covered: Collection[str] = ()
+    #: otherwise root only stands in for them, and the volume's owners stay
+    has_owners: bool = True
 
     @property
     def has_files(self) -> bool:
@@ -91,7 +93,9 @@ def plan_update(
 ) -> Update:
     """`inspect` looks at the volume.  It wins within `keep`, and the project within `overwrite`."""
     base = state.entries
-    wanted = {path: _carry_over(base.get(path), entry) for path, entry in scan.entries.items()}
+    wanted = {
+        path: _carry_over(base.get(path), entry, scan) for path, entry in scan.entries.items()
+    }
     unseen = select_within(base, [*scan.databases, *scan.problems, *scan.covered])
     unseen |= _find_finder_files(base, scan)
     kept = select_within({*base, *wanted}, keep)
@@ -151,11 +155,11 @@ def _find_finder_files(base: Entries, scan: Scan) -> set[str]:
     }
 
 
-def _carry_over(old: Entry | None, new: Entry) -> Entry:
+def _carry_over(old: Entry | None, new: Entry, scan: Scan) -> Entry:
     """Another checkout has other times and owners, and that changes nothing."""
     if old is None or old.kind is not new.kind:
         return new
-    owner = new if old.origin == new.origin else old
+    owner = new if old.origin == new.origin and scan.has_owners else old
     mode = new.mode if (old.mode ^ new.mode) & ~_GROUP_WRITE else old.mode
     source = old if has_same_content(old, new) else new
     return replace(source, mode=mode, uid=owner.uid, gid=owner.gid, origin=old.origin)

@@ -42,6 +42,10 @@ function suggestedName({ path, file }) {
   return USUAL_NAME.test(file.name) ? (path.split("/").at(-2) ?? "") : file.name.split(".")[0];
 }
 
+const drawLines = ({ lines }) => lines?.length > 0 && html`
+  <p>This stack is a Compose project, and is deployed as by <code>swarmd up</code>.</p>
+  <ul>${lines.map((line) => html`<li class=${line.startsWith(" ") ? "nested" : null}>${line}</li>`)}</ul>`;
+
 export function Deploy({ files, stacks, onFiles, onClose }) {
   const candidates = files
     .filter(({ path }) => /\.ya?ml$/.test(path))
@@ -55,7 +59,7 @@ export function Deploy({ files, stacks, onFiles, onClose }) {
     const contents = await Promise.all(files.map(async (one) => [one.path, await base64(one)]));
     return { stack, main, prune: Boolean(prune), files: Object.fromEntries(contents) };
   }
-  return html`<${Change} title="Deploy a stack" verb="Deploy" endpoint="/api/stacks" build=${build} onClose=${onClose}>
+  return html`<${Change} title="Deploy a stack" verb="Deploy" endpoint="/api/stacks" build=${build} describe=${drawLines} onClose=${onClose}>
     <label class="empty dropzone">
       <b>${files.slice(0, 8).map(({ path }) => path).join(", ") || "Drop a Compose file here, or click to choose"}
         ${files.length > 8 && ", …"}</b>

@@ -78,7 +78,9 @@ export function Revisions({ stack, stamp, may }) {
       Created: (one) => html`<time>${time(one.CreatedAt)}</time>`,
       By: (one) => (one.Principals.length ? one.Principals.map(who) : "leader"),
       Changed: (one) => html`<div>${one.Message && html`<p>${one.Message}</p>`}
-        <p class=${one.Message && "muted"}>${changedText(one)}</p></div>`,
+        <p class=${one.Message && "muted"}>${changedText(one)}</p>
+        ${one.Warnings && html`<details><summary>${count(one.Warnings.length, "warning")}</summary>
+          ${one.Warnings.map((text) => html`<p>${text}</p>`)}</details>`}</div>`,
       Images: (one) => one.Images?.length > 0 && html`<div>${one.Images.map((image) => html`<p><code>${shortenBuilt(image.split("@")[0])}</code></p>`)}</div>`,
       ...(may("deploy") && { Action: rollback }),
     }} />${more}

@@ -45,7 +45,7 @@ function Difference({ one }) {
  * `effect` says what a change does that its plan may not show: a text, or a function that draws it from the plan.
  * `advice` draws a better way, and gets the function that closes the dialog.
  * `consent` adds to the applying request, from the fields that `effect` has drawn. */
-export function Change({ title, verb, endpoint, build, effect, advice, consent, isDangerous, onClose, onApplied, children }) {
+export function Change({ title, verb, endpoint, build, effect, describe, advice, consent, isDangerous, onClose, onApplied, children }) {
   const [{ plan, request, error, isBusy }, setState] = useState({});
   async function attempt(work) {
     setState({ plan, request, isBusy: true });
@@ -80,6 +80,7 @@ export function Change({ title, verb, endpoint, build, effect, advice, consent, 
       ${down.length > 0 && html`<p class="alert"><b>${new Intl.ListFormat("en").format(down)} will be down.</b></p>`}
       ${advice?.(onClose)}
       ${typeof effect === "function" ? effect(plan) : effect && html`<p>${effect}</p>`}
+      ${describe?.(plan)}
       ${plan.differences.map((one) => html`<${Difference} one=${one} />`)}
       ${[...new Set(plan.differences.map((one) => one.Quota))].filter(Boolean).map((text) => html`<p>Quota: afterwards, ${text}.</p>`)}
       ${plan.notes && html`<p class="alert warn">${plan.notes}</p>`}

@@ -166,16 +166,28 @@ def check_failover_removal(old: Mapping[str, str], new: Mapping[str, str]) -> No
         )
 
 
-def describe_lost_protection(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
-    """Warn of the copies and image checks that an update or a rollback ends, perhaps by mistake."""
+def describe_lost_copies(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
+    """Warn of the backups, mirrors and fail-overs that an update or a rollback ends."""
     effects = {
         BACKUP: "is no longer backed up",
         MIRROR: "is no longer mirrored",
         FAILOVER_MAX_LOSS: "no longer fails over",
-        FOLLOW_IMAGE: "no longer follows its tag",
     }
+    return _describe_lost_labels(old, new, effects)
+
+
+def describe_lost_protection(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
+    """Warn of the copies and image checks that an update or a rollback ends, perhaps by mistake."""
+    yield from describe_lost_copies(old, new)
+    effects = {FOLLOW_IMAGE: "no longer follows its tag"}
     if new.labels.get(FOLLOW_IMAGE) and not updates_image(old.labels):
         effects[FOLLOW_IMAGE_ACTION] = "now deploys new images by itself"
+    yield from _describe_lost_labels(old, new, effects)
+
+
+def _describe_lost_labels(
+    old: ServiceSpec, new: ServiceSpec, effects: Mapping[str, str]
+) -> Iterator[str]:
     for label, effect in effects.items():
         if old.labels.get(label) and not new.labels.get(label):
             note = ". Its last copy stays as an old copy" if label == MIRROR else ""

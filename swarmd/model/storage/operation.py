@@ -175,6 +175,8 @@ class Operation(Record, frozen=True, kw_only=True):
     #: what the volumes that it reads must have, and what the new ones get; from `features.STAMPS_LEVEL` on
     source_stamps: tuple[Stamp, ...] = ()
     new_stamps: tuple[Stamp, ...] = ()
+    #: a move: its source is drained once all slots have left; from `features.DRAINS_LEVEL` on
+    is_for_drain: bool = False
 
     @property
     def reads_mirror(self) -> bool:

@@ -129,9 +129,9 @@ def test_a_stack_follows_its_branch(swarm: RealSwarm, tmp_path: Path) -> None:
             key = (tmp_path / "user").read_text() + (tmp_path / "known").read_text()
             site.run("secret create key -", stdin=key)
             grants = " ".join(f"--grant {grant}" for grant in site.get("branch")["Grants"])
-            site.run(
-                f"{follow} git@{swarm.ip(site.node)}:{tmp_path}/site --git-secret key {grants}"
-            )
+            by_ssh = f"{follow} git@{swarm.ip(site.node)}:{tmp_path}/site --git-secret key {grants}"
+            assert "add --replace" in site.run(by_ssh, 1)
+            site.run(f"{by_ssh} --replace")
             site.expect("three")
             swarm.lab.poweroff(swarm.host(site.leader))
             site.push({"start": START.format("four")}, "deployed")

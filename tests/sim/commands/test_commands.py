@@ -28,6 +28,8 @@ RELEASED_FAULTS = {
 }
 
 _ROLLBACK = "swarmd stack rollback --no-resolve-image --detach blog"
+_BACK_UP = "swarmd volume backup blog_{db}"
+_SCALE_AWAY = "swarmd service scale --detach blog_{db}=0"
 _RUN = "swarmd run -d --pull never --name once {db} migrate"
 #: What other seeds have found, shrunk, each with a seed that shows it.
 FOUND = {
@@ -50,6 +52,30 @@ FOUND = {
     "a former home of a removed project joins again": (
         1,
         "move db;swarmd down --volumes;rejoin home",
+    ),
+    "a service without tasks keeps its home on an old copy": (
+        446,
+        f"{_BACK_UP};rename keep;{_SCALE_AWAY};swarmd down;{_ROLLBACK};kill home;advice 0",
+    ),
+    "a rival copy is pruned before the slot goes there": (
+        1280,
+        "swarmd stop;save_swarm;rename keep;move db;rename keep;restore_swarm;prune home system;layout together",
+    ),
+    "a backup in a pool lacks a volume": (
+        4,
+        f"move web;move db;{_BACK_UP};layout together;wait 70;swarmd volume restore blog_db",
+    ),
+    "a task from before its home was shared has no lease": (
+        1308,
+        "move db;move web;layout together;wait 70;move web;wait 20;cut",
+    ),
+    "a preview takes the name of a lost volume": (
+        602,
+        "swarmd stop;replace home;swarmd {up} -p pr-1 --ttl 1m;swarmd start --wait-timeout 20",
+    ),
+    "a restored swarm has the former node of a host": (
+        604,
+        "save_swarm;swarmd stop;move db;replace home;restore_swarm;swarmd down;rename remove",
     ),
 }
 

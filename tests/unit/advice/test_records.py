@@ -5,10 +5,11 @@ import pytest
 from swarmd.model.names import NAMESPACE_LABEL
 from tests.advice import find_commands
 from tests.unit.advice.conftest import ROW, Site
-from tests.unit.advice.test_backups import UP, _deploy, mount, read, write  # noqa: F401
+from tests.unit.advice.test_backups import UP, _deploy, mount, read, rename, write  # noqa: F401
 from tests.unit.advice.test_daily import run
 from tests.unit.advice.test_old_copies import CREATE, list_hosts, move_and_write
-from tests.unit.advice.test_stamps import forget_homes, prune, read_status
+from tests.unit.advice.test_stamps import PATH, POSTGRES, choose, forget_homes, prune, read_status
+from tests.unit.volumes.story import Story
 
 pytestmark = pytest.mark.slow
 
@@ -97,3 +98,66 @@ def test_the_record_leads_to_the_backups_of_a_former_name(site: Site) -> None:
     prune(site.swarm.second)
     site.user.wait(70)
     assert "its backups are those of blog_db.1" in " ".join(read_status(site).split())
+
+
+def test_a_database_whose_image_is_an_id_gets_no_second_server(site: Site) -> None:
+    write(db=POSTGRES)
+    run(site, UP)
+    by_id = f"--image sha256:{'a' * 64} --replicas 2"
+    assert "2 servers" in run(
+        site, f"swarmd service update -d --no-resolve-image {by_id} blog_db", 1
+    )
+
+
+def test_another_project_does_not_delete_the_volume_that_its_files_name(site: Site) -> None:
+    run(site, "swarmd down")
+    project = site.folder / "compose.yaml"
+    project.write_text(project.read_text().replace('"data": {}', '"data": {"name": "blog_data"}'))
+    assert "it belongs to stack blog" in run(site, "swarmd down --volumes -p pr-1 -f compose.yaml")
+    run(site, UP)
+    assert ROW in read(site.swarm.second)
+    assert "Removing volume blog_data" in run(site, "swarmd down --volumes")
+
+
+def test_writes_that_a_choice_has_left_behind_go_only_by_force(site: Site) -> None:
+    move_and_write(site, "blog_db")
+    run(site, "swarmd node update --label-add swarmd.home.blog_db.1=yes h2")
+    run(site, "swarmd node update --label-rm swarmd.home.blog_db.1 h3")
+    run(site, "swarmd restart")
+    assert list_hosts(site) == ["h2"]
+    assert "may be the only copy" in run(site, "swarmd volume rm --old-copies", 1)
+    run(site, "swarmd volume rm --old-copies --force")
+
+
+def test_a_host_that_joins_again_with_two_names_of_a_slot_gets_it_back(site: Site) -> None:
+    first, second, _ = site.world.machines
+    former = second.node_id
+    rename(site, "db", pg=mount("data"))
+    site.user.ok(second, "swarmd swarm leave --force")
+    prune(second)
+    site.join(second, first, "worker")
+    site.user.wait(20)
+    status = read_status(site)
+    assert "has joined again but has not shown the data" in status
+    assert f"--label-rm swarmd.home.blog_pg.1 {former}" in run(
+        site, "swarmd service explain blog_pg"
+    )
+    choose(site, status)
+    site.user.wait(20)
+    assert "volume blog_data was removed from h2" in read_status(site)
+
+
+def test_a_task_from_before_its_service_was_sticky_is_fenced(site: Site) -> None:
+    second = site.swarm.second
+    run(site, "swarmd down --volumes")
+    run(site, "swarmd node update --availability pause h3")
+    run(site, f"{CREATE} --name db --constraint node.role==worker busybox")
+    assert list_hosts(site) == ["h2"]
+    run(site, "swarmd node update --availability active h3")
+    running, update = set(second.engine.containers), "swarmd service update -d --no-resolve-image"
+    second.engine.directories[PATH] += (ROW,)
+    run(site, f"{update} --sticky --backup @hourly --backup-mode live --failover-max-loss 2h db")
+    run(site, "swarmd volume backup db")
+    site.user.wait(70)
+    assert set(second.engine.containers) == running
+    assert Story.has_fence(second)

@@ -459,3 +459,18 @@ def test_data_that_is_taken_over_gets_no_ttl(blog: Blog) -> None:
     blog.user.ok(blog.manager, f"{TAKE_OVER} --ttl none")
     blog.check_is_taken_over()
     assert "only a new stack" in blog.user.refused(blog.manager, "swarmd up --ttl 1h")
+
+
+def test_a_copy_that_the_swarm_has_left_is_taken_over_only_by_choice(blog: Blog) -> None:
+    other = blog.site.swarm.third
+    blog.site.join(other, blog.manager, "worker")
+    mount = "--sticky --mount src=blog_rows,dst=/rows --constraint node.hostname==h3"
+    blog.user.ok(
+        blog.manager, f"swarmd service create --no-resolve-image --name db {mount} busybox"
+    )
+    blog.user.ok(blog.manager, "swarmd service rm db")
+    blog.user.wait(15)
+    refusal = blog.user.refused(blog.manager, TAKE_OVER)
+    assert "the swarm has gone on with volume blog_rows on h3" in refusal
+    blog.user.follow(blog.manager, refusal)
+    blog.take_over()

@@ -90,7 +90,7 @@ def test_ctrl_c_leaves_the_service_to_itself_and_says_how_to_watch_it(
 
     monkeypatch.setattr(time, "sleep", interrupted)
     ran = cli("service", "create", "--no-resolve-image", "nginx")
-    assert ran.code == 0
+    assert ran.code == 130
     assert ran.out.endswith(
         f"Operation continuing in background.\nUse `swarmd service ps {WEB}` to check progress.\n"
     )

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from swarmd.api.docker.services import _list_sharers_gaps
+from swarmd.api.docker._copy_warnings import _list_sharers_gaps
 from swarmd.errors import SwarmError
 from swarmd.model import settings
 from swarmd.model.features import DUMP_FILES_LEVEL

@@ -5,6 +5,7 @@ ps logs    what runs, and what it prints
 execute    `exec`
 run        its flags, and the creation of a one-off service
 overrides  its ports and mounts
+deployed   takes a followed project's or an app's own spec for it
 one_off    derives that service's spec
 attach     starts it, and waits for its end
 stopping   `stop`, `start` and `restart`

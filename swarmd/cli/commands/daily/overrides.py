@@ -28,11 +28,17 @@ def add_overrides(
     return replace(project, texts={**project.texts, **texts})
 
 
+def is_local_mount(project: Project, mount: str) -> bool:
+    """Whether a `--volume` names files of this machine."""
+    source, _, rest = mount.partition(":")
+    is_local = source.startswith((".", "~")) or Path(source).is_relative_to(project.folder)
+    return bool(rest) and is_local
+
+
 def _resolve_mount(project: Project, mount: str) -> str:
     """A flag's relative path starts in the current directory, and a file's in the project's."""
     source, _, rest = mount.partition(":")
-    is_local = source.startswith((".", "~")) or Path(source).is_relative_to(project.folder)
-    if not (rest and is_local):
+    if not is_local_mount(project, mount):
         return mount
     if "ro" not in rest.partition(":")[2].split(","):
         raise InvalidArgumentError(

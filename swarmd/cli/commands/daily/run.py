@@ -15,6 +15,7 @@ from swarmd import compose
 from swarmd.cli.command import Session, command, repeated, switch
 from swarmd.cli.commands.daily import terminal
 from swarmd.cli.commands.daily.attach import OneOff
+from swarmd.cli.commands.daily.deployed import derive_from_deployed, fetch_running_image
 from swarmd.cli.commands.daily.one_off import derive_spec
 from swarmd.cli.commands.daily.overrides import add_overrides
 from swarmd.cli.commands.daily.target import Target, is_running, warn
@@ -22,17 +23,20 @@ from swarmd.cli.commands.project import up
 from swarmd.cli.flags import parse
 from swarmd.cli.registry import auth_header
 from swarmd.client.files import text
-from swarmd.client.http import path
+from swarmd.client.planned import PlannedClient
+from swarmd.client.services import warnings_of
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.envfile import parse_as_compose
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project
+from swarmd.deploy.sources import DeployedProject, fetch_project
 from swarmd.deploy.steps import send
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.features import ONE_OFF_LEVEL
 from swarmd.model.names import MAX_DNS_NAME
+from swarmd.model.project import Source
 from swarmd.model.storage.volumes import SHARED_HOME, Spec
 
 _PULL = ("policy", "missing", "always", "never")
@@ -73,10 +77,11 @@ _PULL = ("policy", "missing", "always", "never")
 def run(session: Session, args: list[str], /, **flags: Any) -> int:
     """Run a command once, with a service's image, variables, networks and volumes.
 
-    It runs on the node that has the data, also before the first `up`.  The exit status is the command's.
+    It runs on the node that has the data, also before the first `up`.  In a followed project
+    or an app, it takes the deployed service, and reads no files.  The exit status is the command's.
     """
     flags = _resolve_flags(flags)
-    target = Target(session, needs_files=True)
+    target = Target(session)
     if (target.client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) < ONE_OFF_LEVEL:
         raise PreconditionError("`swarmd run` needs swarmd 0.4: upgrade all managers")
     if flags["name"] and target.find(flags["name"]):
@@ -86,7 +91,12 @@ def run(session: Session, args: list[str], /, **flags: Any) -> int:
     name = name_in(stack, flags["name"]) if flags["name"] else name
     # Standard output is the command's alone.
     with contextlib.redirect_stdout(io.StringIO() if flags["quiet"] else sys.stderr):
-        service_id = _create(target, name, args, flags)
+        deployed = fetch_project(target.client, stack)
+        if deployed.source is not Source.FILES:
+            service_id = _create_from_deployed(target, name, args, flags, deployed)
+        else:
+            target = target if target.project.texts else Target(session, needs_files=True)
+            service_id = _create(target, name, args, flags)
     return OneOff(target, {"ID": service_id}, name, flags).run() if service_id else 0
 
 
@@ -144,6 +154,28 @@ def _check_data(
         )
 
 
+def _create_from_deployed(
+    target: Target,
+    name: str,
+    args: Sequence[str],
+    flags: Mapping[str, Any],
+    deployed: DeployedProject,
+) -> str:
+    """As `_create`, but from the deployed service.  It changes nothing else in the swarm."""
+    spec = derive_from_deployed(target, name, args, flags, deployed.describe_source())
+    _check_data(target, spec, args, flags, is_new=False)
+    client = PlannedClient(target.client.host) if flags["dry_run"] else target.client
+    headers = auth_header(spec["TaskTemplate"]["ContainerSpec"]["Image"])
+    created = client.post("/services/create", spec, None, headers)
+    for warning in warnings_of(created, ""):
+        warn(warning)
+    if flags["dry_run"]:
+        warn(f"Would run a command as {name}")
+        return ""
+    assert isinstance(created, dict)
+    return str(created["ID"])
+
+
 def _create(target: Target, name: str, args: Sequence[str], flags: Mapping[str, Any]) -> str:
     """Create the one-off service, after all that it needs; return its id, or "" in a dry run."""
     loaded, _ = target.project.load(target.profiles, args[:1])
@@ -190,13 +222,8 @@ def _derive_specs(
     origin = name_in(specs.stack, args[0])
     spec = derive_spec(specs.services[origin], name, args, flags)
     deployed = plan.data.swarm.services.get(origin, {"Labels": {}})
-    if deployed["Labels"].get(IMAGE_LABEL) == spec["Labels"][IMAGE_LABEL]:  # its tag may have moved
-        current = plan.client.get(path("swarmd", "services", origin, "versions"))["Current"]
-        image, digest = current["Image"], current["Digest"]
-        is_complete = "@" in image or not digest
-        spec["TaskTemplate"]["ContainerSpec"]["Image"] = (
-            image if is_complete else f"{image}@{digest}"
-        )
+    if deployed["Labels"].get(IMAGE_LABEL) == spec["Labels"][IMAGE_LABEL]:
+        spec["TaskTemplate"]["ContainerSpec"]["Image"] = fetch_running_image(plan.client, origin)
     declared = {**specs.declared, f"service {name}": specs.declared[f"service {origin}"]}
     return replace(
         specs, services={name: spec}, declared=declared, left_out=(*specs.left_out, origin)

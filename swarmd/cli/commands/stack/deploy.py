@@ -25,7 +25,7 @@ from swarmd.cli.registry import auth_header
 from swarmd.client.files import payload_data
 from swarmd.client.http import Client, Json
 from swarmd.client.planned import PlannedClient
-from swarmd.deploy.messages import Messages
+from swarmd.deploy.messages import Messages, record_warnings
 from swarmd.deploy.revision import Deployment, DeploymentClient, apply_plan, has_progress, terms_of
 from swarmd.deploy.steps import Options, prepare, rehearse, send
 from swarmd.errors import InvalidArgumentError, PreconditionError
@@ -163,7 +163,10 @@ def _deploy(
     client: Client, stack: str, loaded: compose.Loaded, flags: Mapping[str, Any]
 ) -> list[str]:
     """The ids of the services that were made or changed."""
-    specs = prepare(client, stack, loaded, payload_data, PRINTED)
+    messages = PRINTED
+    if isinstance(client, DeploymentClient):
+        messages = record_warnings(PRINTED, client.warnings.append)
+    specs = prepare(client, stack, loaded, payload_data, messages)
     if flags["detach"] is None:
         click.echo(
             "Since --detach=false was not specified, tasks will be created in the background.\n"
@@ -178,4 +181,4 @@ def _deploy(
     )
     if not isinstance(client, PlannedClient):
         rehearse(client, specs, options)
-    return send(client, specs, options, PRINTED)
+    return send(client, specs, options, messages)

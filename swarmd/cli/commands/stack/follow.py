@@ -22,7 +22,9 @@ _STATES = {
 
 @command("follow", "STACK", count=(1, 1))
 @switch("--suspend", text="Deploy no commit until --resume")
-@switch("--resume", text="Deploy the newest commit now, even one that has failed, and go on")
+@switch(
+    "--resume", text="Deploy the newest commit now, even one that waits or has failed, and go on"
+)
 @switch("--stop", text="End following, and leave the stack as it is")
 def follow(session: Session, args: list[str], *, suspend: bool, resume: bool, stop: bool) -> None:
     """Show or control how a stack follows its git branch.
@@ -41,6 +43,7 @@ def follow(session: Session, args: list[str], *, suspend: bool, resume: bool, st
         wait_for_commit(client, stack)
     else:
         lines = [describe_branch(stack, branch), _describe_state(branch)]
+        lines += _list_warnings(branch)
         click.echo(in_lines("\n".join((*lines, *_list_problems(stack, branch)))))
 
 
@@ -82,6 +85,8 @@ def wait_for_commit(client: Client, stack: str, timeout: int = 0) -> None:
         if problems := _list_problems(stack, branch):
             raise PreconditionError("\n".join(problems))
         if branch["State"] == CommitState.DEPLOYED:
+            for warning in _list_warnings(branch):
+                click.echo(one_line(warning), err=True)
             return
     raise PreconditionError(f"The deployment goes on, but --timeout has passed. {advice}")
 
@@ -94,8 +99,13 @@ def _revoke(client: Client, stack: str, branch: Json) -> None:
 def _describe_state(branch: Json) -> str:
     if not branch["Commit"]:
         return "The newest commit is not known yet."
-    state = "was the last one found" if branch["Suspension"] else _STATES[branch["State"]]
+    state = "waits for you" if branch.get("IsHeld") else _STATES[branch["State"]]
+    state = "was the last one found" if branch["Suspension"] else state
     return f"{describe_commit(branch['Commit']).capitalize()} {state}."
+
+
+def _list_warnings(branch: Json) -> list[str]:
+    return [f"WARNING: {text}" for text in branch.get("Warnings", ())]
 
 
 def _list_problems(stack: str, branch: Json) -> list[str]:

@@ -9,14 +9,17 @@ import click
 import msgspec
 
 from swarmd.cli.command import Session
+from swarmd.cli.commands._replacing import confirm_replacement
 from swarmd.cli.commands.stack.follow import branch_path, describe_branch, wait_for_commit
 from swarmd.client.files import text
 from swarmd.client.http import ApiError
 from swarmd.deploy import git
 from swarmd.deploy.checkout import name_project, open_checkout
 from swarmd.deploy.project import Asked
+from swarmd.deploy.sources import fetch_project
 from swarmd.errors import PreconditionError
 from swarmd.model.branch import BranchSpec, describe_commit
+from swarmd.model.project import Source
 
 _NOTICE = (
     "Nothing is built from git: a service with `build` runs its `image`.\n"
@@ -34,6 +37,13 @@ def fetch_commit(folder: Path, flags: Mapping[str, Any]) -> dict[str, Any]:
     click.echo(f"Fetched {commit} of {git.redact(url)}\n{_NOTICE.format(flag='--env-file')}")
     return {
         "checkout": open_checkout(folder, asked, variables),
+        "commit_source": BranchSpec(
+            url=url,
+            branch=ref,
+            files=tuple(asked.files),
+            directory=asked.directory,
+            env_secret=next(iter(asked.env_files), ""),
+        ),
         "message": f"{commit}: {flags['message']}" if flags["message"] else commit,
     }
 
@@ -54,6 +64,10 @@ def follow_branch(session: Session, flags: Mapping[str, Any]) -> None:
         swarm=session.swarm,
     )
     spec = msgspec.structs.replace(spec, interval=flags["follow_interval"] or spec.interval)
+    deployed = fetch_project(client, stack)
+    env_secret = deployed.branch.env_secret if deployed.branch else ""  # an option that may change
+    if deployed.is_replaced_by(Source.BRANCH, msgspec.structs.replace(spec, env_secret=env_secret)):
+        confirm_replacement(stack, deployed, is_given=flags["replace"])
     click.echo(_NOTICE.format(flag="--env-secret"))
     try:
         body = {"Spec": msgspec.to_builtins(spec), "Grants": flags["grant"]}

@@ -38,8 +38,20 @@ def history(session: Session, args: list[str], /, **flags: bool) -> None:
     elif args[1:]:
         _print_files(stack, session.client.get(target))
     else:
-        rows = [_row(stack, revision, utc_now()) for revision in session.client.list(target)]
+        revisions = session.client.list(target)
+        rows = [_row(stack, revision, utc_now()) for revision in revisions]
         click.echo(table([_HEADINGS, *rows]), nl=False)
+        _print_warnings(revisions)
+
+
+def _print_warnings(revisions: Sequence[Json]) -> None:
+    """Print each warning once, with the revisions that have it."""
+    numbers: dict[str, list[str]] = {}
+    for revision in revisions:
+        for warning in revision.get("Warnings", ()):
+            numbers.setdefault(warning, []).append(str(revision["Number"]))
+    for warning, of_warning in numbers.items():
+        click.echo(one_line(f"WARNING (revision {', '.join(of_warning)}): {warning}"), err=True)
 
 
 def _row(stack: str, revision: Json, now: float) -> list[str]:

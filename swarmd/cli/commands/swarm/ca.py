@@ -162,3 +162,4 @@ def _wait(client: Client, *, is_quiet: bool) -> None:
                 return
     except KeyboardInterrupt:
         display.message("Operation continuing in background.")
+        raise

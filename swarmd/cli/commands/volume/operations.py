@@ -27,6 +27,7 @@ AT_HELP = 'The last backup up to this time ("yesterday", "6h", "2026-12-24 18:00
 _DRY_RUN = switch("--dry-run", text="Show what would happen, without doing it")
 #: The longest wait for a slot to run again.
 _START_S = 300.0
+_GOES_ON = "It goes on in the background: see `swarmd volume ps`, and `swarmd volume cancel`."
 _HAND_OVER_TIMEOUT_S = 60.0
 
 
@@ -249,7 +250,8 @@ def _concerns(operation: Json, reference: str) -> bool:
 def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) -> None:
     """Move all tasks off a node, and give it no new ones.
 
-    With --move-data, the node is drained only after all its slots have moved.  If it holds the floating
+    With --move-data, the node is drained only after all its slots have moved, even if this command ends
+    before.  If it holds the floating
     address, the command waits until it has handed that over.
     """
     client = session.client
@@ -266,9 +268,11 @@ def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) 
             waiting = one_line(", ".join(sorted(slots)))
             click.echo(f"WARNING: {waiting} will wait for this node: add --move-data", err=True)
             break
-        moves = _plan_moves(client, sorted(slots))
-        if not carry_out(client, moves, dry_run=dry_run, detach=False):
-            return
+        try:
+            _move_slots(client, sorted(slots), dry_run=dry_run)
+        except KeyboardInterrupt:
+            click.echo(f"Node {args[0]} is not drained yet. To wait for that, run this again.")
+            raise
         if dry_run:
             break
     if not dry_run:
@@ -279,6 +283,21 @@ def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) 
         )
         _wait_for_hand_over(client, found.get("Description", {}).get("Hostname", ""))
     click.echo(f"Node {args[0]} {'would be' if dry_run else 'is'} drained.")
+
+
+def _move_slots(client: Client, slots: Sequence[str], *, dry_run: bool) -> None:
+    """Follow the moves of a drain that has begun, or else queue them."""
+    begun = [
+        operation
+        for operation in retry(lambda: client.get(OPERATIONS))["Operations"]
+        if operation.get("IsForDrain") and operation["Phase"] not in ("done", "failed")
+        if operation["Slot"] in slots
+    ]
+    if begun and not dry_run:
+        _follow(client, begun)
+    else:
+        moves = _plan_moves(client, slots)
+        carry_out(client, moves, dry_run=dry_run, detach=False, is_for_drain=True)
 
 
 def _wait_for_hand_over(client: Client, name: str) -> None:
@@ -320,8 +339,15 @@ def _plan_moves(client: Client, slots: Sequence[str]) -> list[Json]:
     return moves
 
 
-def carry_out(client: Client, requests: Sequence[Json], *, dry_run: bool, detach: bool) -> bool:
-    """Queue operations, all or none, and follow them.  False if the user stopped waiting.
+def carry_out(
+    client: Client,
+    requests: Sequence[Json],
+    *,
+    dry_run: bool,
+    detach: bool,
+    is_for_drain: bool = False,
+) -> bool:
+    """Queue operations, all or none, and follow them.  False if it does not wait for them.
 
     Raises SwarmError if one is refused or fails.
     """
@@ -332,17 +358,18 @@ def carry_out(client: Client, requests: Sequence[Json], *, dry_run: bool, detach
         click.echo("".join(f"{_plan_text(plan['Operation'])}\n" for plan in plans), nl=False)
         return True
     begun = [
-        plan["Operation"] | _post(client, request, {})
+        plan["Operation"] | _post(client, request, {"drain": "1"} if is_for_drain else {})
         for plan, request in zip(plans, requests, strict=True)
     ]
+    if detach:
+        click.echo(_GOES_ON)
+        return False
     try:
-        if not detach:
-            _follow(client, begun)
-            return True
+        _follow(client, begun)
     except KeyboardInterrupt:
-        pass
-    click.echo("It goes on in the background: see `swarmd volume ps`, and `swarmd volume cancel`.")
-    return False
+        click.echo(_GOES_ON)
+        raise
+    return True
 
 
 def _post(client: Client, request: Json, query: dict[str, str]) -> Json:

@@ -148,7 +148,7 @@ def test_a_service_that_was_rolled_back_meanwhile_is_read_and_updated_again(
     cli.answers({"GET /services": versions, update: [late, Answer({})]})
     deploy = ("stack", "deploy", "-d", "-c", compose_file, "--resolve-image", "never", "shop")
     assert cli(*deploy).code == 0
-    assert cli.canned.queries(update) == [{"version": "7"}, {"version": "9"}]
+    assert [query["version"] for query in cli.canned.queries(update)] == ["7", "9"]
     cli.answers({update: late})
     assert cli(*deploy).err.endswith("update out of sequence\n")
 

@@ -1,0 +1,57 @@
+"""The warnings about a service's backups and mirrors, for whoever creates or updates it."""
+
+from collections.abc import Iterator
+
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.node import PoolState
+from swarmd.model.settings import BACKUP
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.coverage import describe_unmirrored_mounts, describe_unsaved_mounts
+from swarmd.model.storage.homes import describe_lost_protection
+from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
+from swarmd.store.view import View
+from swarmd.volumes.repository import NO_REPOSITORY, location_of
+
+
+def _describe_mirror(view: View, old: ServiceSpec | None, new: ServiceSpec) -> Iterator[str]:
+    if not new.labels.get(MIRROR):
+        return
+    yield from describe_unmirrored_mounts(new)
+    if sum(node.pool is PoolState.READY for node in view.nodes().values()) < 2:
+        yield (
+            f"{new.name} is not mirrored until two nodes have a pool: run "
+            "`swarmd volume pool create --size SIZE` on each"
+        )
+    if old and not old.labels.get(MIRROR):
+        yield f"each slot of {new.name} stops once, briefly, unless its volumes are in a pool already"
+
+
+def describe_copies(view: View, old: ServiceSpec | None, new: ServiceSpec) -> Iterator[str]:
+    """Warnings about backups, mirrors and fail-overs."""
+    if old:
+        yield from describe_lost_protection(old, new)
+    if new.labels.get(BACKUP) and not location_of(view):
+        yield NO_REPOSITORY
+    else:
+        yield from _list_sharers_gaps(view, new)
+    yield from _describe_mirror(view, old, new)
+
+
+def _list_sharers_gaps(view: View, spec: ServiceSpec) -> list[str]:
+    """What the backups of a shared home leave out, for whichever service is deployed later."""
+    if not (owner := spec.labels.get(SHARED_HOME)):
+        return []
+    # Only of its stack: the caller may see no other.
+    stored = map(view.spec, filter(None, (view.service_named(owner), *view.sharers(owner))))
+    stack = spec.labels.get(NAMESPACE_LABEL)
+    specs = {
+        other.name: other for other in (*stored, spec) if other.labels.get(NAMESPACE_LABEL) == stack
+    }
+    if owner not in specs or not specs.pop(owner).labels.get(BACKUP):
+        return []
+    return [
+        warning
+        for sharer in specs.values()
+        if sharer.labels.get(SHARED_HOME) == owner and spec.name in (owner, sharer.name)
+        for warning in describe_unsaved_mounts(sharer, is_owner=False)
+    ]

@@ -1,0 +1,23 @@
+"""`/swarmd/stacks/{id}/project`: what a client has to know before it deploys a stack."""
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call
+from swarmd.api.message import Response
+from swarmd.model.project import is_compose
+from swarmd.stacks.manual_settings import list_manual_settings
+from swarmd.stacks.sources import find_branch, find_source
+
+
+async def inspect_project(call: Call) -> Response:
+    """Respond with the stack's dialect, its source, and the settings that were made by hand."""
+    view, stack = call.view, call.request.params["id"]
+    services, branch = view.services_in(stack), find_branch(view, stack)
+    manual = {service.name: list_manual_settings(view, service) for service in services}
+    return respond.json(
+        {
+            "IsCompose": any(is_compose(view.spec(service)) for service in services),
+            "Source": find_source(view, stack),
+            "Branch": branch.spec if branch else None,
+            "ManualSettings": {name: labels for name, labels in manual.items() if labels},
+        }
+    )

@@ -1,0 +1,55 @@
+"""What differs when a service's update comes from a stack's files."""
+
+from collections.abc import Callable, Iterator
+
+from msgspec.structs import replace
+
+from swarmd.api.message import Request
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.project import is_compose
+from swarmd.model.route_guards import describe_openings
+from swarmd.model.routes import with_traefik
+from swarmd.model.service import Service
+from swarmd.model.settings import describe_kept_settings
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.homes import describe_lost_copies
+from swarmd.stacks.manual_settings import find_kept_settings
+from swarmd.store.view import View
+
+
+def is_deployment(request: Request) -> bool:
+    """Whether an update says that it comes from files.  The clients of 0.4 say so only for routes."""
+    return request.flag("keepSettings") or request.flag("keepGuards")
+
+
+class ServiceDeployment:
+    """One such update.  `sent` is the spec that the files describe."""
+
+    def __init__(self, view: View, service: Service, sent: ServiceSpec) -> None:
+        self.sent, self._cluster, self._stored = sent, view.cluster, view.spec(service)
+        self._kept = find_kept_settings(view, service, with_traefik(sent, view.cluster))
+        self._spec = replace(sent, labels={**sent.labels, **self._kept}) if self._kept else sent
+
+    def complete(self, check: Callable[[ServiceSpec, ServiceSpec], None]) -> ServiceSpec:
+        """The spec with the settings that were made by hand.  `check` raises for an invalid one."""
+        try:
+            check(self._spec, self._stored)
+        except InvalidArgumentError as error:
+            if not self._kept:
+                raise
+            check(self.sent, self._stored)
+            raise InvalidArgumentError(f"{error}. {self._describe_kept()}") from error
+        return self._spec
+
+    def describe_kept(self) -> Iterator[str]:
+        """Warn of what stays although the files lack it.  The plan of `swarmd up` lists that itself."""
+        if self._kept and not is_compose(self.sent):
+            yield self._describe_kept()
+
+    def _describe_kept(self) -> str:
+        return describe_kept_settings(self.sent.name, self._kept)
+
+    def list_risks(self) -> list[str]:
+        """Those of the update's warnings for which an unattended deployment waits for a person."""
+        old, new = self._stored, with_traefik(self._spec, self._cluster)
+        return [*describe_lost_copies(old, new), *describe_openings(old, new)]

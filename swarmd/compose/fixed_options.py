@@ -1,0 +1,126 @@
+"""Finds the changes of networks and volumes that cannot apply, because those exist already.  Pure."""
+
+import ipaddress
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from swarmd.compose.convert import StackSpecs
+from swarmd.compose.errors import ComposeError
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.storage.volumes import Spec
+
+if TYPE_CHECKING:  # `stack deploy` needs none of it
+    from swarmd.compose.project.data import Swarm
+
+_Json = Mapping[str, Any]
+_SWITCHES = {"Internal": "internal", "Attachable": "attachable"}
+#: The end of the one option that a swarm adds to an overlay.
+_CHOSEN_OPTION = ".vxlanid_list"
+_POOL_KEYS = ("Subnet", "IPRange", "Gateway")
+
+
+class _Driver(NamedTuple):
+    """What an engine fixes when it creates a volume."""
+
+    name: str
+    options: Mapping[str, str]
+
+
+def find_changed_networks(specs: StackSpecs, existing: Sequence[_Json]) -> Iterator[ComposeError]:
+    """An error for each of the stack's networks that has other options than its files say."""
+    for network in existing:
+        name, labels = network["Name"], network.get("Labels") or {}
+        is_own = name in specs.networks and labels.get(NAMESPACE_LABEL) == specs.stack
+        if is_own and (keys := ", ".join(_compare_network(specs.networks[name], network))):
+            yield specs.declared[f"network {name}"].error(
+                f"network {name} exists, and cannot get its new {keys}: give it another `name`, "
+                f"to which its services then move. Or run `swarmd stack rm {specs.stack}`, which "
+                "keeps all volumes, and deploy again"
+            )
+
+
+def _compare_network(wanted: _Json, found: _Json) -> Iterator[str]:
+    """Yield the keys of the file that differ.  What the swarm has chosen by itself does not count."""
+    if wanted["Driver"] != found["Driver"]:
+        yield "driver"
+    for field, key in _SWITCHES.items():
+        if bool(wanted.get(field)) != bool(found.get(field)):
+            yield key
+    if wanted.get("EnableIPv6") and not found.get("EnableIPv6"):
+        yield "enable_ipv6"
+    options, present = wanted.get("Options", {}), found.get("Options") or {}
+    removed = {key for key in present if not key.endswith(_CHOSEN_OPTION)}
+    for key in sorted({*options, *removed} if found["Driver"] == "overlay" else options):
+        if options.get(key) != present.get(key):
+            yield f"driver_opts.{key}"
+    pools = (found.get("IPAM") or {}).get("Config") or ()
+    if not all(_has_pool(pools, pool) for pool in wanted.get("IPAM", {}).get("Config", ())):
+        yield "ipam"
+
+
+def _has_pool(pools: Iterable[_Json], wanted: _Json) -> bool:
+    keys = [key for key in _POOL_KEYS if key in wanted]
+    return any(
+        all(_is_same_address(wanted[key], pool.get(key, "")) for key in keys) for pool in pools
+    )
+
+
+def _is_same_address(written: str, stored: str) -> bool:
+    try:
+        return ipaddress.ip_network(written, strict=False) == ipaddress.ip_network(
+            stored, strict=False
+        )
+    except ValueError:
+        return False
+
+
+def _list_drivers(spec: Spec) -> Iterator[tuple[str, _Driver]]:
+    """Yield the volumes that a service would create, by name.  Templates are left out."""
+    for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or ():
+        options = mount.get("VolumeOptions", {})
+        config, name = options.get("DriverConfig", {}), mount.get("Source", "")
+        driver = _Driver(_normalize(config.get("Name", "")), config.get("Options") or {})
+        if name and options.get("Labels") and "{{" not in f"{name}{driver}":
+            yield name, driver
+
+
+def _normalize(driver: str) -> str:
+    """An engine adds a tag to the name of a plugin."""
+    return driver.removesuffix(":latest") or "local"
+
+
+def find_changed_volumes(
+    specs: StackSpecs, deployed: Iterable[Spec], existing: Iterable[_Json] = ()
+) -> Iterator[tuple[str, ComposeError]]:
+    """Yield each volume whose driver or options differ from those that a deployed service has.
+
+    `existing` are volumes of `GET /swarmd/volumes`, which has only the names of options.
+    """
+    services: Mapping[str, Spec] = specs.services
+    users = {name: key for key, spec in services.items() for name, _ in _list_drivers(spec)}
+    wanted = {name: driver for spec in services.values() for name, driver in _list_drivers(spec)}
+    former = (pair for spec in deployed for pair in _list_drivers(spec))
+    changed = {name for name, driver in former if wanted.get(name, driver) != driver}
+    for volume in existing:
+        if (driver := wanted.get(volume["Name"])) and "OptionNames" in volume:
+            found = (_normalize(volume["Driver"]), sorted(volume["OptionNames"]))
+            if found != (driver.name, sorted(driver.options)):
+                changed.add(volume["Name"])
+    for name in sorted(changed):
+        problem = (
+            f"volume {name} exists with another driver or other driver_opts, which an engine never "
+            "changes: give the volume another name, and copy its files there if it has any. To go "
+            "on as it is, write its former options, or mark it `external: true`"
+        )
+        yield name, specs.locate_mounts(users[name]).refusal(problem)
+
+
+def check_volume_options(specs: StackSpecs, swarm: "Swarm") -> None:
+    """Raises ComposeError if a node has one of a project's volumes with other options."""
+    services: Mapping[str, Spec] = specs.services
+    if not any(any(_list_drivers(spec)) for spec in services.values()):
+        return
+    existing = [volume for volume in swarm.volumes()["Volumes"] if volume["State"] != "old copy"]
+    for name, error in find_changed_volumes(specs, swarm.services.values(), existing):
+        if any(volume["Name"] == name for volume in existing):
+            raise error

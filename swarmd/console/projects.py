@@ -1,0 +1,102 @@
+"""Deploys an upload to a stack that `swarmd up` has made, in the process of `planner`.
+
+It takes the steps of `up`.  As with an app, applying plans again, and goes on only if it arrives at
+the plan that the user has seen.
+"""
+
+import hashlib
+import os
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+
+import msgspec
+
+from swarmd.client.http import Client, Json
+from swarmd.compose.interpolate import UNSET_NOTE
+from swarmd.compose.project.mounts import find_uses, show_path
+from swarmd.compose.relations import name_in
+from swarmd.console.stacks import PROJECT_VERSION
+from swarmd.deploy.messages import SILENT
+from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project
+from swarmd.deploy.project import Asked, find
+from swarmd.deploy.sources import DeployedProject
+from swarmd.errors import PreconditionError
+from swarmd.model.project import Source
+from swarmd.model.storage.volumes import Spec
+from swarmd.model.storage.writers import is_within
+
+_EXECUTABLE = 0o111
+
+
+def run(client: Client, job: Json, deployed: DeployedProject, warn: Callable[[str], None]) -> Json:
+    """Plan the upload in the current directory; with the job's `version`, deploy it."""
+    stack, file = job["stack"], Path(job["file"])
+    if deployed.source is not Source.FILES:
+        raise PreconditionError(
+            f"{stack} {deployed.describe_source()}, and an upload would replace that. To do so, "
+            "run `swarmd up --replace`."
+        )
+    override = file.with_name(f"{file.stem}.override{file.suffix}")
+    asked = Asked(files=[str(path) for path in (file, override) if path.exists()], name=stack)
+    project = find(asked, {}, warn, root=Path.cwd().resolve())
+    request = Request(no_build=True, remove_orphans=job["prune"], deployed=deployed)
+    plan = plan_project(client, project, request, warn)
+    if problems := list(_list_gaps(plan)):
+        raise PreconditionError("\n".join(problems))
+    for warning in plan.list_warnings():
+        warn(warning)
+    differences = plan.preview(warn).outcome()["Differences"]
+    version = _compute_version(differences)
+    if not job["version"]:
+        lines = list(plan.describe())
+        return {"ID": version, "Differences": differences, "Lines": lines}
+    if job["version"] != version:
+        raise PreconditionError("The stack has changed since this plan. Show the plan again.")
+    plan.deploy(plan.prepare(SILENT), (), SILENT)
+    return {}
+
+
+def _compute_version(differences: list[Json]) -> str:
+    """Hash the changes.  The nodes of tasks are only a forecast, and a folder's version has times."""
+    changes = sorted(
+        [difference[key] for key in ("Kind", "Name", "Action")]
+        + [str(field) for field in difference["Fields"] if not field["Field"].startswith("files.")]
+        for difference in differences
+        if difference["Action"]
+    )
+    return PROJECT_VERSION + hashlib.sha256(msgspec.json.encode(changes)).hexdigest()
+
+
+def _list_gaps(plan: ProjectPlan) -> Iterator[str]:
+    """Yield what the project's folder has, and an upload lacks: variables, files and their modes."""
+    loaded, deployed = plan.project.load()[0], plan.data.swarm.services
+    for note in loaded.notes:
+        if note.text.endswith(UNSET_NOTE):
+            yield f"{note.text.removesuffix(UNSET_NOTE)}is not set: upload the .env too."
+    for path, uses in find_uses(loaded).items():
+        targets = (
+            (use.mount["target"], deployed.get(name_in(plan.project.name, use.name)))
+            for use in uses
+        )
+        is_uploaded = any(
+            is_within(name, target)
+            for target, spec in targets
+            if spec
+            for name in _list_modes(spec)
+        )
+        if is_uploaded and not os.path.lexists(path):
+            yield f"The project mounts {show_path(loaded, path)}: upload that too."
+    services: Mapping[str, Spec] = plan.specs.services
+    changed = plan.folders.list_changed()
+    for name in services.keys() & deployed.keys():
+        old, new = _list_modes(deployed[name]), _list_modes(services[name])
+        changed += (key for key in old.keys() & new.keys() if old[key] & ~new[key] & _EXECUTABLE)
+    for name in sorted(changed):
+        yield f"An upload has no owners and modes, which {name} needs: deploy it with `swarmd up`."
+
+
+def _list_modes(spec: Spec) -> dict[str, int]:
+    """The modes of a service's configs and secrets, by their paths."""
+    container = spec["TaskTemplate"]["ContainerSpec"]
+    references = (*container.get("Configs", ()), *container.get("Secrets", ()))
+    return {ref["File"]["Name"]: ref["File"].get("Mode", 0) for ref in references if "File" in ref}

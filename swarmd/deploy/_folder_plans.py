@@ -1,0 +1,161 @@
+"""What is planned for one mounted folder, and how the plan and its refusals say that."""
+
+import shlex
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+
+from swarmd.compose.project.mounts import Folder
+from swarmd.compose.project.versions import Scan, Update
+from swarmd.errors import PreconditionError
+from swarmd.lib.golang import size_text
+from swarmd.lib.printable import one_line
+from swarmd.model.storage.folders import REPLACED, make_store_target
+from swarmd.model.storage.merge import FolderState, is_directory
+from swarmd.ports.trees import ROOT
+
+_MAX_NAMED_PATHS = 10
+
+
+@dataclass(kw_only=True, slots=True)
+class FolderPlan:
+    """One folder, as this machine and its volume have it."""
+
+    folder: Folder
+    scan: Scan
+    is_new: bool
+    #: see `scan_folder`
+    owner: tuple[int, int] | None = None
+    node_id: str = ""
+    state: FolderState = field(default_factory=FolderState)
+    update: Update = field(default_factory=Update)
+    #: the version that the specs name; empty for a folder without files
+    version: str = ""
+    #: the folder is imported as a whole before its first version
+    is_seeded: bool = False
+    #: why nothing is sent
+    obstacle: str = ""
+    #: for a new folder: the volume that a deployed service writes to in its place
+    former_volume: str = ""
+
+    @property
+    def needs_sending(self) -> bool:
+        return (
+            bool(self.update.version and not self.obstacle)
+            and self.version not in self.state.stored
+        )
+
+    def join(self, paths: Collection[str]) -> str:
+        folder, more = self.folder, len(paths) - _MAX_NAMED_PATHS
+        shown = (
+            folder.shown if folder.file_name or name == ROOT else f"{folder.shown}/{name}"
+            for name in sorted(paths)[:_MAX_NAMED_PATHS]
+        )
+        return ", ".join(shown) + (f" and {more:,} more" if more > 0 else "")
+
+    def make_flag(self, flag: str, paths: Collection[str]) -> str:
+        """Format the flag once for each path, or with a placeholder if there are many."""
+        if len(paths) > _MAX_NAMED_PATHS:
+            return f"{flag} PATH"
+        return " ".join(f"{flag} {shlex.quote(self.join([name]))}" for name in sorted(paths))
+
+
+def _describe_replacement(item: FolderPlan) -> str:
+    return (
+        f"{item.folder.shown} takes the place of volume {item.former_volume}, and gets nothing that "
+        "the application wrote there. To go on with that data, write the mount as it was"
+    )
+
+
+def check_not_stale(item: FolderPlan) -> None:
+    """Refuse a renamed folder's database: under Compose it is current, here it is an old copy."""
+    if item.former_volume and item.scan.databases:
+        flag = item.make_flag("--overwrite-files", [ROOT])
+        raise PreconditionError(
+            one_line(
+                f"nothing was deployed: {_describe_replacement(item)}. To start from the project's "
+                f"copy of the database, which may be older, add `{flag}`"
+            )
+        )
+
+
+def check_complete(item: FolderPlan) -> None:
+    """Refuse a new volume if some of its files cannot be sent."""
+    for name, reason in sorted(item.scan.problems.items()):
+        advice = "correct that, or copy it into the image instead"
+        if item.folder.is_written and not item.folder.file_name:
+            command = f"swarmd volume import SERVICE {shlex.quote(item.folder.shown)}"
+            advice = f"to bring the folder's data along, run `{command}` first"
+        raise PreconditionError(f"{item.join([name])} cannot be sent ({reason}): {advice}")
+
+
+def describe_volume(item: FolderPlan) -> str:
+    folder = item.folder
+    if not folder.is_written:
+        return f"{folder.shown} cannot be an upload: it is volume {folder.volume}, and is read-only"
+    label = "takes writes" if folder.file_name else "is a data directory"
+    line = f"{folder.shown} {label}: it is volume {folder.volume}"
+    if not item.is_new:
+        return line
+    if item.scan.databases:
+        return f"{line}, and starts as a copy"
+    if item.scan.has_files:
+        return f"{line}. If it is only read, add :ro, and it ties no service to a node"
+    return f"{line}, and is new and empty"
+
+
+def describe_changes(item: FolderPlan) -> Iterator[str]:
+    update, found = item.update, item.update.found
+    files = {
+        name: entry
+        for name, entry in update.merged.changes.items()
+        if not is_directory(entry or found.get(name))
+    }
+    size = size_text(sum(entry.size for entry in files.values() if entry))
+    store = make_store_target(item.folder.volume, item.version)
+    databases = "copied once, and never updated" if item.is_seeded else "left as the volume has it"
+    for label, paths in (
+        (f"sent ({size})", [name for name, entry in files.items() if entry]),
+        ("deleted", [name for name, entry in files.items() if not entry]),
+        (
+            f"overwritten, with the application's copy in {store}/{REPLACED}",
+            files.keys() & found.keys() & set(update.version.forced if update.version else ()),
+        ),
+        ("left as the volume has it, because of --keep-files", update.declined),
+        (f"a database, {databases}", item.scan.databases),
+        (
+            "missing here, but may be data, so deleted only with --overwrite-files",
+            update.spared,
+        ),
+    ):
+        if paths:
+            yield f"{label}: {item.join(paths)}"
+
+
+def describe_omissions(item: FolderPlan) -> Iterator[str]:
+    if item.former_volume:
+        yield _describe_replacement(item)
+    if item.obstacle and (item.scan.has_files or (item.is_new and item.scan.databases)):
+        yield f"Nothing in {item.folder.shown} is sent, because {item.obstacle}"
+    for reason in sorted(set(item.scan.problems.values())):
+        names = [name for name, text in item.scan.problems.items() if text == reason]
+        yield f"Not sent ({reason}): {item.join(names)}"
+    if names := list(item.update.untouchable):
+        yield f"Not sent, because the volume has a database or a special file there: {item.join(names)}"
+    if names := list(item.update.stale):
+        yield (
+            f"Not sent, because the volume's data is newer: {item.join(names)}. To leave it so, "
+            f"add `{item.make_flag('--keep-files', names)}`; to send yours, use --overwrite-files"
+        )
+
+
+def describe_conflicts(item: FolderPlan) -> Iterator[str]:
+    if paths := item.update.merged.conflicts:
+        yield (
+            f"both the project and the application have changed {item.join(paths)}, so nothing was "
+            "deployed. To keep the application's, run swarmd up with "
+            f"`{item.make_flag('--keep-files', paths)}`. "
+            f"To send yours and set the application's aside, run it with `"
+            f"{item.make_flag('--overwrite-files', paths)}`"
+        )
+        if any(is_directory(item.update.found.get(name)) for name in paths):
+            yield "A directory is overwritten only if it has no files of the application."

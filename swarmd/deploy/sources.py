@@ -1,0 +1,54 @@
+"""What the swarm knows of a deployed project, and whether a deployment would replace its source."""
+
+import posixpath
+import re
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from swarmd.client.http import ApiError, Client, path
+from swarmd.model.branch import BranchSpec
+from swarmd.model.project import Source
+
+#: A URL's protocol and credentials.
+_ACCESS = re.compile(r"^(\w+://)?([^/@]*@)?")
+
+
+class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """`GET /swarmd/stacks/{id}/project`."""
+
+    is_compose: bool = False
+    source: Source = Source.FILES
+    branch: BranchSpec | None = None
+    #: service → the labels that a deployment keeps
+    manual_settings: Mapping[str, Sequence[str]] = {}
+
+    def describe_source(self) -> str:
+        """Continues a sentence that begins with the project's name."""
+        if self.source is Source.BRANCH and self.branch:
+            return f"follows branch {self.branch.branch} of {self.branch.url}"
+        return "is an app" if self.source is Source.APP else "is deployed from files"
+
+    def is_replaced_by(self, source: Source, branch: BranchSpec | None) -> bool:
+        """Whether a deployment from there needs the user's word.  `branch` is that of a commit."""
+        if self.source is Source.BRANCH and self.branch and branch:
+            return _identify(self.branch) != _identify(branch)
+        return self.source not in (Source.FILES, source)
+
+
+def _identify(branch: BranchSpec) -> tuple[str, str, bool]:
+    """A project is a folder of a repository, whatever the protocol and the branch, with variables or without."""
+    folder = branch.directory or (posixpath.dirname(branch.files[0]) if branch.files else "")
+    address = _ACCESS.sub("", branch.url).replace(":", "/").rstrip("/").removesuffix(".git")
+    return address, posixpath.normpath(folder), bool(branch.env_secret)
+
+
+def fetch_project(client: Client, stack: str) -> DeployedProject:
+    """Ask the leader.  One that is older than 0.5 knows of no source."""
+    try:
+        found = client.find(path("swarmd", "stacks", stack, "project"))
+    except ApiError as error:
+        if not error.is_too_old:
+            raise
+        found = None
+    return msgspec.convert(found or {}, DeployedProject)

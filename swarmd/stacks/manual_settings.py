@@ -1,0 +1,70 @@
+"""The one rule for settings made by hand: files that never had such a setting do not remove it.
+
+It covers what protects a service or its data, and the following of a tag.  `Service.file_settings`
+remembers which of those a deployment's files have had.
+"""
+
+from collections.abc import Mapping
+
+from swarmd.model import routes, settings
+from swarmd.model.features import PROJECTS_LEVEL
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.service import Service
+from swarmd.model.spec import ServiceSpec
+from swarmd.stacks.content import changed_in, revisions
+from swarmd.store.entry import level_of
+from swarmd.store.view import View
+
+#: How the labels of a route's guards begin.
+_GUARDS = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH)
+
+
+def _list_covered(labels: Mapping[str, str]) -> set[str]:
+    return {label for label in labels if label.startswith((*settings.OPERATOR_SETTINGS, *_GUARDS))}
+
+
+def find_deployed_spec(view: View, spec: ServiceSpec) -> ServiceSpec | None:
+    """The service as a deployment last wrote it; None if the history has no such revision."""
+    for revision in reversed(revisions(view, spec.labels.get(NAMESPACE_LABEL, ""))):
+        if (revision.deployment or revision.files) and "rollback" not in revision.action:
+            for version in changed_in(view, revision):
+                if version.service and version.name == spec.name:
+                    return version.service.spec
+    return None
+
+
+def _list_file_settings(view: View, service: Service) -> set[str]:
+    if service.file_settings is not None:
+        return set(service.file_settings)
+    deployed = find_deployed_spec(view, view.spec(service))
+    return _list_covered(deployed.labels) if deployed else set()
+
+
+def list_manual_settings(view: View, service: Service) -> list[str]:
+    """The service's labels that a deployment keeps; none while a manager could not remember them."""
+    labels = _list_covered(view.spec(service).labels)
+    if not labels or level_of(view.cluster) < PROJECTS_LEVEL:
+        return []
+    return sorted(labels - _list_file_settings(view, service))
+
+
+def find_kept_settings(view: View, service: Service, sent: ServiceSpec) -> dict[str, str]:
+    """The labels to add to the spec of a deployment's files.  Guards go with the last route."""
+    stored, has_routes = view.spec(service).labels, bool(routes.routes_of(sent))
+    return {
+        label: stored[label]
+        for label in list_manual_settings(view, service)
+        if label not in sent.labels and (has_routes or not label.startswith(_GUARDS))
+    }
+
+
+def track_file_settings(
+    view: View, service: Service, new: ServiceSpec, file_labels: Mapping[str, str] | None
+) -> tuple[str, ...] | None:
+    """`Service.file_settings` after an update; `file_labels` is None for one that has no files."""
+    if file_labels is not None and level_of(view.cluster) >= PROJECTS_LEVEL:
+        return tuple(sorted(_list_file_settings(view, service) | _list_covered(file_labels)))
+    if not service.file_settings:
+        return service.file_settings
+    added = new.labels.keys() - view.spec(service).labels.keys()
+    return tuple(label for label in service.file_settings if label not in added)

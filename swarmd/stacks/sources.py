@@ -1,0 +1,59 @@
+"""Where a stack's services come from, and the warnings for an update that goes round that."""
+
+from collections.abc import Iterator
+
+from swarmd.model.branch import FollowedBranch
+from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
+from swarmd.model.project import Source, is_compose
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.stack import StackRevision
+from swarmd.stacks.branches import list_followed
+from swarmd.stacks.content import ROLLBACK, revisions
+from swarmd.store.view import View
+
+
+def find_branch(view: View, stack: str) -> FollowedBranch | None:
+    """The branch that the stack follows, even if that is suspended."""
+    branches = (branch for _, branch in list_followed(view.cluster))
+    return next((branch for branch in branches if branch.stack == stack), None)
+
+
+def list_deployments(view: View, stack: str) -> list[StackRevision]:
+    """The kept revisions that a deployment of files has made, oldest first."""
+    kept = revisions(view, stack)
+    return [r for r in kept if (r.files or r.source) and ROLLBACK not in r.action]
+
+
+def find_source(view: View, stack: str) -> Source:
+    """What deploys the stack.  A branch or an app does so until a user deploys other files."""
+    branch, deployments = find_branch(view, stack), list_deployments(view, stack)
+    if branch and not branch.suspension:
+        return Source.BRANCH
+    if deployments and deployments[-1].source == Source.FILES:
+        return Source.FILES
+    if branch:
+        return Source.BRANCH
+    labels = (config.spec.labels for config in view.configs().values())
+    is_app = any(APP_RECORD_LABEL in own and own.get(NAMESPACE_LABEL) == stack for own in labels)
+    return Source.APP if is_app else Source.FILES
+
+
+def describe_bypass(view: View, old: ServiceSpec, new: ServiceSpec, source: str) -> Iterator[str]:
+    """Warn a client that changes a project's service, and does not know what it comes from."""
+    if source or not is_compose(old):
+        return
+    stack = old.labels.get(NAMESPACE_LABEL, "")
+    if not is_compose(new):
+        yield (
+            f"{new.name} was deployed by `swarmd up`, and now loses what that had added, such as "
+            f"the volumes of its image. To undo this, run `swarmd stack rollback {stack}`"
+        )
+    branch = find_branch(view, stack)
+    is_changed = old.image != new.image or old.task_template.container_spec != (
+        new.task_template.container_spec
+    )
+    if is_changed and branch and not branch.suspension:
+        yield (
+            f"{new.name} follows branch {branch.spec.branch}, whose next change of the project "
+            f"undoes this: commit it, or run `swarmd stack follow --suspend {stack}`"
+        )

@@ -1,0 +1,43 @@
+"""Finishes a drain with data, whether or not its client is still there.  Pure.
+
+A drain consists of moves that have `Operation.is_for_drain`.  The last one drains the node, and a
+failed or cancelled one leaves it as it is.
+"""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarmd.model.ids import id_from
+from swarmd.model.node import Availability
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PutNode, PutOperation
+from swarmd.store.view import View
+from swarmd.volumes.requests import queued
+from swarmd.volumes.slots import bound_slots
+
+
+def continue_drain(view: View, move_id: str, now: Timestamp) -> Iterator[Change]:
+    """After a step of an operation: if that has ended a drain's move, queue the others or drain."""
+    move = view.operations().get(move_id)
+    if move is None or not (move.is_for_drain and move.phase is Phase.DONE):
+        return
+    if (node := view.node(move.source)) is None:
+        return
+    slots = [(service.name, slot) for service, slot, _ in bound_slots(view, [node])]
+    if not slots:
+        drained = replace(node, spec=replace(node.spec, availability=Availability.DRAIN))
+        yield PutNode(record=drained, reason=Reason(Cause.OPERATION, move.title))
+    others = {slot: view.operations().get(operation_id(*slot, Action.MOVE)) for slot in slots}
+    if any(other and _has_failed_since(other, move) for other in others.values()):
+        return
+    for slot, other in others.items():
+        if other is None or other.has_ended:
+            new = queued(view, Action.MOVE, *slot, id_from("drain", move.run, *slot), now)
+            yield PutOperation(record=replace(new, is_requested=True, is_for_drain=True))
+
+
+def _has_failed_since(other: Operation, move: Operation) -> bool:
+    return other.phase is Phase.FAILED and other.since >= move.queued_at

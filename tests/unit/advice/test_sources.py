@@ -1,0 +1,353 @@
+"""Whoever deploys a project gets the same specs and warnings, or a refusal before anything changes."""
+
+import asyncio
+import json
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from swarmd.client.http import Client
+from swarmd.console import planner
+from swarmd.deploy import git
+from swarmd.deploy.checkout import open_checkout
+from swarmd.deploy.followed_commit import send_commit
+from swarmd.deploy.pipeline import Request, plan_project
+from swarmd.deploy.project import Asked
+from swarmd.errors import PreconditionError, ProgramError, SwarmError
+from swarmd.model.branch import BranchSpec
+from swarmd.model.settings import BACKUP
+from swarmd.model.spec import ServiceSpec
+from swarmd.ports.follower import FollowerJob, FollowerResult
+from tests.advice import find_commands
+from tests.unit.advice.conftest import ROW, Site
+from tests.unit.advice.test_backups import UP, _deploy, mount, read, write  # noqa: F401
+from tests.unit.advice.test_daily import run
+from tests.unit.advice.test_stamps import read_status
+
+pytestmark = pytest.mark.slow
+
+URL, HOST = "https://git.test/blog", "unix:///simulated"
+UPDATE = "swarmd service update -d --no-resolve-image"
+STACK_DEPLOY = "swarmd stack deploy -d --resolve-image never -c compose.yaml blog"
+ROUTED = {"route": "blog.test:80"}
+
+
+def read_spec(site: Site, name: str = "blog_db") -> ServiceSpec:
+    view = site.swarm.first.daemon.view()
+    return view.spec(view.service_named(name))
+
+
+def edit(change: Callable[[dict], object]) -> None:
+    project = json.loads(Path("compose.yaml").read_text())
+    change(project)
+    Path("compose.yaml").write_text(json.dumps(project))
+
+
+class Branch:
+    """The follower of a branch whose commits are copies of the current directory."""
+
+    def __init__(self, site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+        self._site, self._commits, self.head = site, 0, ""
+        self._jobs: list[tuple[FollowerJob, asyncio.Future]] = []
+        self._clone = site.folder.with_name(f"{site.folder.name}-clone")
+        monkeypatch.setattr(git, "fetch", self._fetch)
+        site.world.follower = self
+        site.stop(site.swarm.first)
+        site.start(site.swarm.first)
+        site.user.wait(15)
+        self.push(is_awaited=False)
+        self.follow(code=1)
+        self.settle()
+
+    def follow(self, flags: str = "", code: int = 1) -> str:
+        options = "--follow-branch main --follow-interval 5s --remove-orphans --timeout 1s"
+        return run(self._site, f"swarmd up --git {URL} -p blog {options} {flags}", code)
+
+    def _fetch(self, _url: str, _ref: str, folder: Path) -> str:
+        shutil.rmtree(folder, ignore_errors=True)
+        shutil.copytree(self._site.folder, folder)
+        return self.head
+
+    async def run(self, job: FollowerJob, _digest: str) -> FollowerResult:
+        if not job.commit:
+            return FollowerResult(commit=self.head)
+        self._jobs.append((job, result := asyncio.get_running_loop().create_future()))
+        return await result
+
+    def push(self, *, is_awaited: bool = True) -> str:
+        """Returns what `stack follow` says afterwards."""
+        self._commits += 1
+        self.head = f"{self._commits:04}" * 10
+        return self.settle() if is_awaited else ""
+
+    def settle(self) -> str:
+        """The commands block, so a job runs outside the simulator's loop."""
+        self._site.user.wait(8)
+        job, result = self._jobs.pop()
+        self._fetch("", "", self._clone)
+        try:
+            spec = msgspec.json.decode(job.spec, type=BranchSpec)
+            result.set_result(send_commit(HOST, self._clone, job, spec))
+        except SwarmError as error:
+            result.set_exception(ProgramError(str(error)))
+        self._site.user.wait(1)
+        if result.exception() is None:
+            self._site.user.wait(40)
+        return run(self._site, "swarmd stack follow blog")
+
+
+@pytest.fixture
+def branch(site: Site, monkeypatch: pytest.MonkeyPatch) -> Branch:
+    return Branch(site, monkeypatch)
+
+
+def upload(*, is_applied: bool = True) -> str:
+    """Deploy the current directory as the console does, and return the warnings."""
+    notes: list[str] = []
+    job = {"may_read_host": True, "stack": "blog", "file": "compose.yaml", "prune": True}
+    plan = planner._handle_upload(Client(HOST), notes.append, job)
+    if is_applied:
+        planner._handle_upload(Client(HOST), notes.append, {**job, "version": plan["ID"]})
+    return "\n".join(notes)
+
+
+# ---- settings made by hand
+
+
+@pytest.mark.parametrize("deploy", [UP, STACK_DEPLOY])
+def test_files_that_never_had_a_setting_do_not_remove_it(site: Site, deploy: str) -> None:
+    write(db=mount("data", sticky="yes", **ROUTED))
+    run(site, deploy)
+    run(site, f"{UPDATE} --backup @hourly --route-allow 10.0.0.0/8 blog_db")
+    for number in range(2):
+        edit(lambda project, n=number: project["services"]["db"].update(environment={"N": str(n)}))
+        said = run(site, deploy)
+        assert "blog_db keeps swarmd.backup, swarmd.route-allow, set by hand" in said
+        assert {BACKUP, "swarmd.route-allow"} <= read_spec(site).labels.keys()
+    (removal,) = (command for command in find_commands(said) if "--label-rm" in command)
+    run(site, removal.replace("swarmd service update", UPDATE))
+    assert "set by hand" not in run(site, deploy)
+    assert BACKUP not in read_spec(site).labels
+
+
+def test_an_unchanged_up_changes_nothing_after_a_setting_by_hand(site: Site) -> None:
+    run(site, f"{UPDATE} --backup @hourly --failover-max-loss 2h blog_db")
+    site.user.wait(15)
+    run(site, f"{UP} --dry-run")
+    assert "Nothing had to change" in run(site, UP)
+
+
+def test_files_remove_a_setting_that_they_have_had(site: Site) -> None:
+    run(site, f"{UPDATE} --backup @hourly blog_db")
+    write(db=mount("data", backup="@hourly"))
+    run(site, UP)
+    write(db=mount("data"))
+    assert "blog_db is no longer backed up" in run(site, UP)
+    assert "WARNING (revision 3): blog_db is no longer backed up" in run(
+        site, "swarmd stack history blog"
+    )
+    run(site, f"{UPDATE} --backup @daily blog_db")
+    assert "set by hand" in run(site, UP)
+
+
+def test_a_refusal_names_the_kept_setting_that_causes_it(site: Site) -> None:
+    run(site, f"{UPDATE} --backup @hourly blog_db")
+    write(db=mount())
+    assert "blog_db keeps swarmd.backup, set by hand" in run(site, UP, 1)
+
+
+@pytest.mark.parametrize("name", ["db", "pg"])
+def test_a_new_service_is_told_of_the_backups_that_its_data_had(site: Site, name: str) -> None:
+    run(site, f"{UPDATE} --backup @hourly blog_db")
+    run(site, "swarmd down" if name == "db" else "swarmd stop")
+    write(**{name: mount("data")})
+    assert 'but not its protection: add `swarmd.backup: "@hourly"`' in run(site, UP)
+
+
+# ---- one table of changes, by each way
+
+CHANGES = {
+    "a new image": (lambda p: p["services"]["db"].update(image="busybox:2"), ""),
+    "a removed backup": (
+        lambda p: p["services"]["db"]["deploy"]["labels"].pop(BACKUP),
+        "blog_db is no longer backed up",
+    ),
+    "a removed guard": (
+        lambda p: p["services"]["db"]["deploy"]["labels"].pop("swarmd.route-allow"),
+        "no longer guarded by swarmd.route-allow",
+    ),
+    "another volume": (
+        lambda p: p["services"]["db"].update(volumes=["files:/data", "/uploads"]),
+        "no service mounts volume blog_data of blog_db any more",
+    ),
+}
+
+
+@pytest.mark.parametrize("way", ["console", "branch"])
+@pytest.mark.parametrize(("change", "risk"), CHANGES.values(), ids=CHANGES)
+def test_each_way_deploys_what_up_would(
+    site: Site, monkeypatch: pytest.MonkeyPatch, way: str, change: Callable, risk: str
+) -> None:
+    db = mount("data", backup="@daily", route_allow="10.0.0.0/8", **ROUTED)
+    write(db={**db, "volumes": ["data:/data", "/uploads"], "environment": {"A": "1"}})
+    run(site, "swarmd up -d")
+    branch = Branch(site, monkeypatch) if way == "branch" else None
+    before = read_spec(site)
+    edit(change)
+    assert risk in run(site, "swarmd up --dry-run", 2)
+    if branch is None:
+        assert risk in upload()
+    elif risk:
+        said = branch.push()
+        assert "waits for you" in said
+        assert risk in " ".join(read_status(site).split())
+        assert read_spec(site) == before
+        site.user._call("POST", "/swarmd/stacks/blog/branch/resume")
+        assert risk in branch.settle()
+        assert "the deployment of blog has new warnings" in read_status(site)
+    else:
+        assert "is deployed" in branch.push()
+    site.user.wait(40)
+    assert read_spec(site) != before
+    run(site, "swarmd up --dry-run")
+    assert risk in run(site, "swarmd stack history blog")
+
+
+# ---- the console
+
+
+def test_the_console_refuses_an_upload_that_lacks_what_the_folder_has(site: Site) -> None:
+    Path("start.sh").write_text("#!/bin/sh")
+    Path("start.sh").chmod(0o755)
+    Path(".env").write_text("PASSWORD=secret")
+    db = {"volumes": ["./start.sh:/start.sh:ro"], "environment": {"P": "$PASSWORD"}}
+    write(db=mount("data"), web=db)
+    run(site, UP)
+    for remove, refusal in (
+        (lambda: Path("start.sh").chmod(0o644), "no owners and modes, which /start.sh needs"),
+        (Path("start.sh").unlink, "mounts ./start.sh: upload that too"),
+        (Path(".env").unlink, "is not set: upload the .env too"),
+    ):
+        remove()
+        with pytest.raises(PreconditionError, match=refusal):
+            upload(is_applied=False)
+
+
+def test_stack_deploy_over_a_project_is_warned(site: Site) -> None:
+    assert "blog_db was deployed by `swarmd up`, and now loses" in run(site, STACK_DEPLOY)
+
+
+# ---- a followed branch
+
+
+def test_other_files_replace_a_branch_only_by_the_users_word(site: Site, branch: Branch) -> None:
+    before = read_spec(site)
+    edit(lambda project: project["services"]["db"].update(environment={"PASSWORD": "dev"}))
+    assert f"follows branch main of {URL}" in run(site, UP, 1)
+    assert "add --replace" in branch.follow("-f other/compose.yaml")
+    with pytest.raises(PreconditionError, match="an upload would replace that"):
+        upload()
+    assert read_spec(site) == before
+    assert "undoes this" in run(site, f"{UPDATE} --env-add A=1 blog_db")
+    run(site, "swarmd up -d --git git@git.test:blog.git -p blog")
+    assert "suspended" not in run(site, "swarmd stack follow blog")
+    edit(lambda project: project["services"]["db"].update(environment={"PASSWORD": "own"}))
+    run(site, f"{UP} --replace")
+    assert "has deployed other files" in run(site, "swarmd stack follow blog")
+    run(site, UP)
+
+
+def test_run_takes_the_deployed_specs_of_a_followed_project(site: Site, branch: Branch) -> None:
+    def write_with(password: str) -> None:
+        environment = {"environment": {"PASSWORD": password}}
+        write(db={**mount("data"), **environment}, web={"depends_on": ["db"], **environment})
+
+    write_with("production")
+    branch.push()
+    before = read_spec(site)
+    write_with("development")
+    run(site, "swarmd run -d --name once -v blog_data:/old:ro -p 81:80 web migrate")
+    once = read_spec(site, "blog_once")
+    assert read_spec(site) == before
+    assert once.task_template.container_spec.env == ("PASSWORD=production",)
+    assert (once.ports[0].published_port, len(once.task_template.container_spec.mounts)) == (81, 1)
+    assert "leave out --build" in run(site, "swarmd run --build web migrate", 1)
+    Path("compose.yaml").unlink()
+    assert "Would run" in run(site, "swarmd -p blog run --dry-run web migrate")
+
+
+def test_a_commit_that_leaves_the_project_alone_starts_nothing(site: Site, branch: Branch) -> None:
+    run(site, "swarmd stop db")
+    Path("README.md").write_text("Read me")
+    for _ in range(2):
+        assert "is deployed" in branch.push()
+        assert site.find_hosts() == []
+    edit(lambda project: project["services"]["db"].update(environment={"A": "1"}))
+    branch.push()
+    assert site.find_hosts() == [site.swarm.second]
+
+
+@pytest.mark.parametrize(("user", "owner"), [("1000:100", (1000, 100)), ("www-data", (0, 0))])
+def test_a_commits_folder_belongs_to_the_services_user(site: Site, user: str, owner: tuple) -> None:
+    Path("pages").mkdir()
+    Path("pages/about").write_text("text")
+    os.chown("pages/about", os.getuid() or 65521, -1)
+    write(web={"user": user, "volumes": ["./pages:/pages"]})
+    project = open_checkout(site.folder, Asked(name="blog"), "")
+    plan = plan_project(Client(HOST), project, Request(pull="never"), print)
+    (folder,) = plan.folders._plans
+    assert {(entry.uid, entry.gid) for entry in folder.scan.entries.values()} == {owner}
+
+
+def test_a_commit_outlasts_an_absent_node(site: Site, branch: Branch) -> None:
+    site.lose(site.swarm.third)
+    write(db=mount("data"), web=mount("files"))
+    said = branch.push()
+    assert "The leader keeps trying" in said
+    assert f"Add it to `swarmd up --git '{URL}#{branch.head}' -p blog`" in said
+    site.start(site.swarm.third)
+    site.user.wait(10)
+    assert "is deployed" in branch.settle()
+
+
+# ---- options that cannot change
+
+
+@pytest.mark.parametrize(
+    ("options", "key"),
+    [
+        ({"internal": True}, "internal"),
+        ({"driver_opts": {"encrypted": "true"}}, "driver_opts.encrypted"),
+        ({"ipam": {"config": [{"subnet": "10.99.0.0/24"}]}}, "ipam"),
+    ],
+)
+def test_a_networks_new_options_are_not_ignored(site: Site, options: dict, key: str) -> None:
+    edit(lambda project: project.update(networks={"default": options}))
+    problem = f"network blog_default exists, and cannot get its new {key}:"
+    refusal = run(site, UP, 1)
+    assert problem in refusal
+    assert problem in run(site, STACK_DEPLOY.replace("deploy -d", "plan"), 2)
+    if key == "internal":
+        edit(lambda project: project["networks"]["default"].update(name="blog_closed"))
+    elif key == "ipam":
+        site.user.follow(site.swarm.first, refusal)
+        site.user.wait(20)
+    else:
+        return  # the simulated hosts do not encrypt
+    run(site, UP)
+    run(site, f"{UP} --dry-run")
+    assert ROW in read(site.swarm.second)
+
+
+def test_a_volumes_new_options_are_not_ignored(site: Site) -> None:
+    nfs = {"driver_opts": {"type": "nfs", "o": "addr=10.0.0.9", "device": ":/data"}}
+    edit(lambda project: project["volumes"].update(data=nfs))
+    problem = "volume blog_data exists with another driver or other driver_opts"
+    assert problem in run(site, UP, 1)
+    assert problem in run(site, STACK_DEPLOY.replace("deploy -d", "plan"), 2)
+    run(site, "swarmd down")
+    assert problem in run(site, UP, 1)
