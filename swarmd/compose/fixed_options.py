@@ -14,8 +14,9 @@ if TYPE_CHECKING:  # `stack deploy` needs none of it
 
 _Json = Mapping[str, Any]
 _SWITCHES = {"Internal": "internal", "Attachable": "attachable"}
-#: The end of the one option that a swarm adds to an overlay.
-_CHOSEN_OPTION = ".vxlanid_list"
+_ENCRYPTED = "encrypted"
+#: The options that a swarm may add to an overlay.
+_CHOSEN_OPTIONS = {_ENCRYPTED, "com.docker.network.driver.overlay.vxlanid_list"}
 _POOL_KEYS = ("Subnet", "IPRange", "Gateway")
 
 
@@ -49,9 +50,9 @@ def _compare_network(wanted: _Json, found: _Json) -> Iterator[str]:
     if wanted.get("EnableIPv6") and not found.get("EnableIPv6"):
         yield "enable_ipv6"
     options, present = wanted.get("Options", {}), found.get("Options") or {}
-    removed = {key for key in present if not key.endswith(_CHOSEN_OPTION)}
-    for key in sorted({*options, *removed} if found["Driver"] == "overlay" else options):
-        if options.get(key) != present.get(key):
+    removed = present.keys() - _CHOSEN_OPTIONS if found["Driver"] == "overlay" else ()
+    for key in sorted({*options, *removed}):
+        if options.get(key) != present.get(key) and not (key == _ENCRYPTED and key in present):
             yield f"driver_opts.{key}"
     pools = (found.get("IPAM") or {}).get("Config") or ()
     if not all(_has_pool(pools, pool) for pool in wanted.get("IPAM", {}).get("Config", ())):
@@ -101,11 +102,12 @@ def find_changed_volumes(
     wanted = {name: driver for spec in services.values() for name, driver in _list_drivers(spec)}
     former = (pair for spec in deployed for pair in _list_drivers(spec))
     changed = {name for name, driver in former if wanted.get(name, driver) != driver}
+    copies: dict[str, list[_Json]] = {}
     for volume in existing:
-        if (driver := wanted.get(volume["Name"])) and "OptionNames" in volume:
-            found = (_normalize(volume["Driver"]), sorted(volume["OptionNames"]))
-            if found != (driver.name, sorted(driver.options)):
-                changed.add(volume["Name"])
+        copies.setdefault(volume["Name"], []).append(volume)
+    for name in wanted.keys() & copies.keys():
+        if not any(_may_have(volume, wanted[name]) for volume in copies[name]):
+            changed.add(name)
     for name in sorted(changed):
         problem = (
             f"volume {name} exists with another driver or other driver_opts, which an engine never "
@@ -113,6 +115,14 @@ def find_changed_volumes(
             "on as it is, write its former options, or mark it `external: true`"
         )
         yield name, specs.locate_mounts(users[name]).refusal(problem)
+
+
+def _may_have(volume: _Json, driver: _Driver) -> bool:
+    """An engine knows the options of a plugin's volume only if it has created that itself."""
+    names = volume.get("OptionNames", ())
+    is_unknown = "OptionNames" not in volume or (not names and driver.name != "local")
+    has_options = is_unknown or sorted(names) == sorted(driver.options)
+    return has_options and _normalize(volume["Driver"]) == driver.name
 
 
 def check_volume_options(specs: StackSpecs, swarm: "Swarm") -> None:

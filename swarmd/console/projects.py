@@ -4,9 +4,10 @@ It takes the steps of `up`.  As with an app, applying plans again, and goes on o
 the plan that the user has seen.
 """
 
+import contextlib
 import hashlib
 import os
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
@@ -18,7 +19,7 @@ from swarmd.compose.relations import name_in
 from swarmd.console.stacks import PROJECT_VERSION
 from swarmd.deploy.messages import SILENT
 from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project
-from swarmd.deploy.project import Asked, find
+from swarmd.deploy.project import Asked, NoProjectError, Project, find
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
 from swarmd.model.project import Source
@@ -36,11 +37,8 @@ def run(client: Client, job: Json, deployed: DeployedProject, warn: Callable[[st
             f"{stack} {deployed.describe_source()}, and an upload would replace that. To do so, "
             "run `swarmd up --replace`."
         )
-    override = file.with_name(f"{file.stem}.override{file.suffix}")
-    asked = Asked(files=[str(path) for path in (file, override) if path.exists()], name=stack)
-    project = find(asked, {}, warn, root=Path.cwd().resolve())
     request = Request(no_build=True, remove_orphans=job["prune"], deployed=deployed)
-    plan = plan_project(client, project, request, warn)
+    plan = plan_project(client, _find_project(stack, file, warn), request, warn)
     if problems := list(_list_gaps(plan)):
         raise PreconditionError("\n".join(problems))
     for warning in plan.list_warnings():
@@ -54,6 +52,16 @@ def run(client: Client, job: Json, deployed: DeployedProject, warn: Callable[[st
         raise PreconditionError("The stack has changed since this plan. Show the plan again.")
     plan.deploy(plan.prepare(SILENT), (), SILENT)
     return {}
+
+
+def _find_project(stack: str, file: Path, warn: Callable[[str], None]) -> Project:
+    """The files that `up` would find in the chosen one's folder, if that is the first of them."""
+    root = Path.cwd().resolve()
+    with contextlib.suppress(NoProjectError):
+        project = find(Asked(directory=str(file.parent), name=stack), {}, warn, root=root)
+        if Path(next(iter(project.texts))).resolve() == file.resolve():
+            return project
+    return find(Asked(files=[str(file)], name=stack), {}, warn, root=root)
 
 
 def _compute_version(differences: list[Json]) -> str:
@@ -91,12 +99,14 @@ def _list_gaps(plan: ProjectPlan) -> Iterator[str]:
     for name in services.keys() & deployed.keys():
         old, new = _list_modes(deployed[name]), _list_modes(services[name])
         changed += (key for key in old.keys() & new.keys() if old[key] & ~new[key] & _EXECUTABLE)
+        private = _list_modes(deployed[name], ["Secrets"]).keys()
+        changed += private & _list_modes(services[name], ["Configs"]).keys()
     for name in sorted(changed):
         yield f"An upload has no owners and modes, which {name} needs: deploy it with `swarmd up`."
 
 
-def _list_modes(spec: Spec) -> dict[str, int]:
+def _list_modes(spec: Spec, kinds: Sequence[str] = ("Configs", "Secrets")) -> dict[str, int]:
     """The modes of a service's configs and secrets, by their paths."""
     container = spec["TaskTemplate"]["ContainerSpec"]
-    references = (*container.get("Configs", ()), *container.get("Secrets", ()))
+    references = (reference for kind in kinds for reference in container.get(kind, ()))
     return {ref["File"]["Name"]: ref["File"].get("Mode", 0) for ref in references if "File" in ref}

@@ -17,7 +17,12 @@ from swarmd.compose.project.backups import describe_backup_stops
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.departures import describe_departures
 from swarmd.compose.project.inheritance import inherit
-from swarmd.compose.project.risks import describe_unmounted, describe_unprotected
+from swarmd.compose.project.risks import (
+    describe_unguarded,
+    describe_unmounted,
+    describe_unprotected,
+    has_routes,
+)
 from swarmd.compose.project.tasks import check_data_nodes
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen, only
@@ -45,6 +50,7 @@ from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.names import NOT_BUILT, registry_of
 from swarmd.model.project import Source
 from swarmd.model.rollout import PullPolicy
+from swarmd.model.routes import ROUTE
 from swarmd.model.settings import describe_kept_settings
 from swarmd.model.storage.volumes import Spec
 
@@ -152,6 +158,7 @@ class ProjectPlan:
         after |= self.specs.services
         yield from describe_unmounted(before, after.values())
         yield from describe_unprotected({**self.former_specs, **removed}, after)
+        yield from describe_unguarded({**self.former_specs, **removed}, after)
 
     def describe(self) -> Iterator[str]:
         """Yield the plan as lines for the user."""
@@ -174,8 +181,10 @@ class ProjectPlan:
     def _describe_kept_settings(self) -> Iterator[str]:
         services: Mapping[str, Spec] = self.specs.services
         for name, labels in sorted(self.deployed.manual_settings.items()):
-            if name in services and (kept := set(labels) - services[name]["Labels"].keys()):
-                yield describe_kept_settings(name, kept)
+            if spec := services.get(name):
+                kept = (label for label in labels if label not in spec["Labels"])
+                if shown := [k for k in kept if has_routes(spec) or not k.startswith(ROUTE)]:
+                    yield describe_kept_settings(name, shown)
 
     def preview(self, warn: Callable[[str], None]) -> PlannedClient:
         """Make a dry run, and return the client that has its outcome."""
@@ -369,15 +378,18 @@ def plan_project(
         take_over=take_over,
         volumes=volumes,
         deployed=request.deployed or fetch_project(client, project.name),
-        former_specs=_fetch_former_keepers(client, data),
+        former_specs=_fetch_former_protected(client, data, specs),
         warnings=warnings,
     )
 
 
-def _fetch_former_keepers(client: Client, data: DataPlan) -> Mapping[str, Spec]:
-    """The last specs of the removed services that are to return to their data."""
-    returning = (group.owner for group in data.groups if group.node_id)
-    names = {name for name in returning if name not in data.swarm.services}
+def _fetch_former_protected(
+    client: Client, data: DataPlan, specs: compose.StackSpecs
+) -> Mapping[str, Spec]:
+    """The last specs of the removed services that are to return to their data or their routes."""
+    names = {group.owner for group in data.groups if group.node_id}
+    names |= {name for name, spec in specs.services.items() if has_routes(spec)}
+    names -= data.swarm.services.keys()
     return fetch_last_specs(client, data.stack, names) if names else {}
 
 

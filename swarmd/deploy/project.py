@@ -70,7 +70,7 @@ class Project:
     #: file → its text, in the order in which they override each other
     texts: Mapping[str, str] = field(repr=False)
     variables: Mapping[str, str] = field(repr=False)
-    #: the repository outside of which it may read no file; None for the user's own project
+    #: the repository or upload outside of which it may read no file; None for the user's own project
     root: Path | None = None
 
     @property
@@ -110,7 +110,9 @@ def confine(root: Path | None, path: str) -> str:
     # Unless it is strict, realpath skips the links of an overlong path, which the kernel follows.
     real = Path(os.path.realpath(path, strict=Path(path).exists()))
     if path == STDIN or not real.is_relative_to(root):
-        raise InvalidArgumentError(f"{path} leads out of the repository: name a committed file")
+        raise InvalidArgumentError(
+            f"{path} leads out of the repository or upload: name a file in it"
+        )
     if real.is_file():
         with real.open("rb") as file:
             if file.read(len(_LFS_POINTER)) == _LFS_POINTER:

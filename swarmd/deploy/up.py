@@ -235,6 +235,8 @@ def plan_data(
     selected = compose.within_grants(only(loaded, names) if names else loaded, lambda: grants)
     _check_dependencies(project.name, selected, loaded, swarm)
     uses = find_uses(loaded)
+    for mounted in uses:
+        confine(project.root, mounted)
 
     @functools.cache
     def read_mount(mounted: str) -> list[LocalFile] | None:

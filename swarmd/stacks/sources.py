@@ -26,10 +26,11 @@ def list_deployments(view: View, stack: str) -> list[StackRevision]:
 
 def find_source(view: View, stack: str) -> Source:
     """What deploys the stack.  A branch or an app does so until a user deploys other files."""
-    branch, deployments = find_branch(view, stack), list_deployments(view, stack)
+    branch = find_branch(view, stack)
+    sources = [revision.source for revision in revisions(view, stack) if revision.source]
     if branch and not branch.suspension:
         return Source.BRANCH
-    if deployments and deployments[-1].source == Source.FILES:
+    if sources and sources[-1] == Source.FILES:
         return Source.FILES
     if branch:
         return Source.BRANCH

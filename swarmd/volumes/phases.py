@@ -280,10 +280,14 @@ def _check_slot(view: View, operation: Operation) -> None:
         raise PreconditionError(f"service {operation.service} was removed")
     service, slot = find_slot(view, operation.subject)
     _check_home(view, operation)
-    if not set(sharer_names(view, service, slot)) <= set(operation.sharers):
+    sharing = set(sharer_names(view, service, slot))
+    if not sharing <= set(operation.sharers):
         raise _InterruptedError(
             f"another service shares the home of {operation.subject} now: try again"
         )
+    # Its next task would run while the operation waits for it to stop.
+    if any(view.service_named(name) for name in set(operation.sharers) - sharing):
+        raise _InterruptedError(f"a service has left the home of {operation.subject}: try again")
     if operation.volumes and not operation.has_archive:
         names = {volume.name for volume in volumes_for(view, operation, service)}
         if not names <= {volume.name for volume in operation.volumes}:

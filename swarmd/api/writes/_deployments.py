@@ -13,7 +13,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import describe_kept_settings
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.homes import describe_lost_copies
-from swarmd.stacks.manual_settings import find_kept_settings
+from swarmd.stacks.manual_settings import find_kept_settings, list_manual_settings
 from swarmd.store.view import View
 
 
@@ -28,6 +28,8 @@ class ServiceDeployment:
     def __init__(self, view: View, service: Service, sent: ServiceSpec) -> None:
         self.sent, self._cluster, self._stored = sent, view.cluster, view.spec(service)
         self._kept = find_kept_settings(view, service, with_traefik(sent, view.cluster))
+        manual = list_manual_settings(view, service)
+        self._dropped = [label for label in manual if label not in {**sent.labels, **self._kept}]
         self._spec = replace(sent, labels={**sent.labels, **self._kept}) if self._kept else sent
 
     def complete(self, check: Callable[[ServiceSpec, ServiceSpec], None]) -> ServiceSpec:
@@ -42,9 +44,17 @@ class ServiceDeployment:
         return self._spec
 
     def describe_kept(self) -> Iterator[str]:
-        """Warn of what stays although the files lack it.  The plan of `swarmd up` lists that itself."""
+        """Warn of settings that the files lack.  The plan of `swarmd up` lists the kept ones itself."""
         if self._kept and not is_compose(self.sent):
             yield self._describe_kept()
+        yield from self._describe_dropped()
+
+    def _describe_dropped(self) -> Iterator[str]:
+        if labels := ", ".join(self._dropped):
+            yield (
+                f"{self.sent.name} loses {labels}, set by hand, with its last route: set that "
+                "again when it gets a route"
+            )
 
     def _describe_kept(self) -> str:
         return describe_kept_settings(self.sent.name, self._kept)
@@ -52,4 +62,8 @@ class ServiceDeployment:
     def list_risks(self) -> list[str]:
         """Those of the update's warnings for which an unattended deployment waits for a person."""
         old, new = self._stored, with_traefik(self._spec, self._cluster)
-        return [*describe_lost_copies(old, new), *describe_openings(old, new)]
+        return [
+            *describe_lost_copies(old, new),
+            *describe_openings(old, new),
+            *self._describe_dropped(),
+        ]

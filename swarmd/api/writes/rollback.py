@@ -21,7 +21,7 @@ from swarmd.dispatcher.control.versions import find_data_owner, last_good, missi
 from swarmd.dispatcher.scheduler.stateful import describe_wrong_home
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.model.autoscale import policy_of
-from swarmd.model.features import CANARY_LEVEL
+from swarmd.model.features import CANARY_LEVEL, PROJECTS_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.payload import (
@@ -298,6 +298,10 @@ class RollbackDecision:
                 self._write.add(decide_service.remove(service.id)(view, now))
             decide = decide_service.create(self._new_id(one), spec, auth)
         self._write.add(self._pinned(decide(view, now), one, spec))
+        restored = view.service_named(one.name)
+        if restored and service is None and level_of(view.cluster) >= PROJECTS_LEVEL:
+            # The revision's spec does not tell which of its settings were made by hand.
+            self._write.add([PutService(record=replace(restored, file_settings=()))])
         # Only a user ends a stop.
         stays_stopped = self._is_automatic and service is not None and service.is_stopped
         if stays_stopped and (restored := view.service_named(one.name)):

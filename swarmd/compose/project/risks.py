@@ -1,10 +1,15 @@
-"""The data, and the protection of data, that a deployment leaves behind."""
+"""The data that a deployment leaves behind, and the protections that go with a removed service."""
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 
+from swarmd.model.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
 from swarmd.model.settings import BACKUP
 from swarmd.model.storage.folders import is_store
 from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, Spec, volumes
+
+_TRAEFIK_RULE = re.compile(r"traefik\.http\.routers\.[^.]+\.rule")
+_TRAEFIK_CHAIN = re.compile(r"traefik\.http\.routers\.[^.]+\.middlewares")
 
 
 def _list_data(spec: Spec) -> set[str]:
@@ -31,3 +36,40 @@ def describe_unprotected(removed: Mapping[str, Spec], after: Mapping[str, Spec])
                 f"{heirs[0]['Name']} gets the data of {name}, but not its protection: add {lines} "
                 "to deploy.labels"
             )
+
+
+def describe_unguarded(removed: Mapping[str, Spec], new: Mapping[str, Spec]) -> Iterator[str]:
+    """A sentence for each new service that may get a removed one's pages without their guard."""
+    for name, spec in sorted(removed.items()):
+        for heir in (heir for heir in new.values() if _list_hosts(heir) & _list_hosts(spec)):
+            guards = _list_guards(heir)
+            if lost := [label for kind, label in _list_guards(spec).items() if kind not in guards]:
+                yield (
+                    f"{heir['Name']} gets the routes of {name}, but not the guard "
+                    f"{', '.join(lost)}: add it to deploy.labels"
+                )
+
+
+def _list_labels(spec: Spec) -> dict[str, str]:
+    """Traefik's labels may be the container's."""
+    return {**spec["TaskTemplate"]["ContainerSpec"].get("Labels", {}), **spec["Labels"]}
+
+
+def _list_hosts(spec: Spec) -> set[str]:
+    labels = _list_labels(spec)
+    rules = " ".join(text for label, text in labels.items() if _TRAEFIK_RULE.fullmatch(label))
+    own = (re.split("[/:]", route.strip())[0] for route in labels.get(ROUTE, "").split(","))
+    return {host.lower() for host in (*own, *re.findall("`([^`/]+)`", rules))} - {""}
+
+
+def _list_guards(spec: Spec) -> dict[str, str]:
+    """By kind, the labels that guard a route.  Any of Traefik's middlewares may."""
+    labels = _list_labels(spec)
+    guards = {label: label for label in (ALLOW, AUTH, FORWARD_AUTH) if labels.get(label)}
+    chain = next(filter(_TRAEFIK_CHAIN.fullmatch, labels), "")
+    return guards | {"middlewares": chain} if chain else guards
+
+
+def has_routes(spec: Spec) -> bool:
+    """Whether a spec's labels name a host for the proxy."""
+    return bool(_list_hosts(spec))

@@ -77,6 +77,7 @@ FOUND = {
         604,
         "save_swarm;swarmd stop;move db;replace home;restore_swarm;swarmd down;rename remove",
     ),
+    "a service leaves a home during its move": (716, ";".join(draw(716))),
 }
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -17,7 +18,7 @@ from swarmd.deploy.checkout import open_checkout
 from swarmd.deploy.followed_commit import send_commit
 from swarmd.deploy.pipeline import Request, plan_project
 from swarmd.deploy.project import Asked
-from swarmd.errors import PreconditionError, ProgramError, SwarmError
+from swarmd.errors import InvalidArgumentError, PreconditionError, ProgramError, SwarmError
 from swarmd.model.branch import BranchSpec
 from swarmd.model.settings import BACKUP
 from swarmd.model.spec import ServiceSpec
@@ -34,6 +35,12 @@ URL, HOST = "https://git.test/blog", "unix:///simulated"
 UPDATE = "swarmd service update -d --no-resolve-image"
 STACK_DEPLOY = "swarmd stack deploy -d --resolve-image never -c compose.yaml blog"
 ROUTED = {"route": "blog.test:80"}
+
+
+@pytest.fixture(autouse=True)
+def _turn_to_the_manager(site: Site, _deploy: None) -> None:  # noqa: F811
+    """A client that is no command talks to the host of the last one."""
+    run(site, "swarmd node ls")
 
 
 def read_spec(site: Site, name: str = "blog_db") -> ServiceSpec:
@@ -168,6 +175,30 @@ def test_a_new_service_is_told_of_the_backups_that_its_data_had(site: Site, name
     assert 'but not its protection: add `swarmd.backup: "@hourly"`' in run(site, UP)
 
 
+@pytest.mark.parametrize("change", ["removal", "rename", "no route"])
+def test_a_guard_that_was_set_by_hand_never_goes_in_silence(site: Site, change: str) -> None:
+    write(db=mount("data"), web=mount(**ROUTED))
+    run(site, UP)
+    run(site, f"{UPDATE} --route-allow 10.0.0.0/8 blog_web")
+    site.user.wait(15)  # or both changes would be one revision
+    if change == "removal":
+        run(site, "swarmd service rm blog_web")
+    else:
+        write(db=mount("data"), **{"app": mount(**ROUTED)} if change == "rename" else {"web": {}})
+    said = run(site, UP)
+    assert re.search("(but not the guard|loses) swarmd.route-allow", said)
+    assert "keeps swarmd" not in said
+
+
+def test_a_setting_stays_the_users_when_a_rollback_brings_its_service_back(site: Site) -> None:
+    run(site, f"{UPDATE} --backup @hourly blog_db")
+    edit(lambda project: project["services"]["db"].update(environment={"A": "1"}))
+    run(site, UP)
+    run(site, "swarmd down")
+    run(site, "swarmd stack rollback --no-resolve-image -d blog")
+    assert "set by hand" in run(site, UP)
+
+
 # ---- one table of changes, by each way
 
 CHANGES = {
@@ -235,6 +266,30 @@ def test_the_console_refuses_an_upload_that_lacks_what_the_folder_has(site: Site
         remove()
         with pytest.raises(PreconditionError, match=refusal):
             upload(is_applied=False)
+
+
+def test_the_console_keeps_a_private_file_private(site: Site) -> None:
+    Path("key").write_text("private")
+    Path("key").chmod(0o600)
+    write(db=mount("data"), web={"volumes": ["./key:/key:ro"]})
+    run(site, UP)
+    Path("key").chmod(0o644)
+    with pytest.raises(PreconditionError, match="no owners and modes, which /key needs"):
+        upload()
+
+
+def test_the_console_reads_nothing_outside_the_upload(site: Site) -> None:
+    outside = site.folder.with_name(f"{site.folder.name}-outside")
+    outside.write_text("of the console's host")
+    write(db=mount("data"), web={"volumes": [f"../{outside.name}:/stolen:ro"]})
+    with pytest.raises(InvalidArgumentError, match="leads out of the repository or upload"):
+        upload(is_applied=False)
+
+
+def test_the_console_finds_the_override_file_that_up_would(site: Site) -> None:
+    Path("compose.override.yml").write_text("services: {db: {environment: [A=1]}}")
+    upload()
+    assert read_spec(site).task_template.container_spec.env == ("A=1",)
 
 
 def test_stack_deploy_over_a_project_is_warned(site: Site) -> None:
