@@ -20,6 +20,7 @@ from swarmd.lib.printable import one_line
 from swarmd.lib.tasks import convert_bugs
 from swarmd.manager.following.manifests import list_nodes
 from swarmd.manager.following.releases import PullResult, decide_image
+from swarmd.model.features import IMAGE_VOLUMES_LEVEL
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import Node
 from swarmd.model.project import is_compose
@@ -91,7 +92,9 @@ class Puller:
         errors = await self._pull_on_all(nodes, pull)
         if errors and (len(errors) == len(nodes) or not shares_image(current.spec.labels)):
             return PullResult(f"the image could not be pulled on {min(errors)}")
-        if not is_compose(current.spec):
+        # Nodes of 0.3 name no volumes, so `up` keeps none of an image's there either.
+        is_old = bool(nodes) and all(node.feature_level < IMAGE_VOLUMES_LEVEL for node in nodes)
+        if is_old or not is_compose(current.spec):
             return PullResult()
         look = replace(pull, policy=PullPolicy.NEVER)
         volumes = await self._read_volumes(nodes, look)

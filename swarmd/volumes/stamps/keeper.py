@@ -157,7 +157,8 @@ class StampKeeper:
         for name, copy in expected.items():
             if (sighting := await self._interpret(name, files)) is None:
                 continue
-            if copy.condition.awaits_stamp and copy.stamp in starting and admits(copy, sighting):
+            may_be_absent = copy.is_confirmed_by(None) and copy.condition.awaits_stamp
+            if may_be_absent and copy.stamp in starting and admits(copy, sighting):
                 continue  # the task's status will confirm it, at no extra cost
             is_due = needs_stamp(copy, sighting) or await self._can_repair(copy, sighting)
             if is_due and name in files and name not in self._busy:
