@@ -18,6 +18,7 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     """`GET /swarmd/stacks/{id}/project`."""
 
     is_compose: bool = False
+    was_deployed: bool = False
     source: Source = Source.FILES
     branch: BranchSpec | None = None
     #: service → the labels that a deployment keeps
@@ -32,6 +33,8 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     def is_replaced_by(self, source: Source, branch: BranchSpec | None) -> bool:
         """Whether a deployment from there needs the user's word.  `branch` is that of a commit."""
         if self.source is Source.BRANCH and self.branch and branch:
+            if source is Source.BRANCH and not self.was_deployed:
+                return False  # it corrects a mistyped address
             return _identify(self.branch) != _identify(branch)
         return self.source not in (Source.FILES, source)
 

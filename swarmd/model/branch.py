@@ -2,8 +2,8 @@
 
 from enum import StrEnum
 
+from swarmd.lib.golang import nanoseconds
 from swarmd.model.base import Record
-from swarmd.model.spec import SECOND
 
 #: A branch, tag or commit; neither an option nor a refspec.
 REF_PATTERN = r"\w[\w./+@-]*"
@@ -15,7 +15,7 @@ class BranchSpec(Record, frozen=True, kw_only=True):
     url: str
     branch: str
     #: nanoseconds between two checks
-    interval: int = 60 * SECOND
+    interval: int = nanoseconds("1m")
     #: relative to the repository's root
     files: tuple[str, ...] = ()
     directory: str = ""

@@ -145,8 +145,8 @@ def _describe_stay(view: View, slot: Slot, problem: str, now: Timestamp) -> str:
             f"{cause} stays in this host's volumes. After its --move-after, the slot starts empty"
         )
     return (
-        f"{cause} stays in this host's volumes, and the slot waits until this host joins again. "
-        "Prune no volumes here meanwhile. "
+        f"{cause} stays in this host's volumes, which a prune would now delete, and the slot waits "
+        "until this host joins again. "
         f"Otherwise, {advise_restore(view, [slot], now)}"
     )
 

@@ -222,8 +222,9 @@ def test_bad_requests_change_nothing(shop: Shop) -> None:
     shop.call(f"secret create --label {NAMESPACE_LABEL}=shop shop_key -", typed="a:b")
     before = shop.leader.daemon.view().cluster.tokens
     for line, message in {
-        f"{FOLLOW} --git /srv/shop": "write the repository as",
-        f"{FOLLOW} --git file:///srv/shop": "write the repository as",
+        f"{FOLLOW} --git https://other.test/shop": "add --replace",
+        f"{FOLLOW} --replace --git /srv/shop": "write the repository as",
+        f"{FOLLOW} --replace --git file:///srv/shop": "write the repository as",
         f"{FOLLOW} --git https://a:b@git.test/shop": "--git-secret",
         f"{FOLLOW} --follow-branch=": "not the name of a branch",
         f"{FOLLOW} --follow-interval 1ms": "from 1s to 24h",
@@ -245,7 +246,7 @@ def test_bad_requests_change_nothing(shop: Shop) -> None:
 
 def test_only_the_same_repository_keeps_its_grants(shop: Shop) -> None:
     assert "(grants: managers, port=81)" in shop.call(f"{FOLLOW} --grant port=81")
-    other = f"{FOLLOW} --git https://other.test/shop --grant managers"
+    other = f"{FOLLOW} --git https://other.test/shop --grant managers --replace"
     assert "(grants: managers)" in shop.call(other)
 
 
@@ -255,4 +256,4 @@ def test_a_stack_either_follows_or_expires(shop: Shop, tmp_path) -> None:
     shop.call(f"{preview} pr-1")
     assert "has a TTL" in shop.call(f"{FOLLOW} -p pr-1 --grant managers", 1)
     shop.call("service rm shop_web")
-    assert "a stack that follows a branch" in shop.call(f"{preview} shop", 1)
+    assert "a stack that follows a branch" in shop.call(f"{preview} shop --replace", 1)

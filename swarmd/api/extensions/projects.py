@@ -16,6 +16,7 @@ async def inspect_project(call: Call) -> Response:
     return respond.json(
         {
             "IsCompose": any(is_compose(view.spec(service)) for service in services),
+            "WasDeployed": bool(services) or stack in view.stacks(),
             "Source": find_source(view, stack),
             "Branch": branch.spec if branch else None,
             "ManualSettings": {name: labels for name, labels in manual.items() if labels},

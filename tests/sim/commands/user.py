@@ -6,6 +6,7 @@ import re
 import tarfile
 from pathlib import Path
 
+from swarmd.ports import Container
 from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
@@ -46,6 +47,7 @@ class User:
         self._has_mirror = has_mirror
         self._name, self._layout, self._edits = "db", "apart", 0
         self._dead: set[str] = set()
+        self._unnoticed_prunes: set[str] = set()
         self._steps_since_death = 0
         self._has_swarm_backup = self._is_external = False
         #: the step may delete the last copy of rows
@@ -262,6 +264,12 @@ class User:
             for container in [c for c in engine.containers.values() if c.status != "running"]:
                 engine.lose(container.id)
             engine.held = set()
+            self._unnoticed_prunes.add(host.name)
+        elif host.name in self._unnoticed_prunes:
+            # The node learns of lost holders as late as their protection allows.
+            self._unnoticed_prunes.remove(host.name)
+            engine.tell(Container(id="holder", name="", image="", labels={}, status=""), "destroy")
+            self._terminal.wait(1)
         used = {name for key in engine.containers for name in engine.volumes_of(key)}
         used |= getattr(engine, "held", set())  # the released simulator has no holders
         for name in engine.volumes.keys() - used:

@@ -39,7 +39,8 @@ def test_a_rotation_waits_for_a_lost_manager_with_data(
 
     with monkeypatch.context() as patch:
         patch.setattr("swarmd.client.polling.pause", interrupt)
-        text = site.user.ok(first, "swarmd swarm ca --rotate")
+        code, text, _ = site.user.run(first, "swarmd swarm ca --rotate")
+    assert code == 130
     assert re.search(r"restore --lost` restores 1 slot from its backup of \w+ ago", text)
     lines, _ = rotation_lines(API.get("/swarm"), API.list("/nodes"))
     site.user.follow(first, lines[-1].text, NODE="h2")

@@ -144,7 +144,7 @@ def test_the_label_of_a_home_names_copies_whose_names_are_templates(
     assert list_hosts(site) == ["h2"]
     run(site, "swarmd service rm db")
     site.user.wait(30)
-    run(site, "swarmd volume rm --old-copies")
+    run(site, "swarmd volume rm --old-copies --force")
     assert set(names) <= site.world.machines[1].engine.volumes.keys()
 
 

@@ -131,7 +131,7 @@ def test_all_services_of_a_home_return_to_their_host(site: Site) -> None:
     next(host for host in site.world.machines if "data" not in host.engine.volumes).engine.volume(
         "data", {}
     )
-    assert "and blog_db had its home on h2: mark" in site.user.refused(first, UP)
+    assert "stay together on h2" in site.user.ok(first, UP)
 
 
 @pytest.mark.parametrize(

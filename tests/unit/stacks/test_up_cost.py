@@ -27,6 +27,7 @@ def test_the_requests_for_an_unchanged_project(shop: Shop) -> None:
     stack = "/swarmd/stacks/shop"
     assert requests == [
         # the plan
+        f"GET {stack}/project",
         "GET /services",
         "GET /nodes",
         "GET /swarmd/versions",
