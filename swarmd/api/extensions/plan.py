@@ -17,7 +17,7 @@ from swarmd.api.access.writes import check_own_needs
 from swarmd.api.cluster import Call, CallHandler, Cluster, Decide
 from swarmd.api.message import Request, Response
 from swarmd.api.read import read_json
-from swarmd.api.writes.quota import check_quotas
+from swarmd.api.writes.policies import check_refusals
 from swarmd.api.writes.transaction import releasing_ports
 from swarmd.defaults import ERROR_CODE_HEADER
 from swarmd.errors import BadRequestError, NotPermittedError, SwarmError
@@ -94,7 +94,7 @@ class _PlannedCall(Call):
         """Into the fork."""
         view, now = self.view, self._forecast.now
         changes = self.permitted(view, decide(view, now), now)
-        check_quotas(view, changes, now)
+        check_refusals(view, changes, now)
         self._forecast.change(*releasing_ports(view, changes))
         self.index = self.view.index
 
@@ -215,9 +215,9 @@ async def forecast_of(
 ) -> tuple[Sequence[Difference], bool]:
     """The differences that one write would cause, and whether the placement is exact.
 
-    Raises ConflictError if a quota would refuse the write.
+    Raises SwarmError if a quota or a guard of data would refuse the write.
     """
-    check_quotas(view, changes, now)
+    check_refusals(view, changes, now)
     forecast = Forecast(view, now)
     forecast.change(*changes)
     for _ in forecast.decide():

@@ -16,6 +16,12 @@ from swarmd.store.view import View
 _NO_REMARKS = Remarks()
 
 
+def check_refusals(view: View, changes: Sequence[Change], now: Timestamp) -> None:
+    """Raises SwarmError.  A plan asks too, so that no deployment stops half way."""
+    check_quotas(view, changes, now)
+    check_data_guards(view, changes)
+
+
 def apply_policies(
     view: View,
     changes: Sequence[Change],
@@ -25,8 +31,7 @@ def apply_policies(
     remarks: Remarks = _NO_REMARKS,
 ) -> Sequence[Change]:
     """The changes with their effects on stacks and backups.  Raises SwarmError for a refusal."""
-    check_quotas(view, changes, now)
-    check_data_guards(view, changes)
+    check_refusals(view, changes, now)
     changes = add_suspensions(view, changes, author, caller, remarks.source)
     changes = track_expiries(view, changes, author)
     changes = recorded(view, add_inherited_backups(view, changes, now), now, author)

@@ -369,20 +369,20 @@ class _Placing:
 
     def _check_answer(self, nodes: set[str]) -> None:
         swarm, silent = self._swarm, nodes & self._silent()
+        if not silent:
+            return
         answering = {swarm.names({key}) for key in swarm.nodes.keys() - self._silent()}
-        for former in sorted(key for key in silent if swarm.names({key}) in answering):
-            raise self._refusal(
-                self._owner,
-                f"{swarm.names({former})} may have its data, and has joined again as another node: "
-                f"remove the former one with `swarmd node rm {former}`",
-            )
-        if silent:
-            raise self._refusal(
-                self._owner,
-                f"{self._swarm.names(silent)} may have its data, and does not answer: start that "
-                f"node. {self._swarm.advise_if_lost(silent)}`swarmd doctor` says how to remove a "
-                "lost node",
-            ).with_code(ErrorCode.UNAVAILABLE)
+        former = " ".join(sorted(key for key in silent if swarm.names({key}) in answering))
+        removal = (
+            f"If its host has joined again, remove the former node with `swarmd node rm {former}`"
+            if former
+            else "`swarmd doctor` says how to remove a lost node"
+        )
+        raise self._refusal(
+            self._owner,
+            f"{swarm.names(silent)} may have its data, and does not answer: start that node. "
+            f"{swarm.advise_if_lost(silent)}{removal}",
+        ).with_code(ErrorCode.UNAVAILABLE)
 
     def _silent(self) -> set[str]:
         return {

@@ -309,7 +309,11 @@ def test_another_stack_needs_external_to_write_to_a_volume(site: Site) -> None:
 def test_a_database_gets_no_second_server(site: Site) -> None:
     write(db=POSTGRES)
     run(site, UP)
-    for command in ("swarmd service scale blog_db=2", f"{UP} --scale db=2"):
+    for command in (
+        "swarmd service scale blog_db=2",
+        f"{UP} --scale db=2 --dry-run",
+        f"{UP} --scale db=2",
+    ):
         assert "2 servers on volume blog_data would damage it" in run(site, command, 1)
     run(site, "swarmd run -d --pull never --name dump db pg_dump")
     twin = "--sticky -l swarmd.shared-home=blog_db --mount src=blog_data,dst=/var/lib/postgresql"
