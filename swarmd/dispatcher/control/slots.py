@@ -210,6 +210,9 @@ def new_task(
     A held task is prepared, and runs once `release` lets it.
     """
     key, count = str(slot) if slot else node_id, 0
+    if view.cluster and view.cluster.begun_at:
+        # A restore repeats indexes, and a node never starts a task that it has ended.
+        key += f"@{view.cluster.begun_at}"
     while view.task(new_id := task_id(view.index, service.id, key, count)) is not None:
         count += 1
     iteration = None if service.job is None else service.job.iteration

@@ -78,6 +78,7 @@ FOUND = {
         "save_swarm;swarmd stop;move db;replace home;restore_swarm;swarmd down;rename remove",
     ),
     "a service leaves a home during its move": (716, ";".join(draw(716))),
+    "a restored swarm repeats the id of a task": (1785, ";".join(draw(1785))),
 }
 
 
