@@ -23,7 +23,9 @@ from swarmd.store.volume_records import (
     find_current_node,
     find_record_on,
     find_sticky_slot,
+    has_open_loss,
     list_home_volumes,
+    list_rivals,
     next_generation,
     store_record,
 )
@@ -114,8 +116,20 @@ def forget_node(view: View, node: Node) -> Iterator[Change]:
     """The changes of records for a node that `view` no longer has.  Its host may have joined again."""
     for record in view.volumes_on(node.id):
         kept = volume_record.trim(record, lambda node_id: view.node(node_id) is not None)
-        heirs = (whereabouts(view, home).heir for home in record.homes if home in node.spec.labels)
-        heir = next(filter(None, heirs), None)
-        if heir and record.node_id == node.id and _is_unproven_claim(view, record, heir):
-            kept = volume_record.relocate(kept, heir.id)
+        if record.node_id == node.id and (successor := _find_successor(view, record, node)):
+            kept = volume_record.relocate(kept, successor.id)
         yield from store_record(view, kept)
+
+
+def _find_successor(view: View, record: VolumeRecord, removed: Node) -> Node | None:
+    """The node that takes a removed one's place in the record, before any slot asks for it."""
+    heirs = (whereabouts(view, home).heir for home in record.homes if home in removed.spec.labels)
+    heir = next(filter(None, heirs), None)
+    if heir and _is_unproven_claim(view, record, heir):
+        return heir
+    # No slot waits for the volume, and one node has shown the very same stamp.
+    rivals = list_rivals(view, record)
+    if len(rivals) == 1 and not has_open_loss(view, record):
+        copy = record.find_copy(rivals[0].id)
+        return rivals[0] if copy and copy.generation == record.generation else None
+    return None

@@ -79,6 +79,10 @@ FOUND = {
     ),
     "a service leaves a home during its move": (716, ";".join(draw(716))),
     "a restored swarm repeats the id of a task": (1785, ";".join(draw(1785))),
+    "a volume that no service mounts is pruned after a second join": (
+        41,
+        "layout plain;rejoin home;prune home system;layout together",
+    ),
 }
 
 
