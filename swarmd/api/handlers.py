@@ -27,6 +27,7 @@ from swarmd.api.extensions import (
     users,
     whatif,
 )
+from swarmd.api.extensions._deploy import deploy
 from swarmd.api.extensions.expiries import ExpiryHandlers
 from swarmd.api.extensions.logins import Logins
 from swarmd.api.extensions.plan import Planning
@@ -112,6 +113,7 @@ class ClusterHandlers:
             **planning.handlers(),
             **whatif.Forecasting(planning).handlers(),
             **SavedPlans(planning, crypto).handlers(),
+            "stack_deploy": partial(deploy, planning),
         }
         parts = {**self._routed, **networks.HANDLERS, **leadership.HANDLERS}
         self.forwarder = Forwarder(cluster, leading, parts)

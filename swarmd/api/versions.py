@@ -13,7 +13,15 @@ from swarmd.errors import BadRequestError
 #: The oldest API that any supported engine still serves (Docker 1.12).
 _OLDEST_OFFERED = ApiVersion(1, 24)
 #: The calls whose bodies hold the specs of services.
-_WITH_SPECS = ("service_create", "service_update", "plan", "whatif", "stack_plan", "stack_apply")
+_WITH_SPECS = (
+    "service_create",
+    "service_update",
+    "plan",
+    "whatif",
+    "stack_plan",
+    "stack_apply",
+    "stack_deploy",
+)
 
 
 class EngineFacts(msgspec.Struct, frozen=True, kw_only=True):

@@ -32,9 +32,11 @@ from swarmd.client.http import Client, Json
 from swarmd.compose.relations import name_in
 from swarmd.compose.single_host import escape_templates
 from swarmd.deploy.messages import Messages
-from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project
+from swarmd.deploy.pipeline import ProjectPlan, plan_project
 from swarmd.deploy.project import Project
+from swarmd.deploy.request import Request
 from swarmd.deploy.revision import Deployment, has_safeguards, terms_of
+from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.up import look_at
 from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError
 from swarmd.lib.printable import one_line, quote_word
@@ -244,13 +246,18 @@ class AppPlan:
             ]
             raise NotPermittedError("\n".join(map(one_line, lines)))
 
-    def deploy(self, allowed: Collection[str], messages: Messages) -> Deployment:
-        """Pull the images, and send the app as one revision."""
+    def deploy(
+        self,
+        allowed: Collection[str],
+        messages: Messages,
+        wait: Callable[[Deployment, PendingCopies], None] | None = None,
+    ) -> Deployment:
+        """Pull the images, and send the app as one revision.  See `ProjectPlan.apply`."""
         self.check(allowed)
         record = self.app.record
         message = f"{losses.MESSAGE_PREFIX}{record.template[:64]} {record.commit[:12]}".strip()
-        specs = _complete_specs(self.project.prepare(messages), self.app)
-        return self.project.deploy(specs, terms_of(message, is_atomic=False, timeout=0), messages)
+        terms = terms_of(message, is_atomic=False, timeout=0)
+        return self.project.apply(terms, messages, wait=wait)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -298,7 +305,7 @@ def plan_app(
             original=app.project.original,
         )
         plan = plan_project(client, project, request, warn)
-        plan = replace(plan, specs=_complete_specs(plan.specs, app))
+        plan = plan.with_specs(lambda specs: _complete_specs(specs, app))
         outcome = plan.preview(warn).outcome(needs_of=stack)
         if outcome.get("Needs") is None:
             raise PreconditionError("the leader is too old to check an app: upgrade all managers")

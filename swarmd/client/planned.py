@@ -103,13 +103,17 @@ class PlannedClient(Client):
             if network["Name"] == name and name not in self._freed_networks:
                 raise ApiError(409, describe_taken_network(name, network.get("Labels") or {}))
 
+    def describe_writes(self) -> Json:
+        """The recorded writes, as a part of a request's body."""
+        return {"Requests": self._written, "Seed": self._seed}
+
     def outcome(self, needs_of: str = "") -> Json:
         """The daemon's forecast for all recorded writes, with the new `Needs` of a named stack."""
         return self._plan(self._written, {"needs-of": needs_of} if needs_of else {})
 
     def whatif(self, query: Mapping[str, str]) -> Json:
         """Where tasks would run after all recorded writes and the changes in `query`."""
-        body = {"Requests": self._written, "Seed": self._seed} if self._written else None
+        body = self.describe_writes() if self._written else None
         answer = super().call("POST" if body else "GET", "/swarmd/whatif", query, body=body)
         found: Json = json.loads(answer.read())
         return found
@@ -118,8 +122,7 @@ class PlannedClient(Client):
         self, stack: str, files: Sequence[Json], warn: Callable[[str], None] = warnings.warn
     ) -> Json:
         """As `outcome`, and the cluster keeps the plan.  If it cannot, a warning says why."""
-        body = {"Requests": self._written, "Seed": self._seed, "Files": files}
-        body["Warnings"] = self.warnings
+        body = {**self.describe_writes(), "Files": files, "Warnings": self.warnings}
         try:
             answer = super().call("POST", path("swarmd", "stacks", stack, "plan"), body=body)
         except ApiError as error:

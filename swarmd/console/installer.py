@@ -18,7 +18,7 @@ from swarmd.apps.template import parse
 from swarmd.apps.values import is_password
 from swarmd.client.http import Client, Json
 from swarmd.deploy.messages import SILENT
-from swarmd.deploy.pipeline import Request
+from swarmd.deploy.request import Request
 from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError, SwarmError
 
 #: advice for the command line → the same for the form

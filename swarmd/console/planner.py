@@ -18,7 +18,7 @@ from swarmd.deploy.files import load_files
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.sources import fetch_project
 from swarmd.deploy.steps import Options, prepare, send
-from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.project import Source
 
@@ -46,7 +46,8 @@ def main() -> None:
         else:
             plan = _handle_upload(Client(host), notes.append, asked)
     except SwarmError as error:
-        notes.append(in_lines(str(error)))
+        advice = ". Show the plan again." if error.code is ErrorCode.PLAN_OUTDATED else ""
+        notes.append(in_lines(f"{error}{advice}"))
     except OSError as error:
         notes.append(in_lines(explained(error)))
     except MemoryError:

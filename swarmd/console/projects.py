@@ -18,8 +18,9 @@ from swarmd.compose.project.mounts import find_uses, show_path
 from swarmd.compose.relations import name_in
 from swarmd.console.stacks import PROJECT_VERSION
 from swarmd.deploy.messages import SILENT
-from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project
+from swarmd.deploy.pipeline import ProjectPlan, plan_project
 from swarmd.deploy.project import Asked, NoProjectError, Project, find
+from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
 from swarmd.model.project import Source
@@ -50,7 +51,7 @@ def run(client: Client, job: Json, deployed: DeployedProject, warn: Callable[[st
         return {"ID": version, "Differences": differences, "Lines": lines}
     if job["version"] != version:
         raise PreconditionError("The stack has changed since this plan. Show the plan again.")
-    plan.deploy(plan.prepare(SILENT), (), SILENT)
+    plan.apply((), SILENT)
     return {}
 
 

@@ -4,9 +4,11 @@
     steps     makes the specs, and sends what `compose` has planned
     remove    removes objects of a stack
     revision  makes the requests one revision; applies a saved plan
+    commit    has the leader carry them out in one write
     project   finds the files, variables and name of a project, and reads what it mounts
     sources   what the swarm knows of a deployed project
-    pipeline  the sequence of steps that `swarmd up`, `run` and `pull` share
+    request   what a caller asks for
+    pipeline  the one sequence by which a project is deployed, whoever asks
     up down   what `swarmd up` and `down` add to a deployment and a removal
     rollout   the safeguards of `swarmd up`
     pulls     which image a tag stands for; fetches images before anything changes

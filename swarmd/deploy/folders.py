@@ -15,6 +15,7 @@ import msgspec
 from swarmd import compose
 from swarmd.client.http import Client, Json, path
 from swarmd.client.planned import PlannedClient
+from swarmd.client.polling import Deadline, poll
 from swarmd.client.progress import report_upload
 from swarmd.compose.project.data import Group
 from swarmd.compose.project.folders import find_owner, mount_versions
@@ -307,16 +308,22 @@ class FolderPlanner:
                 client.post(path("services", service["ID"], "update"), service["Spec"], query)
                 yield service["ID"]
 
-    def check_arrival(self) -> None:
-        """Raises PreconditionError if the application has changed a file since it was planned."""
+    def check_arrival(self, timeout_s: float = 0) -> None:
+        """Raises PreconditionError if the application has changed a file since it was planned.
+
+        It waits this long for a task to start with the new version of an existing folder.
+        """
+        deadline = Deadline(timeout_s)
         for item in self._plans:
             if (version := item.update.version) and item.node_id and not item.obstacle:
-                state = self._fetch_state(item)
+                for state in poll(functools.partial(self._fetch_state, item), interval_s=0.5):
+                    if item.is_new or state.version == item.version or deadline.has_passed:
+                        break
                 missing = {name for name, _ in state.entries.items() ^ version.entries.items()}
                 if missing and state.version == item.version:
                     raise PreconditionError(
                         f"the services are deployed, but without your change of {item.join(missing)}, "
-                        "which the application has changed meanwhile: run `swarmd up` again"
+                        "which the application has changed meanwhile: deploy again"
                     )
 
 

@@ -11,10 +11,12 @@ from msgspec.structs import replace
 from swarmd.client.http import Client
 from swarmd.compose.pin import Pin
 from swarmd.deploy.checkout import mask_variables, open_checkout
+from swarmd.deploy.commit import repeat_while_outdated
 from swarmd.deploy.messages import SILENT
-from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project
+from swarmd.deploy.pipeline import ProjectPlan, plan_project
 from swarmd.deploy.project import Asked
 from swarmd.deploy.pulls import MissingImageError, look_up_digest
+from swarmd.deploy.request import Request
 from swarmd.deploy.revision import terms_of
 from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError, UnavailableError
 from swarmd.model.branch import BranchSpec, describe_commit
@@ -31,6 +33,7 @@ _TRANSIENT = (
     ErrorCode.NOT_MANAGER,
     ErrorCode.OUT_OF_SEQUENCE,
     ErrorCode.OUTCOME_UNKNOWN,
+    ErrorCode.PLAN_OUTDATED,
     ErrorCode.UNAVAILABLE,
     ErrorCode.UNREACHABLE,
 )
@@ -48,7 +51,7 @@ def send_commit(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> Fo
     """
     variables = job.variables.decode("utf-8-sig", errors="replace")
     try:
-        result = _send(host, root, job, spec)
+        result = repeat_while_outdated(lambda: _send(host, root, job, spec), SILENT.warn)
     except (SwarmError, OSError, UnicodeError) as error:
         message = str(error).encode(errors="replace").decode()
         if _ONE_TIME_FLAGS.search(message):
@@ -79,7 +82,7 @@ def _send(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> Follower
     if plan.rollout.images:
         plan.rollout.images.check_available()
     terms = terms_of(describe_commit(job.commit), is_atomic=False, timeout=0)
-    plan.deploy(plan.prepare(SILENT), terms, SILENT)
+    plan.apply(terms, SILENT)
     return result
 
 

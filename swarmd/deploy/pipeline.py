@@ -1,13 +1,14 @@
-"""The sequence of steps that `swarmd up`, `run` and `pull` share.
+"""The one sequence by which a project is deployed, whoever asks.
 
-`plan_project` inspects and validates, and changes nothing.  `ProjectPlan.rehearse` asks the leader.
-`ProjectPlan.prepare` brings to the nodes what tasks need, and only then is a service written.
+`plan_project` inspects and validates, and changes nothing.  `ProjectPlan.apply` has the leader
+rehearse the plan, brings to the nodes what tasks need, and then commits the plan in one write.
 """
 
 import contextlib
 import functools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import Self
 
 from swarmd import compose
 from swarmd.client.http import Client, Json
@@ -27,14 +28,16 @@ from swarmd.compose.project.tasks import check_data_nodes
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen, only
 from swarmd.deploy.builds import prefer_pulls, skip_builds
+from swarmd.deploy.commit import Commit
 from swarmd.deploy.folders import FolderPlanner
 from swarmd.deploy.generated import check_generated
 from swarmd.deploy.grants import find_missing_grants, name_missing_grants
 from swarmd.deploy.image_volumes import VolumePlanner, look_up_volumes, read_built_volumes
 from swarmd.deploy.messages import SILENT, Messages, record_warnings
 from swarmd.deploy.project import Project
-from swarmd.deploy.pulls import Logins, ProjectImages, look_up_digest, read_policies
-from swarmd.deploy.revision import Deployment, DeploymentClient
+from swarmd.deploy.pulls import ProjectImages, look_up_digest, read_policies
+from swarmd.deploy.request import Request
+from swarmd.deploy.revision import Deployment
 from swarmd.deploy.rollout import Rollout, plan_rollout
 from swarmd.deploy.ship import build_and_ship
 from swarmd.deploy.ship.copies import PendingCopies
@@ -48,42 +51,13 @@ from swarmd.deploy.up import DataPlan, check_builds, look_at, plan_data, unbuilt
 from swarmd.deploy.writers import check_writers
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.names import NOT_BUILT, registry_of
-from swarmd.model.project import Source
 from swarmd.model.rollout import PullPolicy
 from swarmd.model.routes import ROUTE
 from swarmd.model.settings import describe_kept_settings
 from swarmd.model.storage.volumes import Spec
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Request:
-    """What a command's arguments and flags ask for."""
-
-    #: short names of services; empty for all
-    names: Sequence[str] = ()
-    with_dependencies: bool = True
-    profiles: Sequence[str] = ()
-    ignored_nodes: Sequence[str] = ()
-    node: str | None = None
-    scales: Sequence[str] = ()
-    #: a `PullPolicy`, or empty for that of the files
-    pull: str = ""
-    build: bool = False
-    no_build: bool = False
-    remove_orphans: bool = False
-    #: paths of mounted folders at which the volume's files win, or the project's
-    keep_files: Sequence[str] = ()
-    overwrite_files: Sequence[str] = ()
-    #: generated secrets, by their full names, whose data the caller adds to the specs
-    supplied_secrets: Sequence[str] = ()
-    force_recreate: bool = False
-    logins: Logins | None = None
-    #: `swarmd run`: the one named service stays as it is, and a copy of it runs a command
-    is_one_off: bool = False
-    take_over: bool = False
-    source: Source = Source.FILES
-    #: what the swarm knows of the project, if the caller has asked already
-    deployed: DeployedProject | None = None
+#: How long a caller that awaits no deployment waits for changed files to arrive in their volumes.
+_ARRIVAL_TIMEOUT_S = 30.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,6 +83,12 @@ class ProjectPlan:
     former_specs: Mapping[str, Spec] = field(default_factory=dict)
     #: those that the steps have given so far
     warnings: list[str] = field(default_factory=list)
+    #: see `with_specs`
+    adapt: Callable[[compose.StackSpecs], compose.StackSpecs] = lambda specs: specs
+
+    def with_specs(self, adapt: Callable[[compose.StackSpecs], compose.StackSpecs]) -> Self:
+        """The plan whose specs pass through a function, now and after the builds."""
+        return replace(self, specs=adapt(self.specs), adapt=adapt)
 
     @property
     def options(self) -> Options:
@@ -116,7 +96,7 @@ class ProjectPlan:
         return Options(
             prune=self.request.remove_orphans,
             resolve_image=self.rollout.resolve_image,
-            lookups=self.rollout.lookups,
+            lookups=self._list_lookups(),
             logins=self.request.logins,
             is_awaited=True,
             is_manager_checked=self.data.swarm.has_safeguards(),
@@ -202,6 +182,46 @@ class ProjectPlan:
         options = replace(self.options, resolve_image="never", lookups={})
         return self._simulate(specs, options, SILENT).risks
 
+    def apply(
+        self,
+        terms: Sequence[str],
+        messages: Messages,
+        *,
+        is_build_quiet: bool = False,
+        on_accepted: Callable[[], None] | None = None,
+        wait: Callable[[Deployment, PendingCopies], None] | None = None,
+    ) -> Deployment:
+        """Carry the plan out.  Raises SwarmError; see `repeat_while_outdated`.
+
+        `on_accepted` runs before the first change, if the leader has no objection.  `wait` returns
+        when the deployment has succeeded.
+        """
+        self.rehearse(self.specs)
+        if on_accepted:
+            on_accepted()
+        copies = PendingCopies(self.client, self.project.name)
+        specs = self.prepare(messages, is_build_quiet=is_build_quiet, copies=copies)
+        with self._hand_over(messages) as mark_deployed:
+            sent = self.deploy(specs, terms, messages)
+            mark_deployed()
+            if wait:
+                wait(sent, copies)
+        self.folders.check_arrival(timeout_s=0 if wait else _ARRIVAL_TIMEOUT_S)
+        copies.wait(messages)
+        return sent
+
+    @contextlib.contextmanager
+    def _hand_over(self, messages: Messages) -> Iterator[Callable[[], None]]:
+        """See `Switch.guard`.  Yields what to call when the services are written."""
+        if self.take_over is None:
+            yield lambda: None
+            return
+        from swarmd.deploy.take_over.switch import Switch  # noqa: PLC0415 - slow to import
+
+        switch = Switch(self.client, self.take_over, messages)
+        with switch.guard():
+            yield switch.mark_deployed
+
     def prepare(
         self,
         messages: Messages,
@@ -228,12 +248,8 @@ class ProjectPlan:
         self.rollout.fetch_images(messages)
         data = self._keep_volumes(loaded, built, messages)
         specs = self.rollout.guard(data.specs(loaded))
-        self._set_homes(self.client, data)
-        self.folders.send(data, lambda: self._simulate(specs, self.options, SILENT, data), messages)
-        return self.take_over.complete(specs) if self.take_over else specs
-
-    def _set_homes(self, client: Client, data: DataPlan) -> None:
-        (self.take_over.add_homes(data) if self.take_over else data).set_homes(client)
+        self.folders.send(data, lambda: self._simulate(specs, self.options, SILENT), messages)
+        return self.adapt(self.take_over.complete(specs) if self.take_over else specs)
 
     def _keep_volumes(
         self, loaded: compose.Loaded, built: Mapping[str, Json], messages: Messages
@@ -245,7 +261,7 @@ class ProjectPlan:
         pulled = images.fetch_volumes(self.volumes.unknown, messages) if images else {}
         data = self.volumes.complete({**pulled, **read_built_volumes(loaded, built)}, messages)
         specs = self.rollout.guard(data.specs(loaded))
-        simulate = functools.cache(lambda: self._simulate(specs, self.options, SILENT, data))
+        simulate = functools.cache(lambda: self._simulate(specs, self.options, SILENT))
         if data.kept != self.data.kept:
             check_data_nodes(specs.services, data.groups, data.swarm)
             simulate()
@@ -260,42 +276,51 @@ class ProjectPlan:
     def deploy(
         self, specs: compose.StackSpecs, terms: Sequence[str], messages: Messages
     ) -> Deployment:
-        """Send the specs of `prepare` as one revision."""
-        stack = self.project.name
-        terms = [*terms, *self.rollout.terms, f"source={self.request.source}"]
-        sender = DeploymentClient(self.client.host, terms, messages.warn)
+        """Commit the specs of `prepare` as one revision."""
+        is_one_off = self.request.is_one_off
+        commit = Commit(host=self.client.host, stack=self.project.name, terms=terms)
+        if not is_one_off:
+            commit = replace(
+                commit,
+                terms=[*terms, *self.rollout.terms, f"source={self.request.source}"],
+                files=self.files,
+                warnings=[*self.list_warnings(), *self.warnings],
+            )
+        commit = replace(commit, mask=self.project.mask, premises=self.deployed.premises)
 
-        def record(warning: str) -> None:
-            sender.warnings.append(self.project.mask(warning))
+        def write(client: Client, messages: Messages) -> list[str]:
+            service_ids = self._write(client, specs, self.options, messages)
+            if not is_one_off:
+                self.tasks.start_servers(client)
+            return service_ids
 
-        for warning in (*self.list_warnings(), *self.warnings):
-            record(warning)
-        messages = record_warnings(messages, record)
-        with sender.reporting(stack, self.files):
-            service_ids = send(sender, specs, self.options, messages)
-            service_ids += self.folders.update_others(sender, specs)
-            self.tasks.start_servers(self.client)
-        return Deployment(
-            stack=stack,
-            service_ids=service_ids,
-            revision=sender.revision,
-            has_starts=self.tasks.starts_services,
-        )
+        send_all = commit.send_in_parts if commit.premises is None else commit.send_whole
+        return replace(send_all(write, messages), has_starts=self.tasks.starts_services)
 
     def _simulate(
-        self,
-        specs: compose.StackSpecs,
-        options: Options,
-        messages: Messages,
-        data: DataPlan | None = None,
+        self, specs: compose.StackSpecs, options: Options, messages: Messages
     ) -> PlannedClient:
         planned = PlannedClient(self.client.host, self.take_over.networks if self.take_over else ())
         with name_missing_grants(self.client, lambda: specs, builds=self.needs_build):
-            self._set_homes(planned, data or self.data)
-            send(planned, specs, options, messages)
-            if not self.request.is_one_off:
-                list(self.folders.update_others(planned, specs))
+            self._write(planned, specs, options, messages)
         return planned
+
+    def _write(
+        self, client: Client, specs: compose.StackSpecs, options: Options, messages: Messages
+    ) -> list[str]:
+        data = self.volumes.plan if self.volumes else self.data
+        (self.take_over.add_homes(data) if self.take_over else data).set_homes(client)
+        service_ids = send(client, specs, options, messages)
+        if not self.request.is_one_off:
+            service_ids += self.folders.update_others(client, specs)
+        return service_ids
+
+    def _list_lookups(self) -> Mapping[str, str]:
+        """A one-off service, whatever its name, gets the image of its origin."""
+        if not self.request.is_one_off:
+            return self.rollout.lookups
+        image = self.rollout.lookups.get(name_in(self.project.name, self.request.names[0]))
+        return dict.fromkeys(self.specs.services, image) if image else {}
 
     def _list_untouched(self) -> dict[str, Spec]:
         """The deployed services of the files that this deployment leaves as they are."""
@@ -320,6 +345,7 @@ def plan_project(
     warn = record_warnings(SILENT._replace(warn=warn), warnings.append).warn
     loaded, files = project.load(request.profiles, request.names)
     wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
+    deployed = request.deployed or fetch_project(client, project.name)  # before all other facts
     swarm = look_at(client, project.name, request.ignored_nodes)
     for name in wanted if request.is_one_off else ():
         loaded.model["services"][name].pop("waits_for", None)  # already met, or not wanted
@@ -377,7 +403,7 @@ def plan_project(
         specs=rollout.guard(take_over.complete(specs) if take_over else specs),
         take_over=take_over,
         volumes=volumes,
-        deployed=request.deployed or fetch_project(client, project.name),
+        deployed=deployed,
         former_specs=_fetch_former_protected(client, data, specs),
         warnings=warnings,
     )

@@ -23,6 +23,8 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     branch: BranchSpec | None = None
     #: service → the labels that a deployment keeps
     manual_settings: Mapping[str, Sequence[str]] = {}
+    #: the state that a plan starts from, to be sent with it; None if the leader takes no whole plan
+    premises: Mapping[str, str] | None = None
 
     def describe_source(self) -> str:
         """Continues a sentence that begins with the project's name."""

@@ -18,10 +18,11 @@ from swarmd.compose.data_notes import placement_notes
 from swarmd.compose.fixed_options import find_changed_networks, find_changed_volumes
 from swarmd.compose.payloads import ReadData
 from swarmd.compose.unstartable import start_notes
+from swarmd.deploy.commit import TOO_LARGE_WARNING, Commit
 from swarmd.deploy.followed import keep_followed_image
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.remove import remove_all
-from swarmd.deploy.revision import has_progress
+from swarmd.deploy.revision import Deployment, has_progress
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.names import BUILT, NAMESPACE_LABEL
@@ -103,6 +104,7 @@ def send(
             for operation in batch
             if (service_id := _execute_with_replan(deployer, operation, plan))
         ]
+        deployer.announce_new_data(batch)
     return service_ids
 
 
@@ -126,10 +128,29 @@ def rehearse(client: Client, specs: compose.StackSpecs, options: Options) -> Non
     Docker and earlier versions of swarmd are not asked.  Nor is the leader if the secrets and configs
     are too large for one request.
     """
-    payloads = (*specs.secrets.specs.values(), *specs.configs.specs.values())
-    size = len(json.dumps([*payloads, *specs.services.values()]))
-    if size < _MAX_DRY_RUN_BYTES and has_progress(client, specs.stack):
+    if _fits_one_request(specs) and has_progress(client, specs.stack):
         send(PlannedClient(client.host), specs, replace(options, resolve_image="never"), SILENT)
+
+
+def deploy_stack(
+    client: Client, specs: compose.StackSpecs, options: Options, commit: Commit, messages: Messages
+) -> Deployment:
+    """Write the specs as one revision: in one write, if the daemon and their size allow that."""
+
+    def write(writer: Client, messages: Messages) -> list[str]:
+        return send(writer, specs, options, messages)
+
+    if has_progress(client, specs.stack):
+        if _fits_one_request(specs):
+            options = replace(options, is_manager_checked=True)
+            return commit.send_whole(write, messages)
+        messages.warn(TOO_LARGE_WARNING)
+    return commit.send_in_parts(write, messages)
+
+
+def _fits_one_request(specs: compose.StackSpecs) -> bool:
+    payloads = (*specs.secrets.specs.values(), *specs.configs.specs.values())
+    return len(json.dumps([*payloads, *specs.services.values()])) < _MAX_DRY_RUN_BYTES
 
 
 def _execute_with_replan(
@@ -227,12 +248,7 @@ class _Deployer:
                 self._announce_and_create(kind, name, lambda: self._create(operation))
                 return None
             case compose.UpdatePayload(kind=kind, name=name):
-                subject = f"{kind} {name}"
-                newest = self._call_with_context(
-                    "update", subject, lambda: self._update_payload(operation)
-                )
-                if newest != operation.id:
-                    self._messages.progress(f"Updating {subject}")
+                self._call_with_context("update", f"{kind} {name}", lambda: self._update(operation))
                 return None
             case compose.CreateService(name=name):
                 return self._announce_and_create("service", name, lambda: self._create(operation))
@@ -242,6 +258,14 @@ class _Deployer:
                 return self._call_with_context(
                     "update", f"service {name}", lambda: self._update(operation)
                 )
+
+    def announce_new_data(self, executed: Sequence[compose.Operation]) -> None:
+        """Name the secrets and configs whose data has changed, which gives them a new id."""
+        for operation in executed:
+            if isinstance(operation, compose.UpdatePayload):
+                _, newest = self._newest_payloads[f"{operation.kind.capitalize()}s"]
+                if newest[operation.name]["ID"] != operation.id:
+                    self._messages.progress(f"Updating {operation.kind} {operation.name}")
 
     def _announce_and_create(self, kind: str, name: str, call: Callable[[], str]) -> str:
         if kind != "service" or self._names_services:
@@ -273,15 +297,7 @@ class _Deployer:
         response = self._post(operation)
         return str(response.get("ID") or response["Id"])
 
-    def _update_payload(self, operation: compose.UpdatePayload) -> str:
-        """Update a secret or config, and return its current id: new data gets a new one."""
-        self._post(operation)
-        if isinstance(self._client, PlannedClient):
-            return operation.id  # the plan shows the change, and asking would repeat all writes
-        newest = self._client.get(path(f"{operation.kind}s", operation.name))
-        return str(newest["ID"])
-
-    def _update(self, operation: compose.UpdateService) -> str:
+    def _update(self, operation: compose.UpdateService | compose.UpdatePayload) -> str:
         self._post(operation)
         return operation.id
 

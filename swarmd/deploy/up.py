@@ -28,7 +28,7 @@ from swarmd.deploy.ship.docker import check_sources
 from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import recipes
 from swarmd.deploy.ship.steps import with_images
-from swarmd.errors import PreconditionError
+from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.model.features import FOLDERS_LEVEL
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name, match_stack
 from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label, key_of
@@ -174,9 +174,8 @@ class DataPlan:
         labels, planned = node["Spec"]["Labels"], self.swarm.nodes[node["ID"]]["Spec"]["Labels"]
         for name in (name for group in self.groups if group.owner == owner for name in group.data):
             if old_copy_label(name) in labels.keys() - planned.keys():
-                raise PreconditionError(
-                    f"volume {name} has moved to another node meanwhile: run the command again"
-                )
+                error = PreconditionError(f"volume {name} has moved to another node meanwhile")
+                raise error.with_code(ErrorCode.PLAN_OUTDATED)
         return {**node["Spec"], "Labels": labels | {label: "yes"}}
 
     def _set_home(self, client: Client, owner: str, label: str, home: str) -> None:

@@ -14,6 +14,7 @@ manual_settings  which settings a deployment keeps although its files lack them
 commits    what came of a followed commit
 compare    the differences between two revisions
 basis      what a saved plan depends on, and what has changed since
+premises   the same for the plan of a project, which its client keeps
 uploads    the mounted files of `swarmd up` that nothing needs
 guard      what takes a deployment of `swarmd up` back, and which services object
 partial_rollback  which services then stay, while the others are taken back

@@ -60,7 +60,7 @@ WRITE_TIMEOUT_S = 20.0
 Watcher = Callable[[Sequence[Touched] | None], None]
 
 
-class _EntryTooLargeError(InvalidArgumentError):
+class EntryTooLargeError(InvalidArgumentError):
     """A write that no log entry can hold; nothing of its batch was proposed."""
 
 
@@ -304,7 +304,7 @@ class Store:
             self._fill_batch(batch)
             try:
                 await self._propose(raft, batch)
-            except (_EntryTooLargeError, _DecisionFailedError):
+            except (EntryTooLargeError, _DecisionFailedError):
                 # Later writes may build on the bad one.  Retry each alone, so that only it fails.
                 await self._propose_each(raft, batch)
         except SwarmError as error:
@@ -382,7 +382,7 @@ class Store:
         for write, future in batch:
             try:
                 await self._propose(raft, [(write, future)])
-            except _EntryTooLargeError as error:
+            except EntryTooLargeError as error:
                 _fail_writes([(write, future)], error)
             except _DecisionFailedError as error:
                 log.exception(
@@ -435,7 +435,7 @@ def _split_into_commands(decided: list[Decided]) -> list[tuple[list[Decided], by
     """Split decisions into parts that fit the log, each with its command (empty if no entries).
 
     No-ops and refusals depend on the entries before them, so they stay after those.  Raises
-    _EntryTooLargeError.
+    EntryTooLargeError.
     """
     parts: list[tuple[list[Decided], bytes]] = []
     part: list[Decided] = []
@@ -462,15 +462,15 @@ def _build_command(part: list[Decided], encoded: list[bytes]) -> bytes:
 
 
 def _encode_checked(entry: Entry) -> bytes:
-    """Encode an entry.  Raises _EntryTooLargeError if it, or a number in it, is too large."""
+    """Encode an entry.  Raises EntryTooLargeError if it, or a number in it, is too large."""
     try:
         data = encode(entry)
     except OverflowError as error:
-        raise _EntryTooLargeError(
+        raise EntryTooLargeError(
             "the request holds a number that does not fit into 64 bits"
         ) from error
     if len(data) + ARRAY_HEAD_BYTES + KEY_ROOM * len(keys_of(entry.changes)) > MOST_BYTES:
-        raise _EntryTooLargeError(
+        raise EntryTooLargeError(
             f"the request is too large: it takes {len(data)} bytes of the swarm's log, and the "
             f"limit is {MOST_BYTES}"
         )

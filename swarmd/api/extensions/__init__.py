@@ -15,6 +15,8 @@ take_over      a project's containers under Docker Compose, and their take-over
 quotas         what stacks may take, and what they have booked
 expiries       when stacks expire
 saved_plans    saves plans, and applies each in one write
+_deploy        commits a client's plan at once
+_one_write     how both combine their requests
 steering       pauses, resumes, promotes and aborts updates
 job_runs       runs a job with other arguments
 rebalance      spreads running tasks evenly, on request

@@ -5,11 +5,12 @@ from swarmd.api.cluster import Call
 from swarmd.api.message import Response
 from swarmd.model.project import is_compose
 from swarmd.stacks.manual_settings import list_manual_settings
+from swarmd.stacks.premises import list_premises
 from swarmd.stacks.sources import find_branch, find_source
 
 
 async def inspect_project(call: Call) -> Response:
-    """Respond with the stack's dialect, its source, and the settings that were made by hand."""
+    """Respond with the stack's dialect, its source, its settings by hand, and a plan's premises."""
     view, stack = call.view, call.request.params["id"]
     services, branch = view.services_in(stack), find_branch(view, stack)
     manual = {service.name: list_manual_settings(view, service) for service in services}
@@ -20,5 +21,6 @@ async def inspect_project(call: Call) -> Response:
             "Source": find_source(view, stack),
             "Branch": branch.spec if branch else None,
             "ManualSettings": {name: labels for name, labels in manual.items() if labels},
+            "Premises": list_premises(view, stack),
         }
     )

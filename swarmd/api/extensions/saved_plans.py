@@ -4,7 +4,6 @@ The requests hold secrets and credentials.  So a plan is sealed with a key of it
 manager destroys when the plan is deleted.
 """
 
-import asyncio
 from collections.abc import Mapping, Sequence
 
 import msgspec
@@ -13,16 +12,16 @@ from msgspec.structs import replace
 from swarmd.api import respond
 from swarmd.api.access.writes import check_changes
 from swarmd.api.cluster import Call, CallHandler, Decide
-from swarmd.api.extensions.plan import Asked, Planning, forecast_of, planned_id, seen_differences
+from swarmd.api.extensions._one_write import combine_requests
+from swarmd.api.extensions.plan import Asked, Planning, forecast_of, seen_differences
 from swarmd.api.extensions.stacks import check_files, written
 from swarmd.api.message import Request, Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
-from swarmd.api.writes.transaction import Transaction
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
 from swarmd.model.features import STACKS_LEVEL
-from swarmd.model.ids import RequestID, id_from
+from swarmd.model.ids import id_from
 from swarmd.model.payload import KEY_BYTES, NONCE, seal
 from swarmd.model.spec import SECOND
 from swarmd.model.stack import AtomicState, SavedPlan, StackFile
@@ -30,7 +29,6 @@ from swarmd.model.user import Caller
 from swarmd.ports import Crypto, Timestamp
 from swarmd.stacks.basis import Basis, basis_of, changed_since
 from swarmd.stacks.content import forked
-from swarmd.stacks.recording import touched_stacks
 from swarmd.store.entry import Change, Delete, Kind, PutPlan
 from swarmd.store.find import check_new
 from swarmd.store.view import View
@@ -60,20 +58,6 @@ class _Sealed(msgspec.Struct, frozen=True, kw_only=True):
     waiting: Mapping[str, int]
     #: of a limited author.  Its limits hold whoever applies the plan.
     author: Caller | None = None
-
-
-class _CollectedCall(Call):
-    """A call whose write is added to a list and not carried out."""
-
-    def __init__(
-        self, around: Call, request: Request, request_id: RequestID, writes: list[Decide]
-    ) -> None:
-        super().__init__(around.cluster, request, request_id)
-        self._writes = writes
-
-    async def write(self, decide: Decide) -> None:
-        """Add the write to the list."""
-        self._writes.append(decide)
 
 
 class SavedPlans:
@@ -160,25 +144,10 @@ class SavedPlans:
         self, call: Call, body: _Body, version: ApiVersion, author: Caller | None
     ) -> Decide:
         """Run the requests' handlers, and combine their writes."""
-        stack = call.request.params["id"]
-        writes: list[Decide] = []
-        around = replace(call.request, version=version, caller=author)
-        for number, asked in enumerate(body.requests):
-            handler, request = self._planning.route(around, asked)
-            await handler(_CollectedCall(call, request, planned_id(body.seed, number), writes))
-            await asyncio.sleep(0)  # the leader has a cluster to lead
-
-        def decide(view: View, now: Timestamp) -> Sequence[Change]:
-            transaction = Transaction(view, now)
-            for write in writes:
-                changes = write(transaction.view, now)
-                touched = touched_stacks(transaction.view, changes)
-                if changes and all(name != stack for name, _ in touched):
-                    raise BadRequestError(f"this plan can change only objects of stack {stack}")
-                transaction.add(changes)
-            return check_changes(view, transaction.changes, now, author)
-
-        return decide
+        request = replace(call.request, version=version, caller=author)
+        around = Call(call.cluster, request, call.request_id)
+        write = await combine_requests(self._planning, around, body.requests, body.seed)
+        return lambda view, now: check_changes(view, write(view, now), now, author)
 
 
 def _decode(body: bytes) -> _Body:

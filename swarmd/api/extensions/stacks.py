@@ -32,14 +32,15 @@ from swarmd.stacks.content import (
     everything,
     find_revision,
     forked,
+    members,
     open_deployment,
     revisions,
 )
 from swarmd.stacks.outcome import find_bystanders, list_superseded, outcome
 from swarmd.stacks.progress import judged
-from swarmd.stacks.recording import catch_up, limit_warnings, purged
+from swarmd.stacks.recording import Author, catch_up, limit_warnings, purged, recorded
 from swarmd.stacks.surplus import list_stopping_services
-from swarmd.stacks.uploads import find_unneeded
+from swarmd.stacks.uploads import find_unneeded, is_upload
 from swarmd.store.entry import Change, Kind, PutStackRevision
 from swarmd.store.view import View
 from swarmd.wire.codec import to_docker
@@ -190,11 +191,12 @@ def _is_empty(view: View, revision: StackRevision) -> bool:
     return not any(member.service for member in content) and any(v.service for v in versions)
 
 
-def written(call: Call) -> Response:
+def written(call: Call, warnings: Sequence[str] = ()) -> Response:
     """Respond with the revision that this request made; `Revision` is null if nothing changed."""
     view = call.view
     revision = _made_by(view, call.request.params["id"], call.request_id)
-    return respond.json({"Revision": _summary(view, revision, call.rights) if revision else None})
+    summary = _summary(view, revision, call.rights) if revision else None
+    return respond.json({"Revision": summary, **({"Warnings": warnings} if warnings else {})})
 
 
 async def report(call: Call) -> Response:
@@ -226,6 +228,17 @@ async def report(call: Call) -> Response:
     await call.write(decide)
     made = _made_by(call.view, call.request.params["id"], call.author.deployment)
     return respond.json({"Revision": _summary(call.view, made, call.rights) if made else None})
+
+
+def list_upload_removals(
+    view: View, changes: Sequence[Change], now: Timestamp, stack: str, author: Author
+) -> list[Change]:
+    """The last changes of a write that is a whole deployment of `swarmd up`."""
+    if not (author.is_guarded and any(is_upload(stack, key) for key in members(view, stack))):
+        return []
+    after = forked(view, recorded(view, changes, now, author), now)
+    revision = _made_by(after, stack, author.deployment)
+    return _remove_uploads(after, revision) if revision else []
 
 
 def _remove_uploads(view: View, revision: StackRevision) -> list[Change]:

@@ -23,8 +23,10 @@ from swarmd.cli.plan.run import CHANGES, print_lines, show
 from swarmd.client.files import text
 from swarmd.client.http import Client
 from swarmd.client.polling import retry
+from swarmd.deploy.commit import repeat_while_outdated
 from swarmd.deploy.messages import Messages
-from swarmd.deploy.pipeline import Request
+from swarmd.deploy.request import Request
+from swarmd.deploy.revision import Deployment
 from swarmd.deploy.up import addresses, look_at
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import in_lines, one_line
@@ -167,6 +169,14 @@ def _deploy(client: Client, app: apps.App, flags: Mapping[str, Any]) -> int:
         keep_files=flags["keep_files"],
         overwrite_files=flags["overwrite_files"],
     )
+    return repeat_while_outdated(lambda: _try_deploy(client, app, request, flags), _ESCAPED.warn)
+
+
+def _try_deploy(client: Client, app: apps.App, request: Request, flags: Mapping[str, Any]) -> int:
+    def wait(sent: Deployment, _copies: object) -> None:
+        timeout = flags["timeout"] or 0
+        wait_for(client, sent, is_quiet=False, timeout=timeout, is_start_enough=flags["detach"])
+
     with apps.plan_app(client, app, request, _ESCAPED.warn) as plan:
         _print_plan(plan)
         if flags["dry_run"]:
@@ -175,9 +185,7 @@ def _deploy(client: Client, app: apps.App, flags: Mapping[str, Any]) -> int:
             return CHANGES if plan.project.tasks.starts_services else status
         if not plan.app.is_new:
             print_lines(objects(plan.outcome["Differences"]))
-        sent, timeout = plan.deploy(flags["allow"], _ESCAPED), flags["timeout"] or 0
-        wait_for(client, sent, is_quiet=False, timeout=timeout, is_start_enough=flags["detach"])
-        plan.project.folders.check_arrival()
+        plan.deploy(flags["allow"], _ESCAPED, wait)
     _print_result(client, app)
     return 0
 

@@ -1,6 +1,5 @@
 """`swarmd up`, `pull` and `down`: their flags and output.  The steps are in `swarmd.deploy`."""
 
-import contextlib
 import functools
 import os
 from collections.abc import Mapping
@@ -24,6 +23,7 @@ from swarmd.cli.registry import auth_header
 from swarmd.client.http import Client
 from swarmd.client.polling import retry
 from swarmd.compose.relations import name_in
+from swarmd.deploy.commit import repeat_while_outdated
 from swarmd.deploy.down import (
     check_may_remove,
     external_objects,
@@ -34,9 +34,10 @@ from swarmd.deploy.down import (
 )
 from swarmd.deploy.generated import list_generated, may_leave_data, remove_generated
 from swarmd.deploy.messages import SILENT
-from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project, plan_pull
+from swarmd.deploy.pipeline import ProjectPlan, plan_project, plan_pull
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.remove import remove_app_record
+from swarmd.deploy.request import Request
 from swarmd.deploy.revision import Deployment, terms_of
 from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.sources import fetch_project
@@ -127,7 +128,10 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
     """
     request = _read_request(names, flags)
     project = _project(flags)
-    deploy = functools.partial(_deploy, project, request, flags)
+
+    def deploy(session: Session) -> int:
+        return repeat_while_outdated(lambda: _deploy(project, request, flags, session), _warn)
+
     return deploy_in_order(session.split(project.pin), project.name, flags, deploy)
 
 
@@ -142,28 +146,15 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
     ttl.check(is_take_over=request.take_over)
     if flags["dry_run"]:
         return _show_preview(plan, changes_ttl=ttl.is_change)
-    plan.rehearse(plan.specs)
-    ttl.start()
-    terms += ttl.terms
-    copies = PendingCopies(client, project.name)
-    specs = plan.prepare(PRINTED, is_build_quiet=flags["quiet_build"], copies=copies)
-    handover = None
-    if plan.take_over:
-        from swarmd.deploy.take_over.switch import Switch  # noqa: PLC0415 - slow to import
-
-        handover = Switch(client, plan.take_over, PRINTED)
     timeout = flags["timeout"] or flags["wait_timeout"] * nanoseconds("1s")
     is_detached = flags["detach"] and not flags["wait"]
     print_addresses_once = functools.cache(lambda: _print_addresses(client, project.name))
 
-    def on_started() -> None:
-        copies.end_head_start()  # many people press Ctrl-C once they see the address
-        print_addresses_once()
+    def wait(sent: Deployment, copies: PendingCopies) -> None:
+        def on_started() -> None:
+            copies.end_head_start()  # many people press Ctrl-C once they see the address
+            print_addresses_once()
 
-    with handover.guard() if handover else contextlib.nullcontext():
-        sent = plan.deploy(specs, terms, PRINTED)
-        if handover:
-            handover.mark_deployed()
         wait_for(
             client,
             sent,
@@ -172,11 +163,14 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
             is_start_enough=is_detached,
             on_started=None if is_for_run or is_detached else on_started,
         )
-    plan.folders.check_arrival()
+
+    terms += ttl.terms
+    sent = plan.apply(
+        terms, PRINTED, is_build_quiet=flags["quiet_build"], on_accepted=ttl.start, wait=wait
+    )
     ttl.finish()
-    copies.wait(PRINTED)
-    unknown = plan.volumes.unknown if plan.volumes else ()  # of the others, the plan has told
-    _tell_result(client, sent, replace(specs, services={n: specs.services[n] for n in unknown}))
+    if sent.revision and plan.volumes:  # of the images that it has seen, the plan has told
+        _warn_of_unnamed_volumes(client, plan.specs, plan.volumes.unknown)
     if not is_for_run:
         if hint := retry(lambda: describe_missing_backups(client, sent.stack)):
             click.echo(hint)
@@ -232,8 +226,9 @@ def _read_request(names: list[str], flags: Mapping[str, Any]) -> Request:
     )
 
 
-def _tell_result(client: Client, sent: Deployment, specs: compose.StackSpecs) -> None:
-    if sent.revision and specs.services:
+def _warn_of_unnamed_volumes(client: Client, specs: compose.StackSpecs, names: set[str]) -> None:
+    if names:
+        specs = replace(specs, services={name: specs.services[name] for name in names})
         for warning in retry(lambda: list(unnamed_volumes(client, specs))):
             _warn(warning)
 

@@ -126,12 +126,12 @@ def test_files_do_not_remove_a_guard_that_was_set_by_hand(shop):
     assert up(shop, OPEN).code == 0
     for label, value in GUARDS.items():
         do(shop, f"service update -d --label-add {label}={value} shop_admin")
-        before, files = shop.state(), write(shop, OPEN, networks=["new"])
+        files = write(shop, OPEN, networks=["new"])
         results = [shop(f"stack {verb} {files}") for verb in ("plan", "deploy -d")]
         for result in (*results, up(shop, OPEN, networks=["new"])):
-            assert (result.code, f'`{label}: "{value}"`' in result.err) == (1, True), result
-        assert shop.state() == before
-        removal = shop(re.search("run `swarmd (.*)`", result.err)[1])
+            assert f"shop_admin keeps {label}, set by hand" in result.out + result.err, result
+        assert f'"{label}": "{value}"' in shop.ok("service inspect shop_admin")
+        removal = shop(re.search("`swarmd (service update .*?)`", result.out + result.err)[1])
         assert f"no longer guarded by {label}" in removal.err
         assert up(shop, OPEN).code == 0
 

@@ -29,10 +29,11 @@ from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.envfile import parse_as_compose
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen
+from swarmd.deploy.commit import repeat_while_outdated
 from swarmd.deploy.messages import Messages
-from swarmd.deploy.pipeline import ProjectPlan, Request, plan_project
+from swarmd.deploy.pipeline import ProjectPlan, plan_project
+from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject, fetch_project
-from swarmd.deploy.steps import send
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.features import ONE_OFF_LEVEL
 from swarmd.model.names import MAX_DNS_NAME
@@ -96,7 +97,7 @@ def run(session: Session, args: list[str], /, **flags: Any) -> int:
             service_id = _create_from_deployed(target, name, args, flags, deployed)
         else:
             target = target if target.project.texts else Target(session, needs_files=True)
-            service_id = _create(target, name, args, flags)
+            service_id = repeat_while_outdated(lambda: _create(target, name, args, flags), warn)
     return OneOff(target, {"ID": service_id}, name, flags).run() if service_id else 0
 
 
@@ -196,27 +197,26 @@ def _create(target: Target, name: str, args: Sequence[str], flags: Mapping[str, 
     plan = plan_project(target.client, project, request, warn)
     for warning in plan.list_warnings():
         warn(warning)
-    image = plan.options.lookups.get(name_in(project.name, args[0]))
-    lookups = {name: image} if image else {}
-    specs = _derive_specs(plan, plan.specs, name, args, flags)
-    _check_data(target, specs.services[name], args, flags, is_new=plan.needs_build or bool(lookups))
-    plan.rehearse(specs)
+    is_new = plan.needs_build or bool(plan.options.lookups)
+    plan = plan.with_specs(functools.partial(_derive_specs, plan, name, args, flags))
+    _check_data(target, plan.specs.services[name], args, flags, is_new=is_new)
     if flags["dry_run"]:
+        plan.rehearse(plan.specs)
         warn(f"Would run a command as {name}")
         return ""
     messages = Messages(progress=click.echo, warn=warn)
-    prepared = plan.prepare(messages, is_build_quiet=flags["quiet"] or flags["quiet_build"])
-    specs = _derive_specs(plan, prepared, name, args, flags)
-    (service_id,) = send(target.client, specs, replace(plan.options, lookups=lookups), messages)
+    is_quiet = flags["quiet"] or flags["quiet_build"]
+    sent = plan.apply((), messages, is_build_quiet=is_quiet, wait=lambda _sent, _copies: None)
+    (service_id,) = sent.service_ids
     return service_id
 
 
 def _derive_specs(
     plan: ProjectPlan,
-    specs: compose.StackSpecs,
     name: str,
     args: Sequence[str],
     flags: Mapping[str, Any],
+    specs: compose.StackSpecs,
 ) -> compose.StackSpecs:
     """The specs with the one-off service in place of its origin."""
     origin = name_in(specs.stack, args[0])

@@ -22,7 +22,6 @@ from swarmd.client.http import ApiError, Client, path
 from swarmd.client.payload_refs import name_of, named, with_ids
 from swarmd.client.services import is_scheduled
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import FOLLOW_IMAGE, updates_image
 
 
@@ -43,7 +42,7 @@ def create(session: Session, args: list[str], /, **flags: Any) -> None:
     spec, warning = _resolved(client, spec, headers, flags)
     answer = client.post("/services/create", spec, headers=headers)
     show_warnings(answer, warning)
-    _warn_of_following({}, spec, args[0])
+    _warn_of_following(spec, args[0])
     assert isinstance(answer, dict)
     click.echo(answer["ID"])
     if not (flags["detach"] or _runs_later(spec, flags)):
@@ -113,22 +112,14 @@ def _update(client: Client, service: Json, flags: dict[str, Any]) -> Json:
     show_warnings(post_update(client, service, spec, query, headers), warning)
     for port_warning in list_port_warnings(service["Spec"], flags):
         click.echo(port_warning, err=True)
-    _warn_of_following(service["Spec"], spec, flags["image"] or "")
+    _warn_of_following(spec, flags["image"] or "")
     return spec
 
 
-def _warn_of_following(old: Json, new: Json, typed_image: str) -> None:
-    """Warn if a followed tag will undo what the user has typed, or a deployment the following."""
-    old_labels, labels = old.get("Labels") or {}, new.get("Labels") or {}
-    if "@" in typed_image and updates_image(labels):
+def _warn_of_following(spec: Json, typed_image: str) -> None:
+    """Warn if a followed tag will undo what the user has typed."""
+    if "@" in typed_image and updates_image(spec.get("Labels") or {}):
         click.echo(f"the digest lasts only until {FOLLOW_IMAGE} finds a new image", err=True)
-    stack = old_labels.get(NAMESPACE_LABEL)
-    if stack and labels.get(FOLLOW_IMAGE) and not old_labels.get(FOLLOW_IMAGE):
-        click.echo(
-            f"the next deployment of its stack removes the label {FOLLOW_IMAGE}: add it to "
-            "deploy.labels in the Compose file, or in an app's --override",
-            err=True,
-        )
 
 
 def _roll_back(client: Client, service: Json) -> Json:

@@ -25,9 +25,10 @@ from swarmd.cli.registry import auth_header
 from swarmd.client.files import payload_data
 from swarmd.client.http import Client, Json
 from swarmd.client.planned import PlannedClient
+from swarmd.deploy.commit import Commit
 from swarmd.deploy.messages import Messages, record_warnings
-from swarmd.deploy.revision import Deployment, DeploymentClient, apply_plan, has_progress, terms_of
-from swarmd.deploy.steps import Options, prepare, rehearse, send
+from swarmd.deploy.revision import DeploymentClient, apply_plan, has_progress, terms_of
+from swarmd.deploy.steps import Options, deploy_stack, prepare, rehearse, send
 from swarmd.errors import InvalidArgumentError, PreconditionError
 
 _WITH_A_PLAN = {"plan", "detach", "quiet", "atomic", "timeout", "message"}
@@ -83,17 +84,18 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
         raise PreconditionError(
             "--atomic, --timeout and --message need a current swarmd on all managers: upgrade them"
         )
-    client = DeploymentClient(session.client.host, terms, PRINTED.warn)
+    client, warnings = session.client, list[str]()
     if loaded is not None:
-        loaded = _build(session.client, stack, loaded, flags, PRINTED)
-        with client.reporting(stack, files):
-            service_ids = _deploy(client, stack, loaded, flags)
-        sent = Deployment(stack=stack, service_ids=service_ids, revision=client.revision)
+        loaded = _build(client, stack, loaded, flags, PRINTED)
+        messages = record_warnings(PRINTED, warnings.append)
+        specs, options = _prepare(client, stack, loaded, flags, messages)
+        commit = Commit(host=client.host, stack=stack, terms=terms, files=files, warnings=warnings)
+        sent = deploy_stack(client, specs, options, commit, PRINTED)
     elif others := sorted((flags.keys() & given_names(ctx)) - _WITH_A_PLAN):
         flag = others[0].replace("_", "-")
         raise InvalidArgumentError(f"--{flag} conflicts with --plan: give it to `stack plan`")
     else:
-        sent = apply_plan(client, stack, flags["plan"], PRINTED)
+        sent = apply_plan(DeploymentClient(client.host, terms), stack, flags["plan"], PRINTED)
     if flags["detach"] is False:
         wait_for(session.client, sent, is_quiet=flags["quiet"], timeout=timeout)
 
@@ -114,7 +116,7 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
     loaded, files = _load(session, flags)
     loaded = _build(session.client, stack, loaded, flags, Messages(PRINTED.warn, PRINTED.warn))
     client = record(
-        session, lambda dry: _deploy(dry.client, stack, loaded, asked), is_json=flags["json"]
+        session, lambda dry: _send(dry.client, stack, loaded, asked), is_json=flags["json"]
     )
     found = client.save(stack, files, PRINTED.warn)
     status = show(found, is_json=flags["json"])
@@ -156,16 +158,20 @@ def deploy_files(client: Client, stack: str, files: Sequence[str], resolve_image
     """Send what `stack deploy` sends with its default flags."""
     loaded, _ = load_with_files(files, ())
     flags = {"detach": True, "prune": False, "with_registry_auth": False}
-    _deploy(client, valid_name(stack), loaded, {**flags, "resolve_image": resolve_image})
+    _send(client, valid_name(stack), loaded, {**flags, "resolve_image": resolve_image})
 
 
-def _deploy(
-    client: Client, stack: str, loaded: compose.Loaded, flags: Mapping[str, Any]
-) -> list[str]:
-    """The ids of the services that were made or changed."""
-    messages = PRINTED
-    if isinstance(client, DeploymentClient):
-        messages = record_warnings(PRINTED, client.warnings.append)
+def _send(client: Client, stack: str, loaded: compose.Loaded, flags: Mapping[str, Any]) -> None:
+    """Make the writes with this client, which is usually that of a dry run."""
+    specs, options = _prepare(client, stack, loaded, flags, PRINTED)
+    if not isinstance(client, PlannedClient):
+        rehearse(client, specs, options)
+    send(client, specs, options, PRINTED)
+
+
+def _prepare(
+    client: Client, stack: str, loaded: compose.Loaded, flags: Mapping[str, Any], messages: Messages
+) -> tuple[compose.StackSpecs, Options]:
     specs = prepare(client, stack, loaded, payload_data, messages)
     if flags["detach"] is None:
         click.echo(
@@ -173,12 +179,9 @@ def _deploy(
             "In a future release, --detach=false will become the default.",
             err=True,
         )
-    options = Options(
+    return specs, Options(
         prune=flags["prune"],
         resolve_image=flags["resolve_image"],
         logins=auth_header if flags["with_registry_auth"] else None,
         is_awaited=flags["detach"] is False,
     )
-    if not isinstance(client, PlannedClient):
-        rehearse(client, specs, options)
-    return send(client, specs, options, messages)

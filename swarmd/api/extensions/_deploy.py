@@ -1,0 +1,73 @@
+"""`POST /swarmd/stacks/{id}/deploy`: commits a client's plan in one write, if its premises hold."""
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from swarmd.api.cluster import Call
+from swarmd.api.extensions._one_write import combine_requests
+from swarmd.api.extensions.plan import Asked, Planning
+from swarmd.api.extensions.stacks import check_files, list_upload_removals, written
+from swarmd.api.message import Response
+from swarmd.api.read import read_json
+from swarmd.errors import BadRequestError, ConflictError, ErrorCode
+from swarmd.model.stack import AtomicState, StackFile
+from swarmd.ports import Timestamp
+from swarmd.stacks.premises import describe_changes, list_premises
+from swarmd.store.entry import Change
+from swarmd.store.store import EntryTooLargeError
+from swarmd.store.view import View
+
+#: The requests of a project's plan that change none of the stack's specs.
+_BESIDE_THE_STACK = frozenset({"node_update", "service_start"})
+
+
+class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    requests: tuple[Asked, ...] = ()
+    seed: str = ""
+    files: tuple[StackFile, ...] = ()
+    warnings: tuple[str, ...] = ()
+    #: as `GET /project` has returned them; None for a plan that rests on nothing
+    premises: Mapping[str, str] | None = None
+
+
+async def deploy(planning: Planning, call: Call) -> Response:
+    """Respond with the revision that the requests have made."""
+    stack = call.request.params["id"]
+    body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
+    files, warnings = body.files, []
+    try:
+        check_files(files)
+    except BadRequestError as error:
+        files, warnings = (), [f"The files were not saved with the revision: {error}"]
+    if not body.seed:
+        raise BadRequestError("a deployment needs a Seed: send a random text")
+    if (index := call.view.answered(call.request_id)) is not None:  # a retry
+        call.index = index
+        return written(call, warnings)
+    write = await combine_requests(planning, call, body.requests, body.seed, _BESIDE_THE_STACK)
+    call.author = call.author._replace(
+        deployment=call.request_id,
+        files=files,
+        atomic=call.author.atomic and AtomicState.WATCHED,
+    )
+    call.remarks = call.remarks._replace(warnings=[*warnings, *body.warnings])
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        if body.premises is not None:
+            _check_premises(view, stack, body.premises)
+        changes = write(view, now)
+        return [*changes, *list_upload_removals(view, changes, now, stack, call.author)]
+
+    try:
+        await call.write(decide)
+    except EntryTooLargeError as error:
+        raise BadRequestError(str(error)).with_code(ErrorCode.TOO_LARGE) from error
+    return written(call, warnings)
+
+
+def _check_premises(view: View, stack: str, planned: Mapping[str, str]) -> None:
+    if reasons := ", ".join(describe_changes(planned, list_premises(view, stack))):
+        raise ConflictError(f"{stack} has changed since it was planned: {reasons}").with_code(
+            ErrorCode.PLAN_OUTDATED
+        )

@@ -1,0 +1,86 @@
+"""Combines the requests of a stack's plan into one write, so that all of them happen or none."""
+
+import asyncio
+from collections.abc import Container, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.api import routes
+from swarmd.api.cluster import Call, Decide
+from swarmd.api.extensions.plan import Asked, Planning, planned_id
+from swarmd.api.message import Request
+from swarmd.api.writes.transaction import Transaction
+from swarmd.errors import BadRequestError
+from swarmd.model.ids import PROPOSED, RequestID
+from swarmd.ports import Timestamp
+from swarmd.stacks.recording import touched_stacks
+from swarmd.store.entry import Change
+from swarmd.store.tables import Tables
+from swarmd.store.view import View
+
+
+class _CollectedCall(Call):
+    """A call whose writes are collected and not carried out."""
+
+    def __init__(self, around: Call, request: Request, request_id: RequestID) -> None:
+        super().__init__(around.cluster, request, request_id)
+        self.writes: list[Decide] = []
+
+    async def write(self, decide: Decide) -> None:
+        """Add the write to the list."""
+        self.writes.append(decide)
+
+
+async def combine_requests(
+    planning: Planning,
+    call: Call,
+    requests: Sequence[Asked],
+    seed: str,
+    exempt: Container[str] = (),
+) -> Decide:
+    """Run the requests' handlers, and combine their writes.  The caller's rights are not checked.
+
+    Each write must concern the call's stack, unless the name of its route is `exempt`.
+    """
+    stack, paths = call.request.params["id"], set[str]()
+    writes: list[Decide] = []
+    for number, asked in enumerate(requests):
+        # The first write to an object checks its version, which the later ones cannot know.
+        is_repeated = "version" in asked.query and asked.path in paths
+        query = {**asked.query, "version": str(PROPOSED)} if is_repeated else asked.query
+        paths.add(asked.path)
+        handler, request = planning.route(call.request, replace(asked, query=query))
+        collected = _CollectedCall(call, request, planned_id(seed, number))
+        await handler(collected)
+        is_exempt = routes.find(asked.method, asked.path).name in exempt
+        for collected_write in collected.writes:
+            write = _at_proposed_index(collected_write) if is_repeated else collected_write
+            writes.append(write if is_exempt else _confine(write, stack))
+        await asyncio.sleep(0)  # the leader has a cluster to lead
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        transaction = Transaction(view, now)
+        for write in writes:
+            transaction.add(write(transaction.view, now))
+        return transaction.changes
+
+    return decide
+
+
+def _at_proposed_index(write: Decide) -> Decide:
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        fork = Tables.of(view)
+        fork.index = PROPOSED
+        return write(fork, now)
+
+    return decide
+
+
+def _confine(write: Decide, stack: str) -> Decide:
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        changes = write(view, now)
+        if changes and all(name != stack for name, _ in touched_stacks(view, changes)):
+            raise BadRequestError(f"this plan can change only objects of stack {stack}")
+        return changes
+
+    return decide

@@ -1,0 +1,135 @@
+"""Commits a deployment in one write, so that a client that dies leaves all of it or nothing.
+
+Docker, a leader of swarmd 0.4 and a deployment that fits no log entry get one write for each object.
+"""
+
+import functools
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TypeAlias, TypeVar
+
+from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.client.planned import PlannedClient
+from swarmd.deploy.messages import Messages, record_warnings
+from swarmd.deploy.revision import Deployment, DeploymentClient
+from swarmd.errors import ErrorCode, PreconditionError, SwarmError
+from swarmd.lib.printable import one_line
+
+_T = TypeVar("_T")
+#: Makes a deployment's writes with this client, and returns the ids of the services that it wrote.
+Write: TypeAlias = Callable[[Client, Messages], list[str]]
+
+_MAX_ATTEMPTS = 5
+TOO_LARGE_WARNING = (
+    "This deployment is too large for one write: if it is interrupted, run the command again"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Commit:
+    """What a deployment's revision gets besides its objects."""
+
+    host: str
+    stack: str
+    #: see `terms_of`
+    terms: Sequence[str] = ()
+    files: Sequence[Json] = ()
+    #: those that the user has seen already
+    warnings: Sequence[str] = ()
+    #: hides what a warning must not store
+    mask: Callable[[str], str] = str
+    #: see `DeployedProject.premises`; None if the writes rest only on what they read themselves
+    premises: Mapping[str, str] | None = None
+
+    def send_whole(self, write: Write, messages: Messages) -> Deployment:
+        """Dry-run the writes, and have the leader carry them out as one.  Raises SwarmError."""
+        attempt = 1
+        while True:
+            planned, held = PlannedClient(self.host), _HeldMessages(messages)
+            service_ids = write(planned, held.messages)
+            try:
+                response = self._post(planned, held.warnings, messages)
+            except ApiError as error:
+                if error.code is ErrorCode.OUT_OF_SEQUENCE and attempt < _MAX_ATTEMPTS:
+                    attempt += 1
+                    continue
+                if error.code is ErrorCode.TOO_LARGE:
+                    messages.warn(TOO_LARGE_WARNING)
+                elif not _is_unknown_route(error):
+                    raise
+                return self.send_in_parts(write, messages)
+            held.release()
+            for warning in response.get("Warnings", ()):
+                messages.warn(warning)
+            revision = response["Revision"]
+            return Deployment(stack=self.stack, service_ids=service_ids, revision=revision)
+
+    def send_in_parts(self, write: Write, messages: Messages) -> Deployment:
+        """Make the writes one by one, as one revision.  Raises SwarmError."""
+        sender = DeploymentClient(self.host, self.terms, messages.warn)
+
+        def record(warning: str) -> None:
+            sender.warnings.append(self.mask(warning))
+
+        for warning in self.warnings:
+            record(warning)
+        with sender.reporting(self.stack, self.files):
+            service_ids = write(sender, record_warnings(messages, record))
+        return Deployment(stack=self.stack, service_ids=service_ids, revision=sender.revision)
+
+    def _post(self, planned: PlannedClient, warnings: Sequence[str], messages: Messages) -> Json:
+        body = {
+            **planned.describe_writes(),
+            "Files": self.files,
+            "Warnings": [self.mask(warning) for warning in (*self.warnings, *warnings)],
+            "Premises": self.premises,
+        }
+        try:
+            response = DeploymentClient(self.host, self.terms).post(
+                path("swarmd", "stacks", self.stack, "deploy"), body
+            )
+        except KeyboardInterrupt:
+            messages.warn(
+                f"Stack {self.stack} has either the whole deployment or none of it: see "
+                f"`swarmd stack history {self.stack}`"
+            )
+            raise
+        assert isinstance(response, dict)
+        return response
+
+
+def _is_unknown_route(error: ApiError) -> bool:
+    """Before 0.4, swarmd passes such a request to its engine, whose 404 has no code."""
+    return error.is_too_old or (error.is_not_found and error.code is not ErrorCode.NOT_FOUND)
+
+
+class _HeldMessages:
+    """The messages of a dry run, which become true when it is committed."""
+
+    def __init__(self, target: Messages) -> None:
+        self.warnings: list[str] = []
+        self._held: list[tuple[Callable[[str], None], str]] = []
+        holding = Messages(*(functools.partial(self._hold, show) for show in target))
+        self.messages = record_warnings(holding, self.warnings.append)
+
+    def _hold(self, show: Callable[[str], None], text: str) -> None:
+        self._held.append((show, text))
+
+    def release(self) -> None:
+        for show, text in self._held:
+            show(text)
+
+
+def repeat_while_outdated(attempt: Callable[[], _T], warn: Callable[[str], None]) -> _T:
+    """Call a function that plans and deploys, and again if the stack has changed in between."""
+    remaining = _MAX_ATTEMPTS
+    while True:
+        try:
+            return attempt()
+        except SwarmError as error:
+            if error.code is not ErrorCode.PLAN_OUTDATED:
+                raise
+            if not (remaining := remaining - 1):
+                advice = "Nothing was deployed: run the command again when others have finished"
+                raise PreconditionError(f"{error}. {advice}").with_code(error.code) from error
+            warn(one_line(f"Planning again, because {error}"))

@@ -1,0 +1,42 @@
+"""What the plan of a project rests on, from before its builds and uploads until it is committed.
+
+A plan's own preparation adds volumes, so a new volume is no change.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from swarmd.model.settings import is_one_off
+from swarmd.stacks.sources import find_source
+from swarmd.store.view import View
+
+_SOURCE, _SERVICE, _VOLUME = "source", "service ", "volume "
+
+
+def list_premises(view: View, stack: str) -> dict[str, str]:
+    """The stack's source, the version of each service, and the nodes of each volume."""
+    premises: dict[str, str] = {_SOURCE: find_source(view, stack)}
+    for service in view.services_in(stack):
+        if not is_one_off(view.spec(service).labels):
+            premises[_SERVICE + service.name] = f"{service.id} {service.spec_version}"
+    nodes: dict[str, list[str]] = {}
+    for record in view.volumes().values():
+        if record.stack == stack and record.node_id:
+            nodes.setdefault(_VOLUME + record.name, []).append(record.node_id)
+    return premises | {name: " ".join(sorted(node_ids)) for name, node_ids in nodes.items()}
+
+
+def describe_changes(planned: Mapping[str, str], present: Mapping[str, str]) -> Iterator[str]:
+    """Yield a clause for each premise that no longer holds."""
+    for name in sorted({*planned, *present}):
+        old, new = planned.get(name, ""), present.get(name, "")
+        if old == new:
+            continue
+        if name == _SOURCE:
+            yield "its source has changed"
+        elif name.startswith(_VOLUME):
+            if not set(old.split()) <= set(new.split()):
+                yield f"{name} has left its node"
+        elif old and new:
+            yield f"{name} was updated"
+        else:
+            yield f"{name} was {'created' if new else 'removed'}"
