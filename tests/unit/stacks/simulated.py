@@ -17,7 +17,7 @@ from swarmd.cli.main import run
 from swarmd.client.http import ApiError, Client, Response
 from swarmd.client.planned import JsonResponse
 from swarmd.defaults import ERROR_CODE_HEADER
-from swarmd.deploy.steps import rehearse
+from swarmd.deploy.commit import Commit
 from swarmd.errors import SwarmError
 from swarmd.model.spec import ServiceSpec
 from swarmd.sim.workloads.client import answer
@@ -40,8 +40,8 @@ class Shop:
         self.missing: set[str] = set()
         #: whether to send only what the docker CLI sends
         self.is_docker = False
-        #: whether `stack deploy` learns of a refusal beforehand; it cannot if another client causes it
-        self.rehearses = True
+        #: whether `stack deploy` sends each object by itself and without a dry run, as 0.3 did
+        self.sends_parts = False
         #: whether the nodes have the images of `up --pull never`
         self.has_images = True
         self.loads_images = False
@@ -198,16 +198,17 @@ async def _whole(response: message.Response) -> message.Response:
 
 @contextlib.contextmanager
 def simulated(seed: int, folder: Path) -> Iterator[Shop]:
-    shop = Shop(seed, folder)
+    shop, send_whole = Shop(seed, folder), Commit.send_whole
+
+    def send(*args):
+        return (Commit.send_in_parts if shop.sends_parts or shop.is_docker else send_whole)(*args)
+
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(Client, "call", shop.call)
             clock = SimpleNamespace(sleep=shop.sleep, perf_counter=lambda: shop.swarm.loop.now)
             patch.setattr("swarmd.client.polling.time", clock)
-            patch.setattr(
-                "swarmd.cli.commands.stack.deploy.rehearse",
-                lambda *args: rehearse(*args) if shop.rehearses else None,
-            )
+            patch.setattr(Commit, "send_whole", send)
             patch.setenv("DOCKER_CONFIG", str(folder))
             yield shop
         assert (shop.swarm.world.violations, shop.swarm.loop.unhandled) == ([], [])

@@ -62,7 +62,7 @@ def test_a_port_of_another_service_stops_a_deployment_before_its_first_write(sho
 
 
 def test_a_deployment_that_is_refused_halfway_has_failed(shop: Shop) -> None:
-    shop.rehearses = False
+    shop.sends_parts = True
     port = {"ports": ["80:80"]}
     assert shop(f"stack deploy -d {shop.write({'a': port, 'b': port})}").code == 1
     (outcome,) = shop.history("Outcome")

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.slow
 def test_the_requests_for_an_unchanged_project(shop: Shop) -> None:
     """Each is a round trip for every user.  A feature that is off should add none."""
     deploy(shop, web=PORT)
-    [service_id], requests = shop.view.services(), []
+    requests = []
 
     def record(_client, method, path, *args, **kwargs):
         requests.append(f"{method} {path}")
@@ -44,8 +44,8 @@ def test_the_requests_for_an_unchanged_project(shop: Shop) -> None:
         # the deployment, which reads again because a build may have taken long
         "GET /services",
         "GET /networks",
-        f"POST /services/{service_id}/update",
-        f"POST {stack}/report",
+        "POST /swarmd/plan",
+        f"POST {stack}/deploy",
         # the wait
         f"GET {stack}/progress",
         f"GET {stack}/progress",
