@@ -72,7 +72,7 @@ class Terminal:
         program, *args = shlex.split(command)
         self._loads_images = "--pull never" in command
         assert program == "swarmd", f"only swarmd runs on a simulated host: {command}"
-        self._machine, self._deadline = machine, self.swarm.loop.now + _MAX_WAIT_S
+        self.turn_to(machine)
         out, err, stdin = (
             io.TextIOWrapper(io.BytesIO(data), "utf-8", newline="")
             for data in (b"", b"", typed.encode())
@@ -84,6 +84,10 @@ class Terminal:
         out.seek(0)
         err.seek(0)
         return Ran(code, out.read(), err.read())
+
+    def turn_to(self, machine: Machine) -> None:
+        """Let clients talk to this host, also those that are no command."""
+        self._machine, self._deadline = machine, self.swarm.loop.now + _MAX_WAIT_S
 
     def ok(self, machine: Machine, command: str, typed: str = "") -> str:
         """The output of a command that must succeed."""
@@ -188,7 +192,14 @@ async def _handle(machine: Machine, route: str, request: Request) -> Response:
         return respond.json(documents[route]())
     networks = daemon.nouns.networks
     if route == "network_list":
-        return respond.json([json.loads(network) for network in await networks.list(request)])
+        wanted = set(json.loads(request.query.get("filters", "{}")).get("label", ()))
+        return respond.json(
+            [
+                network
+                for network in map(json.loads, await networks.list(request))
+                if wanted <= {f"{key}={value}" for key, value in (network["Labels"] or {}).items()}
+            ]
+        )
     if route == "network_inspect":
         for network in map(json.loads, await networks.list(request)):
             if request.params["id"] in (network["Id"], network["Name"]):

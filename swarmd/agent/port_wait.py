@@ -1,7 +1,7 @@
 """Decides which ports a task without a check waits for, and what the probes of them mean.
 
-The task is STARTING until one of them answers, or `swarmd.port-wait` has passed.  The leader decides
-whether a closed port is a failure.
+The task is STARTING until one of them answers and the others have had a moment, or until
+`swarmd.port-wait` has passed.  The leader decides whether a closed port is a failure.
 """
 
 import msgspec

@@ -19,7 +19,7 @@ from swarmd.agent.probes import (
     with_readiness,
 )
 from swarmd.model.container_options import Probe, options_of
-from swarmd.model.ids import TaskID
+from swarmd.model.ids import ServiceID, TaskID
 from swarmd.model.rollout import PORT_WAIT
 from swarmd.model.settings import value
 from swarmd.model.spec import SECOND
@@ -30,6 +30,10 @@ from swarmd.ports.task_probes import ProbeRequest, TaskProbes
 log = logging.getLogger(__name__)
 
 _CLOSED_PORT_INTERVAL = 5 * SECOND
+#: How long a task that answers on one port waits for its others.  Many publish one that they never
+#: open, so the wait is short, and the service's next tasks on this node skip such a port.
+_OTHER_PORTS_WAIT_S = 10.0
+_MAX_REMEMBERED_SERVICES = 1000
 
 Change = Callable[[TaskID, Callable[[Local], Local]], None]
 
@@ -47,6 +51,8 @@ class Prober:
         self._probes, self._now, self._update_task, self._group = probes, now, change, group
         #: by task, pid and address
         self._loops: dict[tuple[TaskID, int, str], list[asyncio.Task[None]]] = {}
+        #: by service, the ports that its last task has left closed; oldest first
+        self._unused_ports: dict[ServiceID, set[int]] = {}
 
     def follow(self, containers: Iterable[LocalContainer]) -> None:
         """Probe those of the containers that run and are wanted, and no others."""
@@ -74,24 +80,40 @@ class Prober:
         return [self._group.create_task(loop) for loop in loops]
 
     async def _await_port(self, container: LocalContainer) -> None:
-        started_at = self._now()
+        started_at, closed = self._now(), set(container.awaited_ports)
+        poll = partial(self._poll_ports, container, closed, started_at)
         try:
             async with asyncio.timeout(value(container.spec.labels, PORT_WAIT) / SECOND):
-                await self._poll_ports(container, started_at, EAGER_PAUSE)
+                await poll(EAGER_PAUSE)
         except TimeoutError:
             self._update_task(container.task.id, partial(record_port, is_open=False))
-            await self._poll_ports(container, started_at, _CLOSED_PORT_INTERVAL)
+            await poll(_CLOSED_PORT_INTERVAL)
+        unused = self._unused_ports.get(container.task.service_id, set())
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_OTHER_PORTS_WAIT_S):
+                while closed - unused:
+                    await poll(EAGER_PAUSE)
+        self._remember_unused(container.task.service_id, closed)
         self._update_task(container.task.id, partial(record_port, is_open=True))
 
+    def _remember_unused(self, service_id: ServiceID, closed: set[int]) -> None:
+        self._unused_ports.pop(service_id, None)
+        if closed:
+            self._unused_ports[service_id] = closed
+        if len(self._unused_ports) > _MAX_REMEMBERED_SERVICES:
+            del self._unused_ports[next(iter(self._unused_ports))]
+
     async def _poll_ports(
-        self, container: LocalContainer, started_at: Timestamp, longest: int
+        self, container: LocalContainer, closed: set[int], started_at: Timestamp, longest: int
     ) -> None:
+        """Probe the `closed` ports until one answers, and remove that."""
         while True:
             interval = choose_port_interval(self._now() - started_at, longest)
-            for port in container.awaited_ports:
+            for port in sorted(closed):
                 probe = Probe(port=port, interval=interval, timeout=SECOND)
                 with contextlib.suppress(OSError):  # such as a process that has just ended
                     if not await self._probes.ask(_build_request(container, probe)):
+                        closed.remove(port)
                         return
             await asyncio.sleep(on_the_beat(interval, self._now()) / SECOND)
 

@@ -8,7 +8,7 @@ from swarmd.model.project import Source, is_compose
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import StackRevision
 from swarmd.stacks.branches import list_followed
-from swarmd.stacks.content import ROLLBACK, revisions
+from swarmd.stacks.content import ROLLBACK, content_at, revisions
 from swarmd.store.view import View
 
 
@@ -37,6 +37,17 @@ def find_source(view: View, stack: str) -> Source:
     labels = (config.spec.labels for config in view.configs().values())
     is_app = any(APP_RECORD_LABEL in own and own.get(NAMESPACE_LABEL) == stack for own in labels)
     return Source.APP if is_app else Source.FILES
+
+
+def is_project(view: View, stack: str) -> bool:
+    """Whether the stack's services have Compose's meaning, or had it before their removal."""
+    specs = [view.spec(service) for service in view.services_in(stack)]
+    for revision in reversed(revisions(view, stack)):
+        if specs:
+            break
+        content = content_at(view, stack, revision.number).values()
+        specs = [member.service.spec for member in content if member.service]
+    return any(map(is_compose, specs))
 
 
 def describe_bypass(view: View, old: ServiceSpec, new: ServiceSpec, source: str) -> Iterator[str]:

@@ -22,7 +22,7 @@ EXEMPT = {
     "it starts a program, which the simulator cannot": "console, daemon, exec, cp, forward",
     "it works on a host, by ssh or as root; tests/real/install and data run it": """node add,
         node reboot, node upgrade, node vacate, volume pool""",
-    "it deploys by `up`": "app install, app upgrade, stack follow",
+    "it only starts or stops a follower, whose deployments `via branch` makes": "stack follow",
     "it writes specs as `up` and `service update` do, and moves no slot": """service create,
         stack deploy, service abort, service pause, service promote, service resume, service run,
         rebalance""",
@@ -56,5 +56,7 @@ def test_each_command_is_typed_or_exempt() -> None:
 
 
 def test_the_user_types_what_the_table_says() -> None:
-    source = (ROOT / "tests/sim/commands/user.py").read_text()
+    source = "".join(
+        (ROOT / f"tests/sim/commands/{name}.py").read_text() for name in ("user", "ways")
+    )
     assert [name for name in TYPED if name.rpartition(" ")[2] not in source] == []

@@ -3,10 +3,9 @@
 from swarmd.api import respond
 from swarmd.api.cluster import Call
 from swarmd.api.message import Response
-from swarmd.model.project import is_compose
 from swarmd.stacks.manual_settings import list_manual_settings
 from swarmd.stacks.premises import list_premises
-from swarmd.stacks.sources import find_branch, find_source
+from swarmd.stacks.sources import find_branch, find_source, is_project
 
 
 async def inspect_project(call: Call) -> Response:
@@ -16,7 +15,7 @@ async def inspect_project(call: Call) -> Response:
     manual = {service.name: list_manual_settings(view, service) for service in services}
     return respond.json(
         {
-            "IsCompose": any(is_compose(view.spec(service)) for service in services),
+            "IsCompose": is_project(view, stack),
             "WasDeployed": bool(services) or stack in view.stacks(),
             "Source": find_source(view, stack),
             "Branch": branch.spec if branch else None,

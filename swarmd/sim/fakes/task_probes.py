@@ -29,6 +29,8 @@ class Servers:
         self.is_healed = False
         #: their containers open no port
         self.deaf_images = {"deaf", BROKEN}
+        #: no container opens these
+        self.closed_ports: set[int] = set()
         #: (container, port, whether it passed)
         self._answered: set[tuple[str, int, bool]] = set()
 
@@ -74,6 +76,8 @@ class SimTaskProbes:
         if container is None or container.pid != request.pid:
             raise ProcessLookupError(request.pid)
         if fate_of(container) in self._servers.deaf_images:
+            return "connection refused"
+        if request.port in self._servers.closed_ports:
             return "connection refused"
         return self._servers.answer(request)
 

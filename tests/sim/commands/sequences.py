@@ -53,16 +53,28 @@ STEPS = {
     "restore_swarm": 1.5,
     "advice 0|0|1|2": 4,
 }
+#: Odd seeds get some of these too.  After `via`, the edits go that way.
+WAYS = ("via console", "via branch", "via app", "via up", "release")
 LENGTH = 16
 _MAX_TRIES = 10
 #: The commands that `User` types for the other steps, and when it follows advice.
 TYPED = (
     *("up", "backup", "restore", "swarm join", "swarm leave", "node drain", "node rm"),
     *("node update", "volume move", "volume import", "volume accept-loss"),
+    *("app install", "app upgrade"),
 )
 
 
 def draw(seed: int) -> list[str]:
+    steps, chance = draw_commands(seed), random.Random(-seed)
+    if seed % 2:
+        for way in chance.sample(WAYS, 3):
+            steps.insert(chance.randrange(len(steps)), way)
+    return steps
+
+
+def draw_commands(seed: int) -> list[str]:
+    """Without the other ways to deploy, so that the release can take them too."""
     chance = random.Random(seed)
     patterns = chance.choices(list(STEPS), list(STEPS.values()), k=LENGTH)
     words = ([chance.choice(word.split("|")) for word in pattern.split()] for pattern in patterns)
@@ -110,8 +122,12 @@ def run_quietly(seed: int, steps: Sequence[str], only: str = "") -> str:
 
 def search(pattern: str, only: str) -> str:
     """The first such failure among the seeds whose steps, joined by `;`, match the pattern."""
-    seeds = (seed for seed in itertools.count(1) if re.search(pattern, ";".join(draw(seed))))
-    failures = (run_quietly(seed, draw(seed), only) for seed in itertools.islice(seeds, _MAX_TRIES))
+    seeds = (
+        seed for seed in itertools.count(1) if re.search(pattern, ";".join(draw_commands(seed)))
+    )
+    failures = (
+        run_quietly(seed, draw_commands(seed), only) for seed in itertools.islice(seeds, _MAX_TRIES)
+    )
     return next(filter(None, failures), "")
 
 

@@ -10,7 +10,7 @@ import pytest
 from tests.house.tree import ROOT
 from tests.real.versions import LATEST, SOURCE, unpacked
 from tests.sim.commands import sequences
-from tests.sim.commands.sequences import draw, run, shrink
+from tests.sim.commands.sequences import draw, draw_commands, run, shrink
 
 pytestmark = pytest.mark.data
 
@@ -77,8 +77,8 @@ FOUND = {
         604,
         "save_swarm;swarmd stop;move db;replace home;restore_swarm;swarmd down;rename remove",
     ),
-    "a service leaves a home during its move": (716, ";".join(draw(716))),
-    "a restored swarm repeats the id of a task": (1785, ";".join(draw(1785))),
+    "a service leaves a home during its move": (716, ";".join(draw_commands(716))),
+    "a restored swarm repeats the id of a task": (1785, ";".join(draw_commands(1785))),
     "a volume that no service mounts is pruned after a second join": (
         41,
         "layout plain;rejoin home;prune home system;layout together",

@@ -1,5 +1,6 @@
 """A user with one project.  Each step is a line of text, which makes sense in any state."""
 
+import contextlib
 import io
 import json
 import re
@@ -15,6 +16,7 @@ from tests.advice import Terminal, find_commands
 from tests.sim.commands.judge import DATA, DATABASE, FILES, Judge
 
 UP = "up -d --pull never --timeout 20s --remove-orphans"
+_WEB = "web:1"
 _MAX_LOSS_S = 120
 _SETTLE_S = 4
 #: While a host is dead, most commands only wait.
@@ -52,6 +54,8 @@ class User:
         self._has_swarm_backup = self._is_external = False
         #: the step may delete the last copy of rows
         self._may_delete = False
+        #: by which edits are deployed; empty before the first choice
+        self._way = ""
 
     def begin(self) -> None:
         for host in self._world.machines:
@@ -72,7 +76,7 @@ class User:
         if self._steps_since_death > _MAX_DEAD_STEPS:
             self.do_revive()
         if step.startswith("swarmd "):
-            self.type(step.removeprefix("swarmd ").format(db=self._find_name(), up=UP))
+            self.type(step.removeprefix("swarmd ").format(db=self._find_name(), up=self._up))
         else:
             name, *args = step.split()
             getattr(self, f"do_{name}")(*args)
@@ -140,7 +144,7 @@ class User:
             "environment": {"EDITS": str(self._edits)},
             "deploy": {"placement": placement, "labels": copies if self._has_mirror else {}},
         }
-        web = {"image": "web:1", "volumes": ["files:/files"], "deploy": {"placement": placement}}
+        web = {"image": _WEB, "volumes": ["files:/files"], "deploy": {"placement": placement}}
         if self._layout == "together":
             database["volumes"].append("files:/files")
         elif self._layout == "plain":
@@ -152,20 +156,55 @@ class User:
 
     def do_edit(self) -> None:
         self._edits += 1
+        self._deploy()
+
+    def do_via(self, way: str) -> None:
+        self._way = way
+        self.do_edit()
+
+    @property
+    def _up(self) -> str:
+        return f"{UP} --replace" if self._way else UP
+
+    def _deploy(self) -> None:
         self._write_project()
-        self.type(UP)
+        if self._way in ("", "up"):
+            self.type(self._up)
+            return
+        from tests.sim.commands import ways  # noqa: PLC0415 - the release has no such ways
+
+        if self._way == "app":
+            ways.install("blog", self.type, "-d --pull never --timeout 20s")
+            return
+        self._log(f"$ deploy by the {self._way}")
+        with contextlib.suppress(KeyboardInterrupt):
+            self._terminal.turn_to(self._manager)
+            ran = ways.upload("blog") if self._way == "console" else ways.push("blog")
+            self._log(f"exit status {ran.code}\n{ran.err}")
+        self._terminal.calls_left = None
+
+    def do_release(self) -> None:
+        """Both services follow their tags, which get new images."""
+        for name, tag in ((self._find_name(), DATABASE), ("web", _WEB)):
+            self.type(
+                f"service update -d --no-resolve-image --follow-image '* * * * *' blog_{name}"
+            )
+            self._world.registry.push(tag)
+        self._terminal.wait(70)
 
     def do_rename(self, how: str) -> None:
         """`keep` leaves the former service there, stopped."""
         self.type(f"-p blog stop {(name := self._find_name())}")
         self._name = "pg" if name == "db" else "db"
-        self._write_project()
-        self.type(UP.removesuffix(" --remove-orphans") if how == "keep" else UP)
+        if how == "keep":
+            self._write_project()
+            self.type(self._up.replace(" --remove-orphans", ""))
+        else:
+            self._deploy()
 
     def do_layout(self, layout: str) -> None:
         self._layout = layout
-        self._write_project()
-        self.type(UP)
+        self._deploy()
 
     def do_import(self) -> None:
         with tarfile.open("rows.tar", "w") as archive:
@@ -344,7 +383,7 @@ class User:
         self._write_project()
         self.type("stop")
         for attempt in range(6):
-            ran = self.type(UP)
+            ran = self.type(self._up)
             self._terminal.wait(_SETTLE_S)
             if ran.code == 0 and any(self.judge.list_writers(DATA)):
                 return

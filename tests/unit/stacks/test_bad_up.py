@@ -7,6 +7,8 @@ import pytest
 
 from swarmd.health.deployments import of_stack
 from swarmd.model.rollout import HEALTH_WAIT, PORT_WAIT
+from swarmd.model.task import TaskState
+from tests.advice import find_commands
 from tests.unit.cli.conftest import Ran
 from tests.unit.stacks.simulated import Shop
 from tests.unit.stacks.test_deployments import images
@@ -191,6 +193,33 @@ def test_a_migration_that_outlasts_the_wait_is_not_interrupted(shop: Shop) -> No
     assert shop.view.task(task_id).is_ready
     deploy(shop)
     assert list_running(shop) == {task_id}
+
+
+def test_the_way_back_from_an_image_that_may_have_migrated_is_named(shop: Shop) -> None:
+    deploy(shop, db=DATA)
+    refusal = run(shop, db={**DATA, "image": "broken:2"}).err
+    (command,) = (line for line in find_commands(refusal) if "stack rollback" in line)
+    shop.ok(command.removeprefix("swarmd "))
+    assert list_tags(shop) == ["app:1"]
+
+
+def test_a_task_waits_for_all_its_ports_but_not_again_for_an_unused_one(shop: Shop) -> None:
+    def measure_start(image: str) -> float:
+        times = []
+
+        def look() -> None:
+            if any(task.status.state is TaskState.STARTING for task in shop.view.tasks()):
+                times.append(shop.swarm.loop.now)
+
+        shop.meanwhile = look
+        pinned = {"placement": {"constraints": ["node.hostname==h1"]}}
+        deploy(shop, web={"image": image, "ports": ["22:22", "3000:3000"], "deploy": pinned})
+        return times[-1] - times[0] if times else 0
+
+    assert measure_start("app:1") < 2
+    shop.swarm.world.servers.closed_ports.add(3000)
+    assert 8 < measure_start("app:2") < 12
+    assert measure_start("app:3") < 2
 
 
 def test_replicas_that_share_a_volume_may_start_first(shop: Shop) -> None:

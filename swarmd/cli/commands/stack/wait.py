@@ -287,7 +287,9 @@ class _Wait:
             verb = "Taken" if self._is_settled() else "Still going"
             sentences.append(f"{verb} back to revision {to}: {', '.join(undone)}.")
         advice = (
-            "Correct the cause, and deploy again. The former image may need a backup of that data."
+            "Correct the cause, and deploy again.  If the new image has left the data as it was, "
+            f"`swarmd stack rollback {self._sent.stack}` brings the former one back.  Otherwise "
+            "that needs a backup of the data."
         )
         self._fail("  ".join((*sentences, advice)))
 
