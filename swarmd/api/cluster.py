@@ -176,7 +176,7 @@ class Call:
         self.index = Version(0)
         #: for the revision that the write makes, if it changes a stack
         self.author = _author(request)
-        self.remarks = Remarks(source=_read_source(request))
+        self.remarks = Remarks(source=_read_source(request) if self.author.deployment else "")
 
     @property
     def view(self) -> View:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.errors import ComposeError
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.names import NAMESPACE_LABEL, VXLAN_IDS
 from swarmd.model.storage.volumes import Spec
 
 if TYPE_CHECKING:  # `stack deploy` needs none of it
@@ -16,7 +16,7 @@ _Json = Mapping[str, Any]
 _SWITCHES = {"Internal": "internal", "Attachable": "attachable"}
 _ENCRYPTED = "encrypted"
 #: The options that a swarm may add to an overlay.
-_CHOSEN_OPTIONS = {_ENCRYPTED, "com.docker.network.driver.overlay.vxlanid_list"}
+_CHOSEN_OPTIONS = {_ENCRYPTED, VXLAN_IDS}
 _POOL_KEYS = ("Subnet", "IPRange", "Gateway")
 
 

@@ -6,6 +6,8 @@ from typing import NamedTuple
 
 #: Names the stack of whatever `stack deploy` makes.
 NAMESPACE_LABEL = "com.docker.stack.namespace"
+#: The option by which a user chooses a network's VNI.
+VXLAN_IDS = "com.docker.network.driver.overlay.vxlanid_list"
 #: Marks the config with an app's parameters, which outlives its stack as the data does.
 APP_RECORD_LABEL = "io.swarmd.app"
 #: The image as the stack's file names it.

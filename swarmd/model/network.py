@@ -8,13 +8,12 @@ from msgspec.structs import replace
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.ids import NetworkID
 from swarmd.model.meta import Meta
+from swarmd.model.names import VXLAN_IDS
 
 #: VXLAN has 24 bits; the low ones are left to others, as in Docker.
 VNIS = range(4096, 1 << 24)
 #: The option of networks that are encrypted between nodes.
 ENCRYPTED = "encrypted"
-#: The option by which a user chooses a network's VNI.
-VXLAN_IDS = "com.docker.network.driver.overlay.vxlanid_list"
 #: The option of a network that sets the size of its packets.
 MTU_OPTION = "com.docker.network.driver.mtu"
 #: Drivers that put containers into the hosts' own network.

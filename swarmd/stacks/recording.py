@@ -197,7 +197,7 @@ def _start_revision(
 
 def add_remarks(view: View, changes: Sequence[Change], remarks: Remarks) -> Sequence[Change]:
     """The changes of `recorded`, with the remarks on the revision that they start for a client."""
-    if not any(remarks) or level_of(view.cluster) < PROJECTS_LEVEL:
+    if level_of(view.cluster) < PROJECTS_LEVEL:
         return changes
 
     def annotate(change: Change) -> Change:

@@ -14,8 +14,8 @@ import msgspec
 
 from swarmd.errors import BadRequestError, NotPermittedError, UnsupportedError
 from swarmd.model.base import Labels
-from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.network import VXLAN_IDS, IPAMConfig, Network, NetworkSpec
+from swarmd.model.names import NAMESPACE_LABEL, VXLAN_IDS
+from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.ports import Timestamp
 from swarmd.wire.codec import decode
 from swarmd.wire.ipam import Subnet, ipam_configs

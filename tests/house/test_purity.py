@@ -34,7 +34,7 @@ IO = {
     "api.access": "discovery gate pacing task_socket",
     "api.docker": "acme_dns",
     "api.extensions": (
-        "history images leadership logins node_logs plan rebalance receivers saved_plans volumes "
+        "_one_write history images leadership logins node_logs plan rebalance receivers volumes "
         "stacks time_reset whatif"
     ),
     "api.proxy": "events forward hijack remote_containers upstream",

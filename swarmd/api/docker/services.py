@@ -232,13 +232,14 @@ async def update(call: Call) -> Response:
         else [*pitfalls(spec), *_ignored_replicas(view, service, spec)]
     )
     before = previous(view, service) if service and is_rollback else None
-    warnings += list_data_warnings(view, service, before)
+    if before:
+        warnings += list_data_warnings(view, service, before)
     if stored:
         new = before.spec if before else with_traefik(spec, view.cluster)
         if deployment:
             check_guards_are_kept(view, stored, new)
             warnings += deployment.describe_kept()
-        warnings += _describe_change(call, service, stored, new)
+        warnings += _describe_change(call, view, service, stored, new)
     reference = request.params["id"]
     decide = (
         decide_service.roll_back(reference, version)
@@ -259,16 +260,16 @@ async def update(call: Call) -> Response:
 
 
 def _describe_change(
-    call: Call, service: Service | None, stored: ServiceSpec, new: ServiceSpec
+    call: Call, view: View, service: Service | None, stored: ServiceSpec, new: ServiceSpec
 ) -> list[str]:
     """The warnings about an update or a rollback that follow from both specs."""
-    view, warnings = call.view, list[str]()
+    warnings = list[str]()
     has_settings = stored.has_settings or new.has_settings
     if has_settings or stored.reads_traefik:
         warnings += describe_openings(stored, new)
     warnings += list_guard_warnings(new)
-    warnings += describe_retry(service, new)
     if has_settings:
+        warnings += describe_retry(service, new)
         warnings += describe_copies(view, stored, new)
     warnings += lock_out_warnings(view, stored, new)
     warnings += _sockets(call, stored, new)

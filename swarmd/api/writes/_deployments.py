@@ -19,7 +19,7 @@ from swarmd.store.view import View
 
 def is_deployment(request: Request) -> bool:
     """Whether an update says that it comes from files.  The clients of 0.4 say so only for routes."""
-    return request.flag("keepSettings") or request.flag("keepGuards")
+    return any(map(request.flag, request.query.keys() & {"keepSettings", "keepGuards"}))
 
 
 class ServiceDeployment:

@@ -35,12 +35,11 @@ from swarmd.model.features import (
     SUPERNET_LEVEL,
 )
 from swarmd.model.ids import NetworkID, RequestID, ServiceID, id_from
-from swarmd.model.names import PREDEFINED_NETWORKS, dns_name_problem
+from swarmd.model.names import PREDEFINED_NETWORKS, VXLAN_IDS, dns_name_problem
 from swarmd.model.network import (
     ENCRYPTED,
     LAN_DRIVERS,
     MTU_OPTION,
-    VXLAN_IDS,
     Network,
     NetworkSpec,
     segmented,

@@ -35,4 +35,4 @@ def apply_policies(
     changes = add_suspensions(view, changes, author, caller, remarks.source)
     changes = track_expiries(view, changes, author)
     changes = recorded(view, add_inherited_backups(view, changes, now), now, author)
-    return add_remarks(view, changes, remarks)
+    return add_remarks(view, changes, remarks) if any(remarks) else changes

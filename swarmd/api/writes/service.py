@@ -188,8 +188,10 @@ def update(
             client_version=None,
             scaling=service.scaling if stays_autoscaled else None,
             job=updated_job(view, service, chosen.spec, now),
-            file_settings=track_file_settings(view, service, spec, file_labels),
         )
+        if file_labels is not None or service.file_settings:
+            file_settings = track_file_settings(view, service, spec, file_labels)
+            changed = msgspec.structs.replace(changed, file_settings=file_settings)
         changed = with_other_logins(view, changed, changed.registry or registry_of(spec.image))
         scaled = _good_scaled(view, service, chosen.spec) if is_scaled else ()
         return [

@@ -254,6 +254,7 @@ def test_up_starts_no_new_volume_while_a_node_is_silent(user: Terminal) -> None:
 
 def stop_slowly(user: Terminal, monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
     engine = user.swarm.second.daemon._ports.engine
+    user.swarm.second.engine.missed_events = 0
 
     async def kill_slowly(container_id, _signal):
         user.swarm.loop.call_later(seconds, user.swarm.second.engine.exited, container_id, 0)

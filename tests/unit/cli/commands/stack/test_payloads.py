@@ -103,7 +103,7 @@ def test_a_second_deployment_sends_the_data_again_and_follows_the_name(
     ran = swarm(*DEPLOY, str(folder / "compose.yml"), "shop")
     assert (ran.code, ran.err) == (0, "")
     assert ran.out == (  # the secret's data is as it was
-        "Updating config shop_site\nCreating network shop_default\n"
+        "Creating network shop_default\nUpdating config shop_site\n"
         f"Updating service shop_web (id: {web['ID']})\n"
     )
     update = f"POST /configs/{before['ID']}/update"
