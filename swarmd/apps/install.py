@@ -403,7 +403,7 @@ def _complete_specs(specs: compose.StackSpecs, app: App) -> compose.StackSpecs:
             filled[full_name] = {**filled[full_name], "Data": data}
         return replace(payloads, specs=filled)
 
-    services: Mapping[str, Spec] = copy.deepcopy(specs.services)
+    services = copy.deepcopy(specs.services)
     for spec in services.values():
         for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ()):
             if mount.get("Type") == "bind" and mount.get("ReadOnly"):

@@ -10,7 +10,7 @@ import json
 from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.errors import UnavailableError
 from swarmd.lib.printable import one_line
-from swarmd.model.names import BUILT, built_parts, familiar_image, login_advice
+from swarmd.model.names import BUILT, built_parts, login_advice, tagged_image
 
 _ARM = "arm"
 
@@ -20,11 +20,10 @@ def tagged(spec: Json) -> Json:
 
     The name of a built image also gives the spec its platform.
     """
-    image = familiar_image(spec["TaskTemplate"]["ContainerSpec"].get("Image", "")).removesuffix("@")
+    image = tagged_image(spec["TaskTemplate"]["ContainerSpec"].get("Image", ""))
     if built := built_parts(image):
         return _placed(spec, {"Platforms": [{"architecture": built.architecture, "os": "linux"}]})
-    is_bare = image and "@" not in image and ":" not in image.rpartition("/")[2]
-    return _with_image(spec, f"{image}:latest" if is_bare else image)
+    return _with_image(spec, image)
 
 
 class Digests:

@@ -20,7 +20,7 @@ Inside, in the order in which a file goes through them:
     host_access   privileged, devices, gpus                 legacy        keys of version 2
     model         the types of the outcome                  notes errors  messages for the user
     containers networks payloads convert                    the model to the API
-    generated     secrets whose data the swarm makes
+    generated     secrets whose data the swarm makes        api           the types of the API's JSON
     notyet        valid keys that are not supported yet
     stack         the plan                                  render        the model to YAML
     check         reports how each key is handled           budget        limits a whole load

@@ -8,8 +8,9 @@ import posixpath
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import cast
 
-from swarmd.compose import model
+from swarmd.compose import api, model
 from swarmd.compose.containers import container_spec, given
 from swarmd.compose.document import Json, Place
 from swarmd.compose.load import Loaded
@@ -50,10 +51,10 @@ class StackSpecs:
     """
 
     stack: str
-    #: full name → ServiceSpec, in the order in which they start
-    services: Mapping[str, Mapping[str, Json]]
-    #: full name → NetworkCreate, sorted
-    networks: Mapping[str, Mapping[str, Json]]
+    #: by full name, in the order in which they start
+    services: Mapping[str, api.ServiceSpec]
+    #: by full name, sorted
+    networks: Mapping[str, api.Network]
     #: full name → where it is declared; these must exist before
     external_networks: Mapping[str, Place]
     secrets: StackPayloads
@@ -147,7 +148,7 @@ class _Converter:
     def _at(self, *path: str) -> Place:
         return self.loaded.place("services", self.name, *path)
 
-    def service_spec(self) -> dict[str, Json]:
+    def service_spec(self) -> api.ServiceSpec:
         """The ServiceSpec.  Raises ComposeError."""
         full_name = name_in(self.stack, self.name)
         if problem := dns_name_problem(full_name):
@@ -180,9 +181,10 @@ class _Converter:
             ),
         }
         try:
-            return expand_per_slot(spec, "" if "network_of" in self._service else self.name)
+            spec = expand_per_slot(spec, "" if "network_of" in self._service else self.name)
         except InvalidArgumentError as error:
             raise self._at("volumes").refusal(str(error)) from error
+        return cast("api.ServiceSpec", spec)
 
     def _check_constraints(self, constraints: list[str]) -> None:
         """The daemon would refuse one only after the services before it were deployed."""

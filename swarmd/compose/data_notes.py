@@ -3,11 +3,12 @@
 import re
 from collections.abc import Iterator, Mapping
 
+from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.notes import Note, Severity
 from swarmd.model.container_options import PARTNER_LABELS
 from swarmd.model.settings import STICKY, is_sticky
-from swarmd.model.storage.volumes import Spec, two_writers, volumes
+from swarmd.model.storage.volumes import two_writers, volumes
 
 #: A node's label may name one node or many; the file's author knows.
 _PIN = re.compile(
@@ -18,7 +19,7 @@ _NEAR = re.compile(r"\s*node\.(id|hostname)\s+NEAR\s", re.IGNORECASE)
 
 def placement_notes(specs: StackSpecs) -> list[Note]:
     """A note for each local volume that a task can leave behind, or that services fail to share."""
-    users: dict[str, dict[str, Spec]] = {}
+    users: dict[str, dict[str, api.ServiceSpec]] = {}
     written: set[str] = set()
     for name, spec in specs.services.items():
         for volume in volumes(spec):
@@ -36,7 +37,7 @@ def placement_notes(specs: StackSpecs) -> list[Note]:
 
 def _bind_notes(specs: StackSpecs) -> Iterator[Note]:
     """A note for each service that mounts a part of the project's folder, and may run anywhere."""
-    services: Mapping[str, Spec] = specs.services
+    services = specs.services
     for name, spec in services.items():
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
         paths = [one["Source"] for one in mounts if one["Type"] == "bind"]
@@ -59,7 +60,7 @@ def writer_notes(specs: StackSpecs) -> list[Note]:
     ]
 
 
-def _warning(stack: str, volume: str, services: Mapping[str, Spec]) -> Iterator[str]:
+def _warning(stack: str, volume: str, services: Mapping[str, api.ServiceSpec]) -> Iterator[str]:
     is_pinned = bool(set.intersection(*(set(pins(one)) for one in services.values())))
     name = volume.removeprefix(f"{stack}_")
     first, *others = (service.removeprefix(f"{stack}_") for service in services)
@@ -76,17 +77,17 @@ def _warning(stack: str, volume: str, services: Mapping[str, Spec]) -> Iterator[
         )
 
 
-def _constraints(spec: Spec) -> list[str]:
+def _constraints(spec: api.ServiceSpec) -> list[str]:
     return list(spec["TaskTemplate"].get("Placement", {}).get("Constraints") or ())
 
 
-def pins(spec: Spec) -> dict[tuple[str, str], str]:
+def pins(spec: api.ServiceSpec) -> dict[tuple[str, str], str]:
     """The constraints that tie a spec to a node, by their key and value."""
     found = (_PIN.fullmatch(text.strip()) for text in _constraints(spec))
     return {(one[1].lower(), one[2].strip().lower()): one[0] for one in found if one}
 
 
-def _follows(spec: Spec) -> bool:
+def _follows(spec: api.ServiceSpec) -> bool:
     """Whether it runs wherever the data may be: on every node, or beside another service."""
     labels = spec["TaskTemplate"]["ContainerSpec"].get("Labels", {})
     return (

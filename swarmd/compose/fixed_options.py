@@ -2,22 +2,24 @@
 
 import ipaddress
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
+from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.errors import ComposeError
 from swarmd.model.names import NAMESPACE_LABEL, VXLAN_IDS
-from swarmd.model.storage.volumes import Spec
 
 if TYPE_CHECKING:  # `stack deploy` needs none of it
     from swarmd.compose.project.data import Swarm
 
-_Json = Mapping[str, Any]
-_SWITCHES = {"Internal": "internal", "Attachable": "attachable"}
+_SWITCHES: Mapping[Literal["Internal", "Attachable"], str] = {
+    "Internal": "internal",
+    "Attachable": "attachable",
+}
 _ENCRYPTED = "encrypted"
 #: The options that a swarm may add to an overlay.
 _CHOSEN_OPTIONS = {_ENCRYPTED, VXLAN_IDS}
-_POOL_KEYS = ("Subnet", "IPRange", "Gateway")
+_POOL_KEYS: Final = ("Subnet", "IPRange", "Gateway")
 
 
 class _Driver(NamedTuple):
@@ -27,7 +29,9 @@ class _Driver(NamedTuple):
     options: Mapping[str, str]
 
 
-def find_changed_networks(specs: StackSpecs, existing: Sequence[_Json]) -> Iterator[ComposeError]:
+def find_changed_networks(
+    specs: StackSpecs, existing: Sequence[api.Network]
+) -> Iterator[ComposeError]:
     """An error for each of the stack's networks that has other options than its files say."""
     for network in existing:
         name, labels = network["Name"], network.get("Labels") or {}
@@ -40,7 +44,7 @@ def find_changed_networks(specs: StackSpecs, existing: Sequence[_Json]) -> Itera
             )
 
 
-def _compare_network(wanted: _Json, found: _Json) -> Iterator[str]:
+def _compare_network(wanted: api.Network, found: api.Network) -> Iterator[str]:
     """Yield the keys of the file that differ.  What the swarm has chosen by itself does not count."""
     if wanted["Driver"] != found["Driver"]:
         yield "driver"
@@ -49,17 +53,20 @@ def _compare_network(wanted: _Json, found: _Json) -> Iterator[str]:
             yield key
     if wanted.get("EnableIPv6") and not found.get("EnableIPv6"):
         yield "enable_ipv6"
-    options, present = wanted.get("Options", {}), found.get("Options") or {}
+    options, present = wanted.get("Options") or {}, found.get("Options") or {}
     removed = present.keys() - _CHOSEN_OPTIONS if found["Driver"] == "overlay" else ()
     for key in sorted({*options, *removed}):
         if options.get(key) != present.get(key) and not (key == _ENCRYPTED and key in present):
             yield f"driver_opts.{key}"
-    pools = (found.get("IPAM") or {}).get("Config") or ()
-    if not all(_has_pool(pools, pool) for pool in wanted.get("IPAM", {}).get("Config", ())):
+    if not all(_has_pool(_list_pools(found), pool) for pool in _list_pools(wanted)):
         yield "ipam"
 
 
-def _has_pool(pools: Iterable[_Json], wanted: _Json) -> bool:
+def _list_pools(network: api.Network) -> list[api.Pool]:
+    return (network.get("IPAM") or {}).get("Config") or []
+
+
+def _has_pool(pools: Iterable[api.Pool], wanted: api.Pool) -> bool:
     keys = [key for key in _POOL_KEYS if key in wanted]
     return any(
         all(_is_same_address(wanted[key], pool.get(key, "")) for key in keys) for pool in pools
@@ -75,7 +82,7 @@ def _is_same_address(written: str, stored: str) -> bool:
         return False
 
 
-def _list_drivers(spec: Spec) -> Iterator[tuple[str, _Driver]]:
+def _list_drivers(spec: api.ServiceSpec) -> Iterator[tuple[str, _Driver]]:
     """Yield the volumes that a service would create, by name.  Templates are left out."""
     for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or ():
         options = mount.get("VolumeOptions", {})
@@ -91,18 +98,18 @@ def _normalize(driver: str) -> str:
 
 
 def find_changed_volumes(
-    specs: StackSpecs, deployed: Iterable[Spec], existing: Iterable[_Json] = ()
+    specs: StackSpecs, deployed: Iterable[api.ServiceSpec], existing: Iterable[api.Volume] = ()
 ) -> Iterator[tuple[str, ComposeError]]:
     """Yield each volume whose driver or options differ from those that a deployed service has.
 
     `existing` are volumes of `GET /swarmd/volumes`, which has only the names of options.
     """
-    services: Mapping[str, Spec] = specs.services
+    services = specs.services
     users = {name: key for key, spec in services.items() for name, _ in _list_drivers(spec)}
     wanted = {name: driver for spec in services.values() for name, driver in _list_drivers(spec)}
     former = (pair for spec in deployed for pair in _list_drivers(spec))
     changed = {name for name, driver in former if wanted.get(name, driver) != driver}
-    copies: dict[str, list[_Json]] = {}
+    copies: dict[str, list[api.Volume]] = {}
     for volume in existing:
         copies.setdefault(volume["Name"], []).append(volume)
     for name in wanted.keys() & copies.keys():
@@ -117,7 +124,7 @@ def find_changed_volumes(
         yield name, specs.locate_mounts(users[name]).refusal(problem)
 
 
-def _may_have(volume: _Json, driver: _Driver) -> bool:
+def _may_have(volume: api.Volume, driver: _Driver) -> bool:
     """An engine knows the options of a plugin's volume only if it has created that itself."""
     names = volume.get("OptionNames", ())
     is_unknown = "OptionNames" not in volume or (not names and driver.name != "local")
@@ -127,8 +134,7 @@ def _may_have(volume: _Json, driver: _Driver) -> bool:
 
 def check_volume_options(specs: StackSpecs, swarm: "Swarm") -> None:
     """Raises ComposeError if a node has one of a project's volumes with other options."""
-    services: Mapping[str, Spec] = specs.services
-    if not any(any(_list_drivers(spec)) for spec in services.values()):
+    if not any(any(_list_drivers(spec)) for spec in specs.services.values()):
         return
     existing = [volume for volume in swarm.volumes()["Volumes"] if volume["State"] != "old copy"]
     for name, error in find_changed_volumes(specs, swarm.services.values(), existing):

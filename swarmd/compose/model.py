@@ -171,6 +171,8 @@ class ServiceNetwork(TypedDict, total=False):
     """How a service takes part in a network."""
 
     aliases: list[str]
+    ipv4_address: str
+    ipv6_address: str
     driver_opts: Labels
 
 
@@ -209,6 +211,8 @@ class CredentialSpec(TypedDict, total=False):
 class Service(TypedDict, total=False):
     """One service; `environment` includes the variables of its env_file."""
 
+    #: as written; `deploy.ship.recipes` reads it
+    build: object
     cap_add: list[str]
     cap_drop: list[str]
     command: list[str]
@@ -233,6 +237,7 @@ class Service(TypedDict, total=False):
     logging: Logging
     networks: dict[str, ServiceNetwork | None]
     ports: list[Port]
+    pull_policy: str
     read_only: bool
     restart: str
     secrets: list[Reference]

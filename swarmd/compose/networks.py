@@ -7,8 +7,9 @@ their short name in it.  Only networks that a service uses are made.  Services t
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import cast
 
-from swarmd.compose import model
+from swarmd.compose import api, model
 from swarmd.compose.containers import given
 from swarmd.compose.document import Json, Place
 from swarmd.compose.load import Loaded
@@ -29,7 +30,7 @@ class StackNetwork:
     full_name: str
     is_external: bool
     #: the NetworkCreate; of no use for an external one
-    body: Mapping[str, Json]
+    body: api.Network
     #: where it is declared
     at: Place
 
@@ -91,7 +92,7 @@ def _network_name(name: str, network: model.Network, stack: str) -> str:
     return network.get("name") or name_in(stack, name)
 
 
-def _network_create(full_name: str, network: model.Network, stack: str) -> dict[str, Json]:
+def _network_create(full_name: str, network: model.Network, stack: str) -> api.Network:
     ipam, driver = network.get("ipam", {}), network.get("driver", "")
     options: dict[str, Json] = {
         key: value
@@ -125,4 +126,4 @@ def _network_create(full_name: str, network: model.Network, stack: str) -> dict[
         "IPAM": given(addresses),
         "Labels": {**network.get("labels", {}), NAMESPACE_LABEL: stack},
     }
-    return given(spec)
+    return cast("api.Network", given(spec))

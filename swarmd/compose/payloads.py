@@ -7,9 +7,9 @@ are made, used or not, except external ones.  The data is taken byte by byte, an
 import base64
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, TypeAlias
+from typing import Literal, TypeAlias, cast
 
-from swarmd.compose import model
+from swarmd.compose import api, model
 from swarmd.compose.containers import given
 from swarmd.compose.document import Json, Place
 from swarmd.compose.generated import GENERATE, convert_generator, get_key_name
@@ -31,8 +31,8 @@ class StackPayloads:
     """A stack's secrets, or its configs."""
 
     kind: Kind
-    #: full name → SecretSpec or ConfigSpec, sorted
-    specs: Mapping[str, Mapping[str, Json]] = field(repr=False)
+    #: by full name, sorted
+    specs: Mapping[str, api.PayloadSpec] = field(repr=False)
     #: full name → where it is declared
     declared: Mapping[str, Place]
     #: full name → where it is declared; services use these, so they must exist before
@@ -41,9 +41,7 @@ class StackPayloads:
     @property
     def generators(self) -> dict[str, str]:
         """The generator of each generated secret, by full name."""
-        return {
-            name: str(spec["Generator"]) for name, spec in self.specs.items() if "Generator" in spec
-        }
+        return {name: spec["Generator"] for name, spec in self.specs.items() if "Generator" in spec}
 
 
 def stack_payloads(loaded: Loaded, stack: str, kind: Kind, read_data: ReadData) -> StackPayloads:
@@ -54,7 +52,7 @@ def stack_payloads(loaded: Loaded, stack: str, kind: Kind, read_data: ReadData) 
     declared = loaded.model[SECTIONS[kind]]
     names: dict[str, str] = {}
     places: dict[str, Place] = {}
-    specs: dict[str, Mapping[str, Json]] = {}
+    specs: dict[str, api.PayloadSpec] = {}
     for name, entry in declared.items():
         if entry.get("external"):
             continue
@@ -142,7 +140,7 @@ def _read_generator(
     return convert_generator(entry.get(GENERATE), keys, at / GENERATE)
 
 
-def _spec(name: str, entry: model.FileObject, stack: str, data: bytes) -> dict[str, Json]:
+def _spec(name: str, entry: model.FileObject, stack: str, data: bytes) -> api.PayloadSpec:
     driver = entry.get("template_driver")
     spec: dict[str, Json] = {
         "Name": name,
@@ -150,7 +148,7 @@ def _spec(name: str, entry: model.FileObject, stack: str, data: bytes) -> dict[s
         "Data": base64.b64encode(data).decode(),
         "Templating": {"Name": driver} if driver else None,
     }
-    return given(spec)
+    return cast("api.PayloadSpec", given(spec))
 
 
 @dataclass(frozen=True, slots=True)

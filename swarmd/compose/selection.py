@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from typing import Any, cast
+from typing import cast
 
 from swarmd.compose.generated import get_key_name
 from swarmd.compose.load import Loaded
@@ -27,7 +27,7 @@ def chosen(loaded: Loaded, names: Sequence[str], *, with_dependencies: bool) -> 
         if (name := waiting.pop()) in services and name not in found:
             found.add(name)
             # Tasks do not wait for an optional dependency, but Compose starts it.
-            written: Any = services[name].get("depends_on", ())
+            written = cast("Collection[str]", services[name].get("depends_on", ()))
             waiting += [*awaited(services[name]), *written] if with_dependencies else []
     return frozenset(found)
 
@@ -42,7 +42,7 @@ def only(loaded: Loaded, names: Collection[str]) -> Loaded:
         return loaded
     services = {name: one for name, one in loaded.model["services"].items() if name in names}
     written = {name: loaded.written["services"][name] for name in services}
-    model: dict[str, Any] = {**loaded.model, "services": services}
+    model: Model = {**loaded.model, "services": services}
     for section in SECTIONS.values():
         used = {use.get("source") for one in services.values() for use in one.get(section, ())}
         used |= {
@@ -51,7 +51,7 @@ def only(loaded: Loaded, names: Collection[str]) -> Loaded:
         model[section] = {name: one for name, one in loaded.model[section].items() if name in used}
     return replace(
         loaded,
-        model=cast("Model", model),
+        model=model,
         written={**loaded.written, "services": written},
         notes=tuple(note for note in loaded.notes if not note.service or note.service in names),
         left_out=(*loaded.left_out, *others),

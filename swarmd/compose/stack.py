@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
+from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL, StackSpecs
-from swarmd.compose.document import Json
 from swarmd.compose.networks import creation_of
 from swarmd.compose.payloads import Kind, StackPayloads
 from swarmd.errors import InvalidArgumentError
@@ -27,7 +27,7 @@ class CreateNetwork:
     """POST /networks/create."""
 
     name: str
-    body: Mapping[str, Json]
+    body: api.Network
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ class CreatePayload:
 
     kind: Kind
     name: str
-    spec: Mapping[str, Json] = field(repr=False)
+    spec: api.PayloadSpec = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ class UpdatePayload:
     id: str
     version: int
     name: str
-    spec: Mapping[str, Json] = field(repr=False)
+    spec: api.PayloadSpec = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ class CreateService:
     """POST /services/create.  With `resolves_image`, the image's digest is looked up first."""
 
     name: str
-    spec: Mapping[str, Json]
+    spec: api.ServiceSpec
     resolves_image: bool
 
 
@@ -66,7 +66,7 @@ class UpdateService:
     id: str
     version: int
     name: str
-    spec: Mapping[str, Json]
+    spec: api.ServiceSpec
     resolves_image: bool
     #: the deployed service follows its tag
     is_followed: bool = False
@@ -92,10 +92,10 @@ class Existing:
     Must include those that the stack names; may include others.
     """
 
-    services: Sequence[Mapping[str, Json]]
-    networks: Sequence[Mapping[str, Json]]
-    secrets: Sequence[Mapping[str, Json]]
-    configs: Sequence[Mapping[str, Json]]
+    services: Sequence[api.Service]
+    networks: Sequence[api.Network]
+    secrets: Sequence[api.Payload]
+    configs: Sequence[api.Payload]
 
 
 def stack_plan(
@@ -119,14 +119,14 @@ def stack_plan(
     tokens = [payload for payload in payloads if _is_token(payload)]
     payloads = [payload for payload in payloads if not _is_token(payload)]
     services = {
-        _text(service, "Spec", "Name"): service
+        service["Spec"]["Name"]: service
         for service in existing.services
-        if _text(service, "Spec", "Labels", NAMESPACE_LABEL) == specs.stack
+        if _get_label(service["Spec"], NAMESPACE_LABEL) == specs.stack
     }
     networks = {
-        _text(network, "Name")
+        network["Name"]
         for network in existing.networks
-        if _text(network, "Labels", NAMESPACE_LABEL) == specs.stack
+        if (network.get("Labels") or {}).get(NAMESPACE_LABEL) == specs.stack
     }
     return (
         *_updates(payloads, specs.stack, [*existing.secrets, *existing.configs]),
@@ -146,30 +146,30 @@ def stack_plan(
 
 
 def _is_token(payload: CreatePayload | UpdatePayload) -> bool:
-    return _text(payload.spec, "Generator").startswith(JWT_PREFIX)
+    return payload.spec.get("Generator", "").startswith(JWT_PREFIX)
 
 
 def _updates(
     payloads: Sequence[CreatePayload | UpdatePayload],
     stack: str,
-    existing: Sequence[Mapping[str, Json]],
+    existing: Sequence[api.Payload],
 ) -> list[UpdatePayload]:
     """New data, first that for what others made: the cluster may refuse it, and then nothing is done."""
     own = {
-        _text(payload, "ID")
+        payload["ID"]
         for payload in existing
-        if _text(payload, "Spec", "Labels", NAMESPACE_LABEL) == stack
+        if _get_label(payload["Spec"], NAMESPACE_LABEL) == stack
     }
     updates = [payload for payload in payloads if isinstance(payload, UpdatePayload)]
     return sorted(updates, key=lambda update: update.id in own)
 
 
 def _payloads(
-    wanted: StackPayloads, existing: Sequence[Mapping[str, Json]]
+    wanted: StackPayloads, existing: Sequence[api.Payload]
 ) -> list[CreatePayload | UpdatePayload]:
     """Raises ComposeError if an external one is missing."""
     kind = wanted.kind
-    known = {_text(payload, "Spec", "Name"): payload for payload in existing}
+    known = {payload["Spec"]["Name"]: payload for payload in existing}
     for name, at in wanted.external.items():
         if name not in known:
             raise at.error(
@@ -177,18 +177,18 @@ def _payloads(
                 f"create it before the stack is deployed: swarmd {kind} create {name} FILE"
             )
     return [
-        UpdatePayload(kind, _text(known[name], "ID"), _version(known[name]), name, spec)
+        UpdatePayload(kind, known[name]["ID"], known[name]["Version"]["Index"], name, spec)
         if name in known
         else CreatePayload(kind, name, spec)
         for name, spec in wanted.specs.items()
     ]
 
 
-def _check_networks(specs: StackSpecs, existing: Sequence[Mapping[str, Json]]) -> None:
+def _check_networks(specs: StackSpecs, existing: Sequence[api.Network]) -> None:
     """Docker's texts; a name may be taken in several scopes."""
     scopes: dict[str, list[str]] = {}
     for network in existing:
-        scopes.setdefault(_text(network, "Name"), []).append(_text(network, "Scope"))
+        scopes.setdefault(network["Name"], []).append(network.get("Scope", ""))
     for name, at in specs.external_networks.items():
         found = scopes.get(name, [])
         if name in PREDEFINED_NETWORKS or "swarm" in found:
@@ -202,66 +202,43 @@ def _check_networks(specs: StackSpecs, existing: Sequence[Mapping[str, Json]]) -
         raise at.error(f'{declared}it is not in the right scope: "{found[0]}" instead of "swarm"')
 
 
-def _removals(specs: StackSpecs, services: Mapping[str, Mapping[str, Json]]) -> list[RemoveService]:
+def _removals(specs: StackSpecs, services: Mapping[str, api.Service]) -> list[RemoveService]:
     unwanted = sorted(services.keys() - specs.services.keys() - set(specs.left_out))
     return [
-        RemoveService(_text(services[name], "ID"), name)
+        RemoveService(services[name]["ID"], name)
         for name in unwanted
-        if _text(services[name], "Spec", "Labels", ONE_OFF) != "yes"  # its command may still run
+        if _get_label(services[name]["Spec"], ONE_OFF) != "yes"  # its command may still run
     ]
 
 
 def _deployment(
     name: str,
-    spec: Mapping[str, Json],
-    existing: Mapping[str, Json] | None,
+    spec: api.ServiceSpec,
+    existing: api.Service | None,
     resolve_image: str,
     *,
     is_compose: bool,
 ) -> CreateService | UpdateService:
     if existing is None:
         return CreateService(name, spec, resolves_image=resolve_image != "never")
-    is_same = _text(spec, "Labels", IMAGE_LABEL) == _text(existing, "Spec", "Labels", IMAGE_LABEL)
+    is_same = _get_label(spec, IMAGE_LABEL) == _get_label(existing["Spec"], IMAGE_LABEL)
     resolves_image = resolve_image == "always" or (resolve_image == "changed" and not is_same)
-    deployed = _at(existing, "Spec", "TaskTemplate")
-    kept: dict[str, Json] = {"ForceUpdate": _at(deployed, "ForceUpdate") or 0}
+    deployed, template = existing["Spec"].get("TaskTemplate", {}), spec["TaskTemplate"].copy()
+    template["ForceUpdate"] = deployed.get("ForceUpdate") or 0
     if is_same and not resolves_image:
-        image = _text(deployed, "ContainerSpec", "Image")
-        kept["ContainerSpec"] = {**_mapping(spec, "TaskTemplate", "ContainerSpec"), "Image": image}
-        if is_compose and (platforms := _at(deployed, "Placement", "Platforms")):
-            kept["Placement"] = {
-                **_mapping(spec, "TaskTemplate", "Placement"),
-                "Platforms": platforms,
-            }
-    template = {**_mapping(spec, "TaskTemplate"), **kept}
+        image = deployed.get("ContainerSpec", {}).get("Image", "")
+        template["ContainerSpec"] = {**template["ContainerSpec"], "Image": image}
+        if is_compose and (platforms := deployed.get("Placement", {}).get("Platforms")):
+            template["Placement"] = {**template.get("Placement", {}), "Platforms": platforms}
     return UpdateService(
-        id=_text(existing, "ID"),
-        version=_version(existing),
+        id=existing["ID"],
+        version=existing["Version"]["Index"],
         name=name,
         spec={**spec, "TaskTemplate": template},
         resolves_image=resolves_image,
-        is_followed=bool(_text(existing, "Spec", "Labels", FOLLOW_IMAGE)),
+        is_followed=bool(_get_label(existing["Spec"], FOLLOW_IMAGE)),
     )
 
 
-def _version(existing: Mapping[str, Json]) -> int:
-    return int(_text(existing, "Version", "Index"))
-
-
-def _at(value: Json, *path: str) -> Json:
-    """What stands at a path of an answer, or None."""
-    for key in path:
-        if not isinstance(value, Mapping):
-            return None
-        value = value.get(key)
-    return value
-
-
-def _text(value: Json, *path: str) -> str:
-    found = _at(value, *path)
-    return "" if found is None else str(found)
-
-
-def _mapping(value: Json, *path: str) -> Mapping[str, Json]:
-    found = _at(value, *path)
-    return found if isinstance(found, Mapping) else {}
+def _get_label(spec: api.ServiceSpec | api.PayloadSpec, label: str) -> str:
+    return (spec.get("Labels") or {}).get(label, "")

@@ -20,6 +20,7 @@
     take_over replaces a project's containers of Docker Compose, and keeps their data
     generated keeps generated secrets as long as their data
     grants    names all grants that a caller lacks for a deployment
+    answers   the types of what swarmd's own calls return
     messages  where progress and warnings go
     git       fetches one commit of a repository
     checkout  confines the project of such a commit

@@ -2,19 +2,20 @@
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
-from typing import cast
 
 from swarmd import compose
+from swarmd.compose import api, model
 from swarmd.compose.convert import IMAGE_LABEL
-from swarmd.compose.model import Model
 from swarmd.compose.relations import name_in
 from swarmd.deploy.ship.steps import with_images
 from swarmd.model.names import BUILT
-from swarmd.model.storage.volumes import Spec
 
 
 def skip_builds(
-    loaded: compose.Loaded, stack: str, deployed: Mapping[str, Spec], wanted: Collection[str]
+    loaded: compose.Loaded,
+    stack: str,
+    deployed: Mapping[str, api.ServiceSpec],
+    wanted: Collection[str],
 ) -> compose.Loaded:
     """The project with the last build of each service, or else its `image`.  Raises ComposeError."""
     images = {}
@@ -32,7 +33,7 @@ def skip_builds(
 def prefer_pulls(
     loaded: compose.Loaded,
     stack: str,
-    deployed: Mapping[str, Spec],
+    deployed: Mapping[str, api.ServiceSpec],
     is_published: Callable[[str], object],
 ) -> compose.Loaded:
     """The project without the builds of published images whose `pull_policy` asks for a pull."""
@@ -49,22 +50,22 @@ def prefer_pulls(
     return replace_builds(loaded, images)
 
 
-def _find_builds(loaded: compose.Loaded) -> dict[str, Spec]:
+def _find_builds(loaded: compose.Loaded) -> dict[str, model.Service]:
     return {
         name: service for name, service in loaded.written["services"].items() if "build" in service
     }
 
 
-def _get_deployed_image(deployed: Mapping[str, Spec], stack: str, name: str) -> str:
-    return str(deployed.get(name_in(stack, name), {}).get("Labels", {}).get(IMAGE_LABEL, ""))
+def _get_deployed_image(deployed: Mapping[str, api.ServiceSpec], stack: str, name: str) -> str:
+    return deployed.get(name_in(stack, name), {}).get("Labels", {}).get(IMAGE_LABEL, "")
 
 
 def replace_builds(loaded: compose.Loaded, images: Mapping[str, str]) -> compose.Loaded:
     """The project in which these services run these images, and build nothing."""
-    services: dict[str, Spec] = dict(loaded.written["services"])
+    services = dict(loaded.written["services"])
     secrets: list[str] = []
     for name in images:
-        service = dict(services[name])
+        service = services[name].copy()
         build = service.pop("build", None)
         if isinstance(build, dict) and isinstance(build_secrets := build.get("secrets"), list):
             secrets += [
@@ -72,5 +73,5 @@ def replace_builds(loaded: compose.Loaded, images: Mapping[str, str]) -> compose
                 for item in build_secrets
             ]
         services[name] = service
-    written = cast("Model", {**loaded.written, "services": services})
+    written: model.Model = {**loaded.written, "services": services}
     return replace(with_images(loaded, images, secrets), written=written)

@@ -3,11 +3,11 @@
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any
 
 from swarmd import compose
-from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.client.http import ApiError, Client, path
 from swarmd.client.polling import Deadline, poll, retry
+from swarmd.compose import api, model
 from swarmd.compose.containers import volume_name
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
@@ -27,11 +27,18 @@ _RELEASE_TIMEOUT_S, _POLL_INTERVAL_S = 30.0, 0.5
 
 def external_objects(loaded: compose.Loaded | None) -> set[tuple[str, str]]:
     """The kind and name of each external object in the files.  It may have the stack's label."""
-    sections: Mapping[str, Any] = loaded.model if loaded else {}
+    if loaded is None:
+        return set()
+    sections: dict[str, Mapping[str, model.FileObject | model.Network | model.Volume]] = {
+        "secret": loaded.model["secrets"],
+        "config": loaded.model["configs"],
+        "network": loaded.model["networks"],
+        "volume": loaded.model["volumes"],
+    }
     return {
         (kind, definition["name"])
-        for kind in ("secret", "config", "network", "volume")
-        for definition in sections.get(f"{kind}s", {}).values()
+        for kind, section in sections.items()
+        for definition in section.values()
         if definition.get("external")
     }
 
@@ -66,7 +73,9 @@ def own_volumes(
     return is_own
 
 
-def skip_foreign_volumes(stack: str, volumes: Sequence[Json], messages: Messages) -> Iterator[Json]:
+def skip_foreign_volumes(
+    stack: str, volumes: Sequence[api.Volume], messages: Messages
+) -> Iterator[api.Volume]:
     """Leave out, with a message, the volumes that the files name and another stack owns."""
     owners = {v["Name"]: v["Stack"] for v in volumes if v.get("Stack") not in (None, "", stack)}
     own = {(v["Name"], v["NodeID"]) for v in volumes if v.get("Stack") == stack}
@@ -79,7 +88,9 @@ def skip_foreign_volumes(stack: str, volumes: Sequence[Json], messages: Messages
             yield volume
 
 
-def check_may_remove(client: Client, stack: str, swarm: Swarm, volumes: Sequence[Json]) -> None:
+def check_may_remove(
+    client: Client, stack: str, swarm: Swarm, volumes: Sequence[api.Volume]
+) -> None:
     """Raises NotPermittedError if the caller could remove the stack, but not its volumes or homes."""
     kept = [volume for volume in volumes if volume["Name"].startswith(f"{stack}_{DATA_DIRECTORY}")]
     homes = swarm.labelled(lambda label: home_service(label) in swarm.services)
@@ -91,7 +102,7 @@ def check_may_remove(client: Client, stack: str, swarm: Swarm, volumes: Sequence
 
 
 def remove_volumes(
-    client: Client, stack: str, volumes: Sequence[Json], messages: Messages
+    client: Client, stack: str, volumes: Sequence[api.Volume], messages: Messages
 ) -> tuple[set[str], list[str]]:
     """Remove these volumes of the nodes' list, but no data directory and no data that was set aside.
 
@@ -124,7 +135,7 @@ def remove_volumes(
     return kept, problems
 
 
-def _remove_volume(client: Client, volume: Json) -> None:
+def _remove_volume(client: Client, volume: api.Volume) -> None:
     """Remove a volume, retrying for a while as long as it is in use."""
 
     def try_removal() -> ApiError | None:
@@ -148,7 +159,7 @@ def forget_homes(
     client: Client,
     swarm: Swarm,
     names: Iterable[str],
-    removed: Sequence[Json],
+    removed: Sequence[api.Volume],
     kept: Iterable[str],
 ) -> None:
     """Remove the labels of homes and of `removed` old copies, but not where a volume is `kept`.

@@ -6,22 +6,25 @@ starts, so a deployment that is refused or interrupted changes no file.
 
 import functools
 import os
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import cast
 
 import msgspec
 
 from swarmd import compose
-from swarmd.client.http import Client, Json, path
+from swarmd.client.http import Client, path
 from swarmd.client.planned import PlannedClient
 from swarmd.client.polling import Deadline, poll
 from swarmd.client.progress import report_upload
+from swarmd.compose import api
 from swarmd.compose.project.data import Group
 from swarmd.compose.project.folders import find_owner, mount_versions
 from swarmd.compose.project.mounts import Folder
 from swarmd.compose.project.versions import Scan, Update, plan_adoption, plan_update
 from swarmd.compose.relations import name_in
+from swarmd.deploy import answers
 from swarmd.deploy._folder_plans import (
     FolderPlan,
     check_complete,
@@ -46,7 +49,7 @@ from swarmd.model.storage.folders import (
     find_versions,
 )
 from swarmd.model.storage.merge import Entries, FolderQuery, FolderState
-from swarmd.model.storage.volumes import Spec, expand_slot, volumes
+from swarmd.model.storage.volumes import expand_slot, volumes
 from swarmd.model.storage.writers import is_within
 from swarmd.ports.trees import ROOT, EntryKind
 
@@ -62,7 +65,7 @@ class FolderPlanner:
         self,
         client: Client,
         plan: DataPlan,
-        levels: Json,
+        levels: api.Versions,
         *,
         keep: Sequence[str] = (),
         overwrite: Sequence[str] = (),
@@ -133,8 +136,8 @@ class FolderPlanner:
         if version := item.update.version:
             version = msgspec.structs.replace(version, follows_unversioned="" in deployed.values())
             item.update, item.version = replace(item.update, version=version), version.encode()[0]
-        else:
-            item.version = item.state.version or (item.version in item.state.stored) * item.version
+        elif item.state.version or item.version not in item.state.stored:
+            item.version = item.state.version
         return item
 
     def _plan_update(self, item: FolderPlan) -> Update:
@@ -180,10 +183,9 @@ class FolderPlanner:
         if is_old or not (group.node_id or self._swarm.takes_folders()):
             return "a node has an older swarmd: upgrade all nodes, then run `swarmd up` again"
         if not group.node_id:
-            is_lost = self._swarm.is_lost(group.owner)
-            return (
-                f"{group.owner} has lost its node: run `swarmd up` again when it has one" * is_lost
-            )
+            if self._swarm.is_lost(group.owner):
+                return f"{group.owner} has lost its node: run `swarmd up` again when it has one"
+            return ""
         state = self._swarm.nodes[group.node_id]["Status"]["State"]
         reason = f"{self._swarm.names({group.node_id})} is {state}: run `swarmd up` when it is back"
         return "" if state == "ready" else reason
@@ -240,12 +242,15 @@ class FolderPlanner:
         self, plan: DataPlan, simulate: Callable[[], PlannedClient], messages: Messages
     ) -> None:
         """Upload the files to their nodes.  A first home is where `simulate` starts the tasks."""
-        forecast, homes = functools.cache(lambda: simulate().outcome()), dict[str, str]()
+        forecast, homes = (
+            functools.cache(lambda: cast("answers.Outcome", simulate().outcome())),
+            dict[str, str](),
+        )
         for item in self._plans:
             group, folder = _find_group(plan.groups, item.folder), item.folder
             if group is None or not (item.is_seeded or item.needs_sending):
                 continue
-            specs: Mapping[str, Spec] = (plan.whole or plan.specs(plan.files.loaded)).services
+            specs = (plan.whole or plan.specs(plan.files.loaded)).services
             placements = (specs[name]["TaskTemplate"]["Placement"] for name in group.services)
             constraints = {text for found in placements for text in found.get("Constraints", ())}
             for volume, source in _list_archives(item):
@@ -271,7 +276,7 @@ class FolderPlanner:
         """Upload an archive into a volume, and return the id of its node."""
         show_once = functools.cache(messages.progress)
 
-        def on_progress(operation: Json) -> None:
+        def on_progress(operation: answers.Operation) -> None:
             if operation["Text"].startswith("waiting:"):
                 show_once(one_line(f"  {operation['Text']}"))
 
@@ -291,8 +296,8 @@ class FolderPlanner:
 
         Their next tasks would otherwise bring the former files back.
         """
-        services: Mapping[str, Spec] = specs.services
-        outdated: dict[str, dict[str, Spec]] = {}
+        services = specs.services
+        outdated: dict[str, dict[str, api.Mount]] = {}
         for volume, wanted in self._versions.items():
             store = volume + STORE_SUFFIX
             mounts = [mount for spec in services.values() for mount in _find_mounts(spec, store)]
@@ -300,9 +305,12 @@ class FolderPlanner:
                 if mounts and version != wanted and name not in services:
                     outdated.setdefault(name, {})[store] = mounts[0]
         for name, stores in sorted(outdated.items()):
-            if service := client.find(path("services", name)):  # an orphan may be removed by now
+            # An orphan may be removed by now.
+            if service := cast("api.Service | None", client.find(path("services", name))):
                 container = service["Spec"]["TaskTemplate"]["ContainerSpec"]
-                mounts = [stores.pop(mount.get("Source"), mount) for mount in container["Mounts"]]
+                mounts = [
+                    stores.pop(mount.get("Source", ""), mount) for mount in container["Mounts"]
+                ]
                 container["Mounts"] = [*mounts, *stores.values()]
                 query = {"version": str(service["Version"]["Index"])}
                 client.post(path("services", service["ID"], "update"), service["Spec"], query)
@@ -331,12 +339,12 @@ def _find_group(groups: Sequence[Group], folder: Folder) -> Group | None:
     return next((group for group in groups if folder.volume in group.data), None)
 
 
-def _find_mounts(spec: Spec, volume: str) -> list[Spec]:
+def _find_mounts(spec: api.ServiceSpec, volume: str) -> list[api.Mount]:
     mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
     return [mount for mount in mounts if mount.get("Source") == volume]
 
 
-def _find_host(forecast: Json, group: Group) -> str:
+def _find_host(forecast: answers.Outcome, group: Group) -> str:
     changed = (diff for diff in forecast["Differences"] if diff["Name"] in group.services)
     return next((task["After"] for diff in changed for task in diff["Tasks"] if task["After"]), "")
 
@@ -360,7 +368,9 @@ def _find_former_volume(plan: DataPlan, folder: Folder) -> str:
             if f"{plan.stack}_{mount.get('source')}" == folder.volume
         }
         deployed = plan.swarm.services.get(name_in(plan.stack, name))
-        for volume in volumes(deployed) if deployed else ():
+        if not deployed:
+            continue
+        for volume in volumes(deployed):
             is_replaced = (
                 os.path.normpath(volume.target) in targets and volume.name != folder.volume
             )

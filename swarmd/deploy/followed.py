@@ -1,18 +1,26 @@
 """Keeps a deployment from undoing what the leader has learned by following a tag."""
 
-from swarmd.client.http import Client, Json, path
+from typing import cast
+
+from swarmd.client.http import Client, path
+from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.deploy import answers
 from swarmd.model.names import short_image, tag_of
 
 
-def keep_followed_image(client: Client, service_id: str, spec: Json) -> tuple[Json, str] | None:
+def keep_followed_image(
+    client: Client, service_id: str, spec: api.ServiceSpec
+) -> tuple[api.ServiceSpec, str] | None:
     """The spec with the service's present image, and a warning; None if its own image is fine.
 
     It is not if it was taken back.  Nor is a bare tag: nodes may have an old image under it.
     """
     template, name = spec["TaskTemplate"], spec["Name"]
     image = template["ContainerSpec"]["Image"]
-    versions = client.get(path("swarmd", "services", service_id, "versions"))
+    versions = cast(
+        "answers.ServiceVersions", client.get(path("swarmd", "services", service_id, "versions"))
+    )
     state, digest = versions.get("Following"), image.partition("@")[2]
     if not state or state["Tag"] != tag_of(image) or "@" in spec["Labels"][IMAGE_LABEL]:
         return None
@@ -25,9 +33,12 @@ def keep_followed_image(client: Client, service_id: str, spec: Json) -> tuple[Js
         reason = f"the registry gave no digest for {image}"
     else:
         return None
-    deployed = client.get(path("services", service_id))["Spec"]["TaskTemplate"]
-    container = {**template["ContainerSpec"], "Image": deployed["ContainerSpec"]["Image"]}
+    deployed = cast("api.Service", client.get(path("services", service_id)))["Spec"]["TaskTemplate"]
+    kept = template.copy()
+    kept["ContainerSpec"] = {
+        **template["ContainerSpec"],
+        "Image": deployed["ContainerSpec"]["Image"],
+    }
     platforms = deployed.get("Placement", {}).get("Platforms", [])
-    placement = {**template.get("Placement", {}), "Platforms": platforms}
-    kept = {**template, "ContainerSpec": container, "Placement": placement}
+    kept["Placement"] = {**template.get("Placement", {}), "Platforms": platforms}
     return {**spec, "TaskTemplate": kept}, f"{name} keeps its image, because {reason}"

@@ -6,9 +6,10 @@ from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 
 from swarmd import compose
-from swarmd.client.http import Client, Json, filters, path
+from swarmd.client.http import Client, filters, path
 from swarmd.client.payload_refs import named
 from swarmd.client.polling import retry
+from swarmd.compose import api
 from swarmd.compose.project.data import Swarm
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.remove import name_of
@@ -19,7 +20,7 @@ from swarmd.model.generators import JWT_PREFIX
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import BACKUP_TO
 from swarmd.model.storage.operation import KEPT_SUFFIX
-from swarmd.model.storage.volumes import Spec, volumes
+from swarmd.model.storage.volumes import volumes
 
 
 def check_generated(
@@ -53,7 +54,7 @@ def _check_volumes(
     swarm: Swarm, specs: compose.StackSpecs, new: Mapping[str, str], warn: Callable[[str], None]
 ) -> None:
     """A volume in use gets only a warning, since upgrades often add a secret to its service."""
-    services: Mapping[str, Spec] = specs.services
+    services = specs.services
     in_use = {volume.name for spec in swarm.services.values() for volume in volumes(spec)}
     lost: dict[str, str] = {}
     for spec in services.values():
@@ -69,7 +70,7 @@ def _check_volumes(
         raise _make_refusal(specs.stack, data, {name: new[name] for name in lost})
 
 
-def _find_existing_volumes(swarm: Swarm, spec: Spec) -> Iterator[tuple[str, str]]:
+def _find_existing_volumes(swarm: Swarm, spec: api.ServiceSpec) -> Iterator[tuple[str, str]]:
     """Yield each source of a service's data that a node has, and the name of one such volume."""
     for source in (volume.name for volume in volumes(spec) if volume.keeps_data):
         pattern = re.sub(r"\{\{.*?\}\}", "*", source.replace("{{.Service.Name}}", spec["Name"]))
@@ -98,7 +99,7 @@ def list_generated(client: Client, stack: str, external: Container[tuple[str, st
 
 
 def may_leave_data(
-    stack: str, swarm: Swarm, loaded: compose.Loaded | None, removed: Sequence[Json]
+    stack: str, swarm: Swarm, loaded: compose.Loaded | None, removed: Sequence[api.Volume]
 ) -> bool:
     """Whether data of the project may outlast the volumes that `down --volumes` removes."""
     own = {volume["Name"] for volume in removed}
@@ -111,7 +112,7 @@ def may_leave_data(
     return loaded is None or _declares_other_storage(loaded)
 
 
-def _stores_elsewhere(spec: Spec, staying: Container[str]) -> bool:
+def _stores_elsewhere(spec: api.ServiceSpec, staying: Container[str]) -> bool:
     return any(
         mount.get("Type") == "bind"
         or mount.get("Source") in staying

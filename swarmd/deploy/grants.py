@@ -3,10 +3,12 @@
 import contextlib
 import shlex
 from collections.abc import Callable, Iterator, Mapping
+from typing import cast
 
 from swarmd import compose
 from swarmd.client.http import ApiError, Client, Json
 from swarmd.client.planned import PlannedClient
+from swarmd.deploy import answers
 from swarmd.deploy.messages import SILENT
 from swarmd.deploy.steps import Options, send
 from swarmd.errors import NotPermittedError, SwarmError
@@ -59,7 +61,7 @@ def name_missing_grants(
             refusal, grants = f"{refusal}\n{further_refusal}", grants | further
     if not (refusal or (builds and client.is_limited())):
         return
-    caller = client.get("/swarmd/caller")
+    caller = cast("answers.Caller", client.get("/swarmd/caller"))
     if builds and "build" not in caller["Grants"]:
         refusal = (
             f"{caller['Name']} lacks rights to ship images:\n{_BUILD_REFUSAL}\n{refusal}".rstrip()

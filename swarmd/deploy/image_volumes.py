@@ -9,16 +9,17 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from http import HTTPStatus
+from typing import cast
 
 from swarmd import compose
-from swarmd.client.digests import tagged
-from swarmd.client.http import ApiError, Client, Json, filters, path
+from swarmd.client.http import ApiError, Client, filters, path
 from swarmd.client.planned import PlannedClient
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project import adoption
 from swarmd.compose.project.data import Swarm, groups
 from swarmd.compose.project.image_volumes import Paths, add_mounts, find_kept, plan_names
 from swarmd.compose.relations import name_in
+from swarmd.deploy import answers
 from swarmd.deploy.long_calls import post_with_retry
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.tasks import TaskPlan
@@ -26,7 +27,7 @@ from swarmd.deploy.up import DataPlan
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import IMAGE_VOLUMES_LEVEL
-from swarmd.model.names import BUILT, is_image
+from swarmd.model.names import BUILT, is_image, tagged_image
 from swarmd.model.project import COMPOSE, read_adopted_paths
 from swarmd.model.rollout import PullPolicy
 from swarmd.model.settings import home_label, is_sticky
@@ -34,7 +35,6 @@ from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 from swarmd.model.storage.volumes import (
     SHARED_HOME,
     UNNAMED,
-    Spec,
     clean_paths,
     expand_slot,
     home_slot,
@@ -48,16 +48,18 @@ def look_up_volumes(
 
     A service is left out if its image is built, or if none of its nodes has the image.
     """
+    if not swarm.has_safeguards():
+        return {}
     paths = {}
-    for short_name, service in loaded.model["services"].items() if swarm.has_safeguards() else ():
+    for short_name, service in loaded.model["services"].items():
         name, image = name_in(stack, short_name), service.get("image", "")
         if former := swarm.former.get(name):
             paths[short_name] = tuple(find_kept(stack, former))
             continue
         spec = swarm.services.get(name)
-        if spec is None or spec["Labels"].get(IMAGE_LABEL) != image:
-            spec = {"TaskTemplate": {"ContainerSpec": {"Image": image}}}
-        image = tagged(dict(spec))["TaskTemplate"]["ContainerSpec"]["Image"]
+        if spec and spec["Labels"].get(IMAGE_LABEL) == image:
+            image = spec["TaskTemplate"]["ContainerSpec"]["Image"]
+        image = tagged_image(image)
         if not is_image(image) or image.startswith((BUILT, "sha256:")):
             continue
         body = {"Image": image, "Service": name, "Policy": PullPolicy.NEVER}
@@ -73,7 +75,7 @@ def look_up_volumes(
     return paths
 
 
-def read_built_volumes(loaded: compose.Loaded, built: Mapping[str, Json]) -> Paths:
+def read_built_volumes(loaded: compose.Loaded, built: Mapping[str, answers.Image]) -> Paths:
     """As `look_up_volumes`, for the services whose image is among the `built` ones."""
     return {
         name: clean_paths((image.get("Config") or {}).get("Volumes") or ())
@@ -127,7 +129,7 @@ class VolumePlanner:
                 self.plan, kept=kept, groups=groups(whole, self._adopted, self._chosen)
             )
         self._specs = self.plan.specs(self.plan.files.loaded)
-        self._services: Mapping[str, Spec] = self._specs.services
+        self._services = self._specs.services
         self._check_silent_nodes()
         self._plan_homes()
 
@@ -155,8 +157,7 @@ class VolumePlanner:
 
     def _must_preserve(self, name: str, specs: compose.StackSpecs) -> bool:
         """Whether the service's anonymous volumes must be kept; not once a plan has warned."""
-        services: Mapping[str, Spec] = specs.services
-        if services[name]["Labels"].get(COMPOSE) == "no":
+        if specs.services[name]["Labels"].get(COMPOSE) == "no":
             return False
         return name not in self._warnings or COMPOSE not in self._swarm.services[name]["Labels"]
 
@@ -320,5 +321,5 @@ class VolumePlanner:
 
 def _find_replaced(planned: PlannedClient) -> set[str]:
     """The services that get new tasks, or lose some."""
-    differences: Sequence[Json] = planned.outcome()["Differences"]
+    differences = cast("answers.Outcome", planned.outcome())["Differences"]
     return {diff["Name"] for diff in differences if diff["Tasks"] or diff["Waiting"]}

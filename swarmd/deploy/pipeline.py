@@ -8,11 +8,12 @@ import contextlib
 import functools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Self
+from typing import Self, cast
 
 from swarmd import compose
 from swarmd.client.http import Client, Json
 from swarmd.client.planned import PlannedClient
+from swarmd.compose import api
 from swarmd.compose.fixed_options import check_volume_options
 from swarmd.compose.project.backups import describe_backup_stops
 from swarmd.compose.project.data import Swarm
@@ -27,6 +28,7 @@ from swarmd.compose.project.risks import (
 from swarmd.compose.project.tasks import check_data_nodes
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen, only
+from swarmd.deploy import answers
 from swarmd.deploy.builds import prefer_pulls, skip_builds
 from swarmd.deploy.commit import Commit
 from swarmd.deploy.folders import FolderPlanner
@@ -54,7 +56,6 @@ from swarmd.model.names import NOT_BUILT, registry_of
 from swarmd.model.rollout import PullPolicy
 from swarmd.model.routes import ROUTE
 from swarmd.model.settings import describe_kept_settings
-from swarmd.model.storage.volumes import Spec
 
 #: How long a caller that awaits no deployment waits for changed files to arrive in their volumes.
 _ARRIVAL_TIMEOUT_S = 30.0
@@ -80,7 +81,7 @@ class ProjectPlan:
     take_over: TakeOver | None = None
     deployed: DeployedProject = field(default_factory=DeployedProject)
     #: the last specs of the services that are new, but were deployed before a `down`
-    former_specs: Mapping[str, Spec] = field(default_factory=dict)
+    former_specs: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
     #: those that the steps have given so far
     warnings: list[str] = field(default_factory=list)
     #: see `with_specs`
@@ -120,8 +121,10 @@ class ProjectPlan:
         yield from self.list_risks()
         yield from map(str, self.data.files.loaded.notes)
         yield from self.tasks.warnings(self.specs)
-        yield from self.volumes.warnings() if self.volumes else ()
-        yield from self.take_over.list_warnings(self.specs) if self.take_over else ()
+        if self.volumes:
+            yield from self.volumes.warnings()
+        if self.take_over:
+            yield from self.take_over.list_warnings(self.specs)
         known = {*self.specs.services, *self.specs.left_out}
         orphans = ", ".join(sorted(self.data.swarm.services.keys() - known))
         if orphans and not self.request.remove_orphans:
@@ -132,9 +135,7 @@ class ProjectPlan:
         before, known = self.data.swarm.services, {*self.specs.services, *self.specs.left_out}
         is_pruned = self.request.remove_orphans
         removed = {name: spec for name, spec in before.items() if is_pruned and name not in known}
-        after: dict[str, Spec] = {
-            name: spec for name, spec in before.items() if name not in removed
-        }
+        after = {name: spec for name, spec in before.items() if name not in removed}
         after |= self.specs.services
         yield from describe_unmounted(before, after.values())
         yield from describe_unprotected({**self.former_specs, **removed}, after)
@@ -142,11 +143,12 @@ class ProjectPlan:
 
     def describe(self) -> Iterator[str]:
         """Yield the plan as lines for the user."""
-        yield from self.take_over.describe() if self.take_over else ()
+        if self.take_over:
+            yield from self.take_over.describe()
         yield from self.folders.describe()
         yield from self.data.lines()
-        filled = self.take_over.filled if self.take_over else ()
-        yield from self.volumes.lines(filled) if self.volumes else ()
+        if self.volumes:
+            yield from self.volumes.lines(self.take_over.filled if self.take_over else ())
         yield from self.tasks.lines(self.specs)
         yield from describe_backup_stops(self.specs, self._list_untouched())
         yield from self._describe_kept_settings()
@@ -159,9 +161,8 @@ class ProjectPlan:
         )
 
     def _describe_kept_settings(self) -> Iterator[str]:
-        services: Mapping[str, Spec] = self.specs.services
         for name, labels in sorted(self.deployed.manual_settings.items()):
-            if spec := services.get(name):
+            if spec := self.specs.services.get(name):
                 kept = (label for label in labels if label not in spec["Labels"])
                 if shown := [k for k in kept if has_routes(spec) or not k.startswith(ROUTE)]:
                     yield describe_kept_settings(name, shown)
@@ -246,13 +247,13 @@ class ProjectPlan:
                 copies=None if self.take_over else copies,  # its downtime must not include them
             )
         self.rollout.fetch_images(messages)
-        data = self._keep_volumes(loaded, built, messages)
+        data = self._keep_volumes(loaded, cast("dict[str, answers.Image]", built), messages)
         specs = self.rollout.guard(data.specs(loaded))
         self.folders.send(data, lambda: self._simulate(specs, self.options, SILENT), messages)
         return self.adapt(self.take_over.complete(specs) if self.take_over else specs)
 
     def _keep_volumes(
-        self, loaded: compose.Loaded, built: Mapping[str, Json], messages: Messages
+        self, loaded: compose.Loaded, built: Mapping[str, answers.Image], messages: Messages
     ) -> DataPlan:
         """Complete the plan now that the images are there, and name the tasks' anonymous volumes."""
         if self.volumes is None:
@@ -322,7 +323,7 @@ class ProjectPlan:
         image = self.rollout.lookups.get(name_in(self.project.name, self.request.names[0]))
         return dict.fromkeys(self.specs.services, image) if image else {}
 
-    def _list_untouched(self) -> dict[str, Spec]:
+    def _list_untouched(self) -> dict[str, api.ServiceSpec]:
         """The deployed services of the files that this deployment leaves as they are."""
         deployed = self.data.swarm.services
         return {name: deployed[name] for name in self.specs.left_out if name in deployed}
@@ -333,7 +334,7 @@ class ProjectPlan:
         return frozenset((named or self.specs.services) if self.request.force_recreate else ())
 
     def _list_images(self) -> list[str]:
-        services: Mapping[str, Spec] = self.specs.services
+        services = self.specs.services
         return [spec["TaskTemplate"]["ContainerSpec"]["Image"] for spec in services.values()]
 
 
@@ -347,8 +348,9 @@ def plan_project(
     wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
     deployed = request.deployed or fetch_project(client, project.name)  # before all other facts
     swarm = look_at(client, project.name, request.ignored_nodes)
-    for name in wanted if request.is_one_off else ():
-        loaded.model["services"][name].pop("waits_for", None)  # already met, or not wanted
+    if request.is_one_off:
+        for name in wanted:
+            loaded.model["services"][name].pop("waits_for", None)  # already met, or not wanted
     take_over = _plan_take_over(client, project.name, loaded, swarm, request, warn)
     if take_over:
         loaded, swarm = take_over.loaded, take_over.swarm
@@ -411,7 +413,7 @@ def plan_project(
 
 def _fetch_former_protected(
     client: Client, data: DataPlan, specs: compose.StackSpecs
-) -> Mapping[str, Spec]:
+) -> Mapping[str, api.ServiceSpec]:
     """The last specs of the removed services that are to return to their data or their routes."""
     names = {group.owner for group in data.groups if group.node_id}
     names |= {name for name, spec in specs.services.items() if has_routes(spec)}

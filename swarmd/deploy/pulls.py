@@ -6,24 +6,25 @@ and their image is pinned by its digest, so that it stays the same on any other 
 
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import cast
 
 from swarmd import compose
-from swarmd.client.digests import tagged
-from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.client.http import ApiError, Client, path
 from swarmd.client.progress import report_progress
+from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.relations import name_in
+from swarmd.deploy.answers import NodeImage, ServiceVersions
 from swarmd.deploy.long_calls import post_with_retry
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.take_over.images import fetch_last_specs
 from swarmd.deploy.up import DataPlan
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
-from swarmd.model.names import BUILT, is_mutable
+from swarmd.model.names import BUILT, is_mutable, tagged_image
 from swarmd.model.project import TAKEN_FROM_LABEL
 from swarmd.model.rollout import PullPolicy
 from swarmd.model.settings import prune_threshold, shares_image, updates_image
-from swarmd.model.storage.volumes import Spec
 
 #: image → the headers with the login for its registry
 Logins = Callable[[str], dict[str, str]]
@@ -36,7 +37,7 @@ class MissingImageError(PreconditionError):
 def read_policies(loaded: compose.Loaded, stack: str, flag: str) -> dict[str, PullPolicy]:
     """The policy of each service, by its full name.  The flag overrides the files."""
     known = {policy.value: policy for policy in PullPolicy}
-    services: Mapping[str, Spec] = loaded.written["services"]
+    services = loaded.written["services"]
     return {
         name_in(stack, name): known.get(flag or str(service.get("pull_policy")), PullPolicy.MISSING)
         for name, service in services.items()
@@ -69,8 +70,8 @@ class ProjectImages:
         logins: Logins | None,
     ) -> None:
         self._client, self._plan, self._policies, self._logins = client, plan, policies, logins
-        self._specs: Mapping[str, Spec] = specs.services
-        images = {name: _get_image(tagged(dict(spec))) for name, spec in self._specs.items()}
+        self._specs = specs.services
+        images = {name: tagged_image(_get_image(spec)) for name, spec in self._specs.items()}
         self._images = {
             name: image
             for name, image in images.items()
@@ -115,9 +116,9 @@ class ProjectImages:
 
     def _has_new_image(self, name: str) -> bool:
         deployed = self._plan.swarm.services.get(name, {}).get("Labels", {})
-        return bool(deployed.get(IMAGE_LABEL) != self._specs[name]["Labels"][IMAGE_LABEL])
+        return deployed.get(IMAGE_LABEL) != self._specs[name]["Labels"][IMAGE_LABEL]
 
-    def _choose_new_image(self, name: str, image: str, holders: Sequence[Json]) -> str:
+    def _choose_new_image(self, name: str, image: str, holders: Sequence[NodeImage]) -> str:
         """Pin a new tag to the image that a node already has, if any; return the plan's line."""
         if not holders:
             self.lookups[name] = image
@@ -143,7 +144,7 @@ class ProjectImages:
         self.lookups[name] = _get_image(former)
         return f"runs the {image} that it ran last, because no registry has that"
 
-    def _choose_pulled_image(self, name: str, image: str, holders: Sequence[Json]) -> str:
+    def _choose_pulled_image(self, name: str, image: str, holders: Sequence[NodeImage]) -> str:
         """Switch to a newer image that a node has under the same tag; return the plan's line.
 
         Only the registry's current image counts: any other may be older than the deployed one.
@@ -152,15 +153,18 @@ class ProjectImages:
         if updates_image(deployed["Labels"]):
             return ""  # the leader chooses, and what a node has pulled may have failed
         adopted_id = _get_image(deployed) if _get_image(deployed).startswith("sha256:") else ""
-        for node in holders if adopted_id else ():
+        for node in holders:
             is_origin = node["Hostname"] == deployed["Labels"].get(TAKEN_FROM_LABEL)
-            if is_origin and node["ImageID"] != adopted_id:  # as Compose would on that host
+            # As Compose would on that host.
+            if adopted_id and is_origin and node["ImageID"] != adopted_id:
                 self.lookups[name] = node["ImageID"]
                 return f"gets the other {image} that {node['Hostname']} has now"
         holders = [node for node in holders if "Digests" in node]
         if not holders:
             return ""
-        current = self._client.get(path("swarmd", "services", name, "versions"))["Current"]
+        current = cast(
+            "ServiceVersions", self._client.get(path("swarmd", "services", name, "versions"))
+        )["Current"]
         digest = adopted_id or current["Image"].partition("@")[2] or current["Digest"]
         running = {digest} if digest else set(current["LocalImages"].values())
         others = [n for n in holders if running.isdisjoint((n["ImageID"], *n["Digests"]))]
@@ -200,7 +204,7 @@ class ProjectImages:
                     answers += self._query_nodes(name, image, PullPolicy.MISSING, node["Hostname"])
             self._check_pulled(name, answers)
 
-    def _check_pulled(self, name: str, nodes: Sequence[Json]) -> None:
+    def _check_pulled(self, name: str, nodes: Sequence[NodeImage]) -> None:
         answers = [node for node in nodes if "IsSilent" not in node]
         if answers and all("Error" in node or "ImageID" not in node for node in answers):
             reason = answers[0].get("Error", "the pull policy is never")
@@ -212,7 +216,7 @@ class ProjectImages:
             )
 
     def _is_idle(self, name: str) -> bool:
-        return bool(self._specs[name]["Mode"].get("Replicated", {}).get("Replicas") == 0)
+        return self._specs[name]["Mode"].get("Replicated", {}).get("Replicas") == 0
 
     def fetch_volumes(self, unknown: Collection[str], messages: Messages) -> dict[str, list[str]]:
         """The paths that the new images declare, by short names.  One node pulls each, if need be."""
@@ -277,7 +281,7 @@ class ProjectImages:
 
     def _query_nodes(
         self, name: str, image: str, policy: PullPolicy, hostname: str = ""
-    ) -> list[Json]:
+    ) -> list[NodeImage]:
         """Have the service's nodes inspect or pull an image, and return each node's result.
 
         Raises PreconditionError if the image that has run on the service's data is unknown.
@@ -295,7 +299,7 @@ class ProjectImages:
         headers = self._logins(image) if self._logins else None
         answer = post_with_retry(self._client, target, body, headers=headers)
         assert isinstance(answer, dict)
-        nodes: list[Json] = answer["Nodes"]
+        nodes: list[NodeImage] = answer["Nodes"]
         is_first = (
             name not in self._plan.swarm.services and self._policies[name] is PullPolicy.MISSING
         )
@@ -315,5 +319,5 @@ class ProjectImages:
         return name.removeprefix(f"{self._plan.stack}_")
 
 
-def _get_image(spec: Spec) -> str:
-    return str(spec["TaskTemplate"]["ContainerSpec"]["Image"])
+def _get_image(spec: api.ServiceSpec) -> str:
+    return spec["TaskTemplate"]["ContainerSpec"]["Image"]

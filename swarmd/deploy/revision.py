@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from swarmd.client.http import ApiError, Client, Json, Response, path, quoted
 from swarmd.defaults import DEPLOYMENT_HEADER, MESSAGE_CHARS
+from swarmd.deploy import answers
 from swarmd.deploy.messages import Messages
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.printable import one_line
@@ -132,7 +133,7 @@ def apply_plan(client: Client, stack: str, plan_id: str, messages: Messages) -> 
 def announce(stack: str, answer: object, messages: Messages) -> Deployment:
     """Report the revision that one request has made."""
     assert isinstance(answer, dict)
-    revision = answer["Revision"]
+    revision: answers.Revision | None = answer["Revision"]
     if revision is None:
         messages.progress("Nothing had to change.")
         return Deployment(stack=stack, service_ids=(), revision=None)
@@ -150,4 +151,4 @@ def announce(stack: str, answer: object, messages: Messages) -> Deployment:
         for change in revision["Changed"]
         if change["Kind"] == "service" and change["ID"]
     ]
-    return Deployment(stack=stack, service_ids=ids, revision=revision)
+    return Deployment(stack=stack, service_ids=ids, revision=dict(revision))

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import groupby
-from typing import Any
+from typing import cast
 
 from swarmd import compose
 from swarmd.client.digests import Digests, tagged
@@ -14,10 +14,12 @@ from swarmd.client.http import ApiError, Client, Json, filters, path
 from swarmd.client.payload_refs import named, with_ids
 from swarmd.client.planned import PlannedClient, Write
 from swarmd.client.services import is_scheduled, warnings_of
+from swarmd.compose import api
 from swarmd.compose.data_notes import placement_notes
 from swarmd.compose.fixed_options import find_changed_networks, find_changed_volumes
 from swarmd.compose.payloads import ReadData
 from swarmd.compose.unstartable import start_notes
+from swarmd.deploy import answers
 from swarmd.deploy.commit import TOO_LARGE_WARNING, Commit
 from swarmd.deploy.followed import keep_followed_image
 from swarmd.deploy.messages import SILENT, Messages
@@ -117,8 +119,8 @@ def _check_fixed_options(
             raise error
         messages.warn(in_lines(str(error)))
     if not specs.is_compose:  # the plan of a project has asked the nodes
-        services: Sequence[Mapping[str, Any]] = existing.services
-        for _, error in find_changed_volumes(specs, (service["Spec"] for service in services)):
+        deployed = (service["Spec"] for service in existing.services)
+        for _, error in find_changed_volumes(specs, deployed):
             messages.warn(in_lines(str(error)))
 
 
@@ -177,22 +179,27 @@ def _is_for_service(operation: compose.Operation) -> bool:
 
 
 def _fetch_grants(client: Client) -> list[list[str]]:
-    return [node["Description"].get("Grants", []) for node in client.list("/nodes")]
+    return [
+        node["Description"].get("Grants", [])
+        for node in cast("list[api.Node]", client.list("/nodes"))
+    ]
 
 
 def _fetch_existing(client: Client, specs: compose.StackSpecs) -> compose.Existing:
     stack_filter = filters({"label": [f"{NAMESPACE_LABEL}={specs.stack}"]})
     return compose.Existing(
-        services=client.list("/services", stack_filter),
-        networks=client.list("/networks"),
+        services=cast("list[api.Service]", client.list("/services", stack_filter)),
+        networks=cast("list[api.Network]", client.list("/networks")),
         secrets=list(_fetch_payloads(client, specs.secrets).values()),
         configs=list(_fetch_payloads(client, specs.configs).values()),
     )
 
 
-def _fetch_payloads(client: Client, wanted: compose.StackPayloads) -> dict[str, Json]:
+def _fetch_payloads(client: Client, wanted: compose.StackPayloads) -> dict[str, api.Payload]:
     """The secrets or configs that the stack names, as they are now: name → object."""
-    return named(client, wanted.kind, [*wanted.specs, *wanted.external])
+    return cast(
+        "dict[str, api.Payload]", named(client, wanted.kind, [*wanted.specs, *wanted.external])
+    )
 
 
 def _check_manager(client: Client) -> None:
@@ -341,55 +348,64 @@ class _Deployer:
             query["source"] = self._source
         return Write("POST", target, query, headers, spec), warning
 
-    def _was_rebuilt(self, service_id: str, spec: Json) -> bool:
+    def _was_rebuilt(self, service_id: str, spec: api.ServiceSpec) -> bool:
         """Whether an image that no registry knows has been built again on this node.
 
         A scheduled job's next run takes the new build anyway.
         """
         image = spec["TaskTemplate"]["ContainerSpec"]["Image"]
         is_named_by_content = "@" in image or image.startswith(BUILT)
-        if is_named_by_content or is_scheduled(spec) or self._client.is_limited():
+        if is_named_by_content or is_scheduled(dict(spec)) or self._client.is_limited():
             return False
-        local = self._client.find(path("images", image, "json"))
-        versions = local and self._client.find(path("swarmd", "services", service_id, "versions"))
-        if not (local and versions and versions["Current"]["Image"] == image):
+        if not (local := self._find_image(image)):
+            return False
+        target = path("swarmd", "services", service_id, "versions")
+        versions = cast("answers.ServiceVersions | None", self._client.find(target))
+        if not (versions and versions["Current"]["Image"] == image):
             return False
         node_id = self._client.get("/info")["Swarm"]["NodeID"]
         ran_id = versions["Current"]["LocalImages"].get(node_id, local["Id"])
         # In the containerd store, each build has another id, even if it changes nothing.
-        ran = local if ran_id == local["Id"] else self._client.find(path("images", ran_id, "json"))
+        ran = local if ran_id == local["Id"] else self._find_image(ran_id)
         return ran is None or any(ran.get(part) != local.get(part) for part in ("RootFS", "Config"))
 
-    def _auth_headers(self, spec: Mapping[str, Any]) -> dict[str, str]:
+    def _find_image(self, name: str) -> answers.Image | None:
+        return cast("answers.Image | None", self._client.find(path("images", name, "json")))
+
+    def _auth_headers(self, spec: api.ServiceSpec) -> dict[str, str]:
         if self._logins is None:
             return {}
         return self._logins(spec["TaskTemplate"]["ContainerSpec"]["Image"])
 
     def _resolve_spec(
         self, operation: compose.CreateService | compose.UpdateService, headers: dict[str, str]
-    ) -> tuple[Json, str]:
+    ) -> tuple[api.ServiceSpec, str]:
         """Fill in payload ids and the image digest; return the spec, and a warning or ""."""
-        spec = self._with_payloads(dict(operation.spec))
+        spec = self._with_payloads(operation.spec)
         if operation.name in self._lookups:
             spec["TaskTemplate"]["ContainerSpec"]["Image"] = self._lookups[operation.name]
         elif not operation.resolves_image:
-            return tagged(spec), ""
-        spec, warning = self._digests.pinned(spec, headers)
+            return cast("api.ServiceSpec", tagged(dict(spec))), ""
+        pinned, warning = self._digests.pinned(dict(spec), headers)
+        spec = cast("api.ServiceSpec", pinned)
         if isinstance(operation, compose.UpdateService) and operation.is_followed:
             return keep_followed_image(self._client, operation.id, spec) or (spec, warning)
         return spec, warning
 
-    def _with_payloads(self, spec: Json) -> Json:
+    def _with_payloads(self, spec: api.ServiceSpec) -> api.ServiceSpec:
         """The spec with the ids of the newest secrets and configs."""
         template = spec["TaskTemplate"]
-        container = dict(template["ContainerSpec"])
+        container: Json = dict(template["ContainerSpec"])
         for key, (kind, by_name) in self._newest_payloads.items():
             if key in container:
-                container[key] = with_ids(kind, container[key], by_name)
-        return {**spec, "TaskTemplate": {**template, "ContainerSpec": container}}
+                container[key] = with_ids(kind, container[key], cast("dict[str, Json]", by_name))
+        return {
+            **spec,
+            "TaskTemplate": {**template, "ContainerSpec": cast("api.ContainerSpec", container)},
+        }
 
     @cached_property
-    def _newest_payloads(self) -> dict[str, tuple[str, dict[str, Json]]]:
+    def _newest_payloads(self) -> dict[str, tuple[str, dict[str, api.Payload]]]:
         """ContainerSpec key → (kind, objects by name), fetched once all payloads are written."""
         return {
             f"{wanted.kind.capitalize()}s": (wanted.kind, _fetch_payloads(self._client, wanted))

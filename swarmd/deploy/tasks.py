@@ -2,13 +2,15 @@
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import cast
 
 from swarmd import compose
-from swarmd.client.http import Client, Json, path
+from swarmd.client.http import Client, path
+from swarmd.compose import api
 from swarmd.compose.project import tasks as project_tasks
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.relations import name_in
+from swarmd.deploy import answers
 from swarmd.model.features import COMPOSE_LEVEL
 from swarmd.model.project import COMPOSE, START_DEADLINE
 from swarmd.model.settings import ONE_SHOT
@@ -24,9 +26,9 @@ class TaskPlan:
     #: the hosts that `--node` selects
     hostnames: Collection[str]
     #: `GET /swarmd/versions`
-    versions: Json
+    versions: api.Versions
     #: the leader's verdict on each deployed service that `up` is asked for, by name
-    progress: Mapping[str, Json]
+    progress: Mapping[str, answers.Verdict]
     #: each server that has stopped → why it is not started again, or ""
     stopped: Mapping[str, str]
 
@@ -58,7 +60,7 @@ class TaskPlan:
             yield f"stopped, and started again: {self._format_names(self.restarted)}"
         if resumed := self._list_resumed():
             yield f"no longer stopped: {self._format_names(resumed)}"
-        services: Mapping[str, Any] = specs.services
+        services = specs.services
         if completed := [
             name
             for name, status in self.progress.items()
@@ -105,8 +107,8 @@ class TaskPlan:
         return ", ".join(sorted(name.removeprefix(f"{self.stack}_") for name in names))
 
 
-def _is_too_old(versions: Json) -> bool:
-    return bool(versions.get("FeatureLevel", 0) < COMPOSE_LEVEL)
+def _is_too_old(versions: api.Versions) -> bool:
+    return versions.get("FeatureLevel", 0) < COMPOSE_LEVEL
 
 
 def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
@@ -130,7 +132,9 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
     if not _is_too_old(versions):
         loaded = project_tasks.add_compose_labels(loaded)
         if deployed := {name_in(stack, name) for name in names} & swarm.services.keys():
-            listed = client.get(path("swarmd", "stacks", stack, "progress"))["Services"]
+            listed = cast(
+                "answers.Progress", client.get(path("swarmd", "stacks", stack, "progress"))
+            )["Services"]
             progress = {status["Name"]: status for status in listed if status["Name"] in deployed}
     stopped = {
         name: _explain_obstacle(swarm, name)

@@ -2,17 +2,19 @@
 
 import functools
 import os
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from http import HTTPStatus
 from pathlib import Path
+from typing import cast
 
 from swarmd import compose
 from swarmd.client import ssh
 from swarmd.client.files import payload_data
-from swarmd.client.http import ApiError, Client, Json, filters, resolve_host
+from swarmd.client.http import ApiError, Client, filters, resolve_host
 from swarmd.client.nodes import update_node
+from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project.data import Group, Swarm, groups, tied
 from swarmd.compose.project.finder_files import keep_finder_files
@@ -22,6 +24,7 @@ from swarmd.compose.project.mounts import Carried, LocalFile, carried, find_cove
 from swarmd.compose.project.private_files import convert_private_configs
 from swarmd.compose.relations import awaited, name_in
 from swarmd.compose.selection import only
+from swarmd.deploy import answers
 from swarmd.deploy.project import Project, confine, local_files
 from swarmd.deploy.revision import fetch_progress
 from swarmd.deploy.ship.docker import check_sources
@@ -31,24 +34,25 @@ from swarmd.deploy.ship.steps import with_images
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.model.features import FOLDERS_LEVEL
 from swarmd.model.names import BUILT, NAMESPACE_LABEL, NOT_BUILT, built_name, match_stack
-from swarmd.model.networking.port_addresses import HOST_IP, bracketed, from_label, key_of
+from swarmd.model.networking.port_addresses import bracketed, from_label, key_of
 from swarmd.model.routes import ROUTE, option
 from swarmd.model.settings import home_label, home_service, is_autoscaled, is_one_off
 from swarmd.model.storage.volumes import old_copy_label
 
 
-def stack_services(client: Client, stack: str) -> list[Json]:
+def stack_services(client: Client, stack: str) -> list[api.Service]:
     """The services that the stack has now."""
-    return client.list("/services", filters({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
+    query = filters({"label": [f"{NAMESPACE_LABEL}={stack}"]})
+    return cast("list[api.Service]", client.list("/services", query))
 
 
 def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> Swarm:
     """Fetch the stack's services, the nodes and, lazily, volumes.  Raises ApiError on a worker."""
 
     @functools.cache
-    def volumes() -> Json:
+    def volumes() -> api.VolumeList:
         try:
-            return client.get("/swarmd/volumes", {"writers": "1"})
+            return cast("api.VolumeList", client.get("/swarmd/volumes", {"writers": "1"}))
         except ApiError as error:
             if not error.is_not_found:
                 raise
@@ -59,7 +63,7 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
     def explain_hidden(name: str) -> str:
         if name.startswith(f"{stack}_") or not client.is_limited():
             return ""
-        caller = client.get("/swarmd/caller")
+        caller = cast("answers.Caller", client.get("/swarmd/caller"))
         owners = (name[:at] for at, letter in enumerate(name) if letter == "_")
         if not caller["Stacks"] or any(match_stack(caller["Stacks"], owner) for owner in owners):
             return ""
@@ -69,7 +73,9 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
             return f"this manager is too old to show you volume {name}: upgrade swarmd"
         return ""
 
-    fetch_versions = functools.cache(lambda: client.find("/swarmd/versions") or {})
+    fetch_versions = functools.cache(
+        lambda: cast("api.Versions", client.find("/swarmd/versions") or {})
+    )
 
     def takes_folders() -> bool:
         versions = fetch_versions()
@@ -79,7 +85,7 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
 
     specs = (service["Spec"] for service in stack_services(client, stack))
     services = {spec["Name"]: spec for spec in specs if not is_one_off(spec["Labels"])}
-    nodes = {node["ID"]: node for node in client.list("/nodes")}
+    nodes = {node["ID"]: node for node in cast("list[api.Node]", client.list("/nodes"))}
     return Swarm(
         services=services,
         nodes=nodes,
@@ -139,8 +145,9 @@ class DataPlan:
     def warnings(self) -> Iterator[str]:
         """Yield warnings about nodes whose volumes are unknown, and about lost data."""
         is_new = any(group.node_id not in self.swarm.homes(group.owner) for group in self.groups)
-        for node in self.swarm.volumes()["Missing"] if is_new else ():
-            yield f"Volumes on {node['Hostname'] or node['NodeID']} are not considered: {node['Error']}"
+        if is_new:
+            for node in self.swarm.volumes()["Missing"]:
+                yield f"Volumes on {node['Hostname'] or node['NodeID']} are not considered: {node['Error']}"
         if homeless := [group for group in self.groups if not group.node_id]:
             yield from self._describe_losses(homeless)
 
@@ -169,7 +176,7 @@ class DataPlan:
             if home and len(self.swarm.nodes) > 1:
                 self._set_home(client, owner, home_label(owner, slot), home)
 
-    def _add_home(self, owner: str, label: str, node: Json) -> Json:
+    def _add_home(self, owner: str, label: str, node: api.Node) -> api.NodeSpec:
         """The node's spec with the label.  A move changes the node, so none can slip past the check."""
         labels, planned = node["Spec"]["Labels"], self.swarm.nodes[node["ID"]]["Spec"]["Labels"]
         for name in (name for group in self.groups if group.owner == owner for name in group.data):
@@ -182,7 +189,7 @@ class DataPlan:
         homes = self.swarm.labelled(label.__eq__)
         try:
             if home not in homes:
-                update_node(client, home, functools.partial(self._add_home, owner, label))
+                _update_node(client, home, functools.partial(self._add_home, owner, label))
             for node_id in sorted(homes - {home}):
                 relabel(client, node_id, remove=[label])
         except ApiError as error:
@@ -199,11 +206,17 @@ def relabel(
 ) -> None:
     """Remove home labels of a node, and then add some."""
 
-    def make_spec(node: Json) -> Json:
+    def make_spec(node: api.Node) -> api.NodeSpec:
         labels = {key: text for key, text in node["Spec"]["Labels"].items() if key not in remove}
         return {**node["Spec"], "Labels": labels | dict.fromkeys(add, "yes")}
 
-    update_node(client, node_id, make_spec)
+    _update_node(client, node_id, make_spec)
+
+
+def _update_node(
+    client: Client, node_id: str, make_spec: Callable[[api.Node], api.NodeSpec]
+) -> None:
+    update_node(client, node_id, lambda node: dict(make_spec(cast("api.Node", node))))
 
 
 def unbuilt(project: Project, loaded: compose.Loaded, swarm: Swarm) -> compose.Loaded:
@@ -293,9 +306,9 @@ def _check_dependencies(
                 "build" in services[other] and service.get("image") == services[other]["image"]
             )
             if shares_image or other in awaited(service):
+                needed = f"the image of {other}" if shares_image else other
                 raise PreconditionError(
-                    f"{name} needs {'the image of ' * shares_image}{other}, which is not deployed: "
-                    f"name {other} too"
+                    f"{name} needs {needed}, which is not deployed: name {other} too"
                 )
 
 
@@ -308,7 +321,7 @@ def check_builds(project: Project, plan: DataPlan) -> None:
 
 def unnamed_volumes(client: Client, specs: compose.StackSpecs) -> Iterator[str]:
     """A warning for each service that runs with a volume which only its image declares."""
-    listed = (client.find("/swarmd/volumes") or {}).get("Volumes", ())
+    listed = cast("api.VolumeList", client.find("/swarmd/volumes") or {}).get("Volumes", ())
     tasks = (name for volume in listed if volume["IsAnonymous"] for name in volume["UsedBy"])
     for name in sorted({task.rpartition(".")[0] for task in tasks} & specs.services.keys()):
         yield (
@@ -329,7 +342,7 @@ def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
         allocated = service.get("Endpoint", {}).get("Ports", ())
         requested = service["Spec"].get("EndpointSpec", {}).get("Ports", ())
         taken = set(map(key_of, requested))
-        for port in from_label(requested, labels):
+        for port in cast("list[api.Port]", from_label(requested, labels)):
             chosen = (
                 candidate.get("PublishedPort")
                 for candidate in allocated
@@ -341,16 +354,17 @@ def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
                 yield name, address
 
 
-def _list_serving(client: Client, stack: str) -> Iterator[Json]:
+def _list_serving(client: Client, stack: str) -> Iterator[api.Service]:
     """The services that run a task, or that a connection wakes."""
 
     @functools.cache
     def list_stopped() -> set[str]:
-        verdicts = (fetch_progress(client, stack) or {}).get("Services", ())
+        progress = cast("answers.Progress | None", fetch_progress(client, stack))
+        verdicts = progress["Services"] if progress else []
         return {verdict["ID"] for verdict in verdicts if verdict.get("IsStopped")}
 
     query = {"status": "true", **filters({"label": [f"{NAMESPACE_LABEL}={stack}"]})}
-    for service in client.list("/services", query):
+    for service in cast("list[api.Service]", client.list("/services", query)):
         if service["ServiceStatus"]["RunningTasks"] or (
             is_autoscaled(service["Spec"]["Labels"]) and service["ID"] not in list_stopped()
         ):
@@ -365,10 +379,10 @@ def _find_node_addresses(client: Client) -> list[str]:
     return [advertised, by_ssh] if by_ssh else [advertised]
 
 
-def _format_address(port: Json, number: int | None, host: str) -> str:
+def _format_address(port: api.Port, number: int | None, host: str) -> str:
     target = f"{port['TargetPort']}/{port['Protocol']}"
     if port.get("PublishMode") == "host":
-        where = f"{bracketed(port[HOST_IP])}:" if HOST_IP in port else "port "
+        where = f"{bracketed(port['HostIP'])}:" if "HostIP" in port else "port "
         return f"{where}{number or 'of the engine'} on the node of each task → {target}"
-    where = " on each node" * (HOST_IP in port)
-    return f"{bracketed(port.get(HOST_IP, host))}:{number or '?'}{where} → {target}"
+    where = " on each node" if "HostIP" in port else ""
+    return f"{bracketed(port.get('HostIP', host))}:{number or '?'}{where} → {target}"

@@ -4,10 +4,12 @@ import contextlib
 import json
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from typing import cast
 
 from swarmd.client.http import ApiError, Client, Json
 from swarmd.client.operations import OPERATIONS, followed
 from swarmd.client.polling import Deadline, pause, poll
+from swarmd.deploy.answers import Operation
 from swarmd.deploy.tar_streams import TarStream
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import in_values
@@ -15,7 +17,7 @@ from swarmd.lib.printable import in_values
 _PROGRESS_INTERVAL_S = 1.0
 
 #: Called with the operation, as the API lists it, while it is open.
-OnProgress = Callable[[Json], None]
+OnProgress = Callable[[Operation], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,7 +42,7 @@ def import_volume(
     on_progress: OnProgress,
     *,
     replace: bool = False,
-) -> Json:
+) -> Operation:
     """Import an archive into the volume atomically, and return the finished operation.
 
     With `replace`, a volume that has files is accepted, and they stay in another one.  Tasks that
@@ -58,7 +60,7 @@ def export_volume(
     on_progress: OnProgress,
     *,
     is_live: bool = False,
-) -> Json:
+) -> Operation:
     """Write the volume as a tar archive, and return the ended operation.
 
     Tasks that mount it stop meanwhile, unless `is_live`.  Raises SwarmError, or what `write` raises.
@@ -96,7 +98,7 @@ class _Transfer:
                 f"this swarm cannot {request['Action']} volumes: upgrade swarmd on all managers"
             ) from error
 
-    def run(self, transfer: Callable[[str], object]) -> Json:
+    def run(self, transfer: Callable[[str], object]) -> Operation:
         """Call `transfer` with the archive's URL when the operation has begun, and wait for its end."""
         try:
             states = poll(self._fetch_operation, advice="Nothing was copied: run the command again")
@@ -114,9 +116,11 @@ class _Transfer:
                 self._client.delete(f"{OPERATIONS}/{self._id}")
             raise
         (ended,) = followed(
-            self._client, [operation], lambda states: self._report_progress(states[0])
+            self._client,
+            [dict(operation)],
+            lambda states: self._report_progress(cast("Operation", states[0])),
         )
-        printable: Json = in_values(ended)
+        printable: Operation = in_values(ended)
         return printable
 
     def watch(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
@@ -132,8 +136,8 @@ class _Transfer:
         with contextlib.suppress(ApiError, UnavailableError):  # a copy outlasts an election
             self._fetch_operation()
 
-    def _fetch_operation(self) -> Json:
-        operations: list[Json] = self._client.get(OPERATIONS)["Operations"]
+    def _fetch_operation(self) -> Operation:
+        operations: list[Operation] = self._client.get(OPERATIONS)["Operations"]
         for operation in operations:
             if operation["ID"] == self._id:
                 self._report_progress(operation)
@@ -142,7 +146,7 @@ class _Transfer:
             "a later operation took the place of this one: see `swarmd history`"
         )
 
-    def _report_progress(self, operation: Json) -> None:
+    def _report_progress(self, operation: Operation) -> None:
         """Report the operation's progress.  Raises PreconditionError if it has failed."""
         operation = in_values(operation)
         if operation["Phase"] == "failed":

@@ -2,12 +2,12 @@
 
 import os
 import posixpath
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
-from swarmd.client.http import Client, Json
+from swarmd.client.http import Client
+from swarmd.compose import api, model
 from swarmd.compose.project.data import Swarm, groups
 from swarmd.compose.project.folders import FolderChooser
 from swarmd.compose.project.mounts import LocalFile, carried
@@ -18,7 +18,7 @@ from swarmd.deploy.up import DataPlan, look_at, unbuilt
 from swarmd.deploy.volume_copies import Target
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.settings import is_sticky
-from swarmd.model.storage.volumes import Spec, expand_slot, home_slot, volumes
+from swarmd.model.storage.volumes import expand_slot, home_slot, volumes
 from swarmd.model.storage.writers import is_system_path
 
 
@@ -32,7 +32,7 @@ def resolve_target(client: Client, project: Project, asked: Target, source: str 
         return replace(
             asked, slot=name_in(project.name, asked.slot.removeprefix(f"{project.name}_"))
         )
-    services: Mapping[str, Any] = project.load(["*"])[0].model["services"]
+    services = project.load(["*"])[0].model["services"]
     name, _, number = asked.slot.rpartition(".")
     if not (name and number.isdecimal()):
         name, number = asked.slot, ""
@@ -47,7 +47,9 @@ def resolve_target(client: Client, project: Project, asked: Target, source: str 
     if deployed := swarm.services.get(full_name):
         path = mounts[0]["target"] if len(mounts) == 1 else wanted
         if len(mounts) != 1 or _find_volume(deployed, path):
-            return replace(asked, slot=full_name + f".{number}" * bool(number), volume=path)
+            return replace(
+                asked, slot=f"{full_name}.{number}" if number else full_name, volume=path
+            )
     if len(mounts) != 1:
         choices = (f"{name}:{mount['target']}" for mount in _select_mounts(services[name], "", ""))
         remedy = " or ".join(choices) or "one into the Compose file"
@@ -58,16 +60,16 @@ def resolve_target(client: Client, project: Project, asked: Target, source: str 
     return replace(target, node=target.node or asked.node)
 
 
-def _match_mounts(service: Json, wanted: str) -> list[Json]:
+def _match_mounts(service: model.Service, wanted: str) -> list[model.Mount]:
     return [
         mount
         for mount in service.get("volumes", ())
         if posixpath.normpath(wanted)
-        in (posixpath.normpath(mount.get(key, "")) for key in ("source", "target"))
+        in map(posixpath.normpath, (mount.get("source", ""), mount.get("target", "")))
     ]
 
 
-def _select_mounts(service: Json, wanted: str, source: str) -> list[Json]:
+def _select_mounts(service: model.Service, wanted: str, source: str) -> list[model.Mount]:
     """The mounts that `wanted` names, else those of `source`, else all that may hold data."""
     if wanted:
         return _match_mounts(service, wanted)
@@ -89,7 +91,7 @@ def _may_hold_data(path: str) -> bool:
     return not (is_system_path(path) or Path(path).is_file())
 
 
-def _find_volume(spec: Spec, path: str) -> str:
+def _find_volume(spec: api.ServiceSpec, path: str) -> str:
     """The name of the plain local volume at that path; empty if there is none."""
     for volume in volumes(spec):
         is_at_path = posixpath.normpath(volume.target) == posixpath.normpath(path)
@@ -98,7 +100,9 @@ def _find_volume(spec: Spec, path: str) -> str:
     return ""
 
 
-def _plan_target(project: Project, swarm: Swarm, name: str, slot: int, mount: Json) -> Target:
+def _plan_target(
+    project: Project, swarm: Swarm, name: str, slot: int, mount: model.Mount
+) -> Target:
     """Plan as `up` will once this mount, and the folders that cannot be uploaded, are imported."""
 
     def read_mount(path: str) -> Sequence[LocalFile] | None:
@@ -117,7 +121,7 @@ def _plan_target(project: Project, swarm: Swarm, name: str, slot: int, mount: Js
     )
     plan = DataPlan(project.name, swarm, files)
     specs, full_name = plan.specs(plan.files.loaded), name_in(project.name, name)
-    services: Mapping[str, Spec] = specs.services
+    services = specs.services
     labels, volume = (
         services[full_name]["Labels"],
         _find_volume(services[full_name], mount["target"]),

@@ -4,15 +4,15 @@ import posixpath
 import re
 from collections.abc import Callable, Iterator
 from shlex import quote
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
-from swarmd.client.http import Client, Json, filters
-from swarmd.compose import StackSpecs
+from swarmd.client.http import Client, filters
+from swarmd.compose import StackSpecs, api
 from swarmd.compose.data_notes import pins
 from swarmd.deploy.up import DataPlan
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line, quote_word
-from swarmd.model.storage.volumes import Spec, volumes
+from swarmd.model.storage.volumes import volumes
 from swarmd.model.storage.writers import (
     COMPOSE_PROJECT_LABEL,
     SIDECAR_LABEL,
@@ -69,7 +69,7 @@ def _check_renamed(client: Client, plan: DataPlan, specs: StackSpecs) -> None:
     Even with --remove-orphans, the new service would start while the former one still stops.
     """
     for former, name, volume in _find_renamed(plan, specs):
-        tasks = client.list("/tasks", filters({"service": [former]}))
+        tasks = cast("list[api.Task]", client.list("/tasks", filters({"service": [former]})))
         if sum(task["Status"]["State"] in ("starting", "running") for task in tasks) == 1:
             stop = f"swarmd -p {specs.stack} stop {former.removeprefix(f'{specs.stack}_')}"
             raise PreconditionError(
@@ -91,9 +91,11 @@ def _find_renamed(plan: DataPlan, specs: StackSpecs) -> Iterator[tuple[str, str,
                 yield users[0], name, volume.name
 
 
-def _find_writers(plan: DataPlan, spec: Spec) -> Iterator[_Obstacle]:
+def _find_writers(plan: DataPlan, spec: api.ServiceSpec) -> Iterator[_Obstacle]:
     sources = list(_list_sources(spec))
-    for node_id in _list_nodes(plan, spec) if sources else ():
+    if not sources:
+        return
+    for node_id in _list_nodes(plan, spec):
         writers, host = (
             plan.swarm.volumes().get("Writers", {}).get(node_id),
             plan.swarm.names({node_id}),
@@ -101,9 +103,8 @@ def _find_writers(plan: DataPlan, spec: Spec) -> Iterator[_Obstacle]:
         if writers is None and excludes(spec["Labels"], ""):
             copies = (copy for source in sources for copy in plan.swarm.copies(source))
             for copy in (copy for copy in copies if copy["NodeID"] == node_id):
-                yield from _find_users(
-                    copy["Name"], copy["UsedBy"] * (copy["State"] == "in use"), host
-                )
+                if copy["State"] == "in use":
+                    yield from _find_users(copy["Name"], copy["UsedBy"], host)
         for writer in writers or ():
             source = find_shared_source(sources, writer["Sources"])
             if source and excludes(spec["Labels"], writer["Project"]):
@@ -111,7 +112,7 @@ def _find_writers(plan: DataPlan, spec: Spec) -> Iterator[_Obstacle]:
                 yield _Obstacle(text, host, writer["Command"], writer["IsRunning"])
 
 
-def _describe_writer(writer: Json, source: str, host: str) -> str:
+def _describe_writer(writer: api.Writer, source: str, host: str) -> str:
     subject = (
         f"container {writer['Name']}{' of Docker Compose' if writer['Project'] else ''} on {host}"
     )
@@ -137,7 +138,7 @@ def _find_users(volume: str, users: list[str], host: str) -> Iterator[_Obstacle]
             yield _Obstacle(text, host, f"docker inspect {quote(name)}", is_fatal=False)
 
 
-def _list_sources(spec: Spec) -> Iterator[str]:
+def _list_sources(spec: api.ServiceSpec) -> Iterator[str]:
     """The volumes and paths that the spec's tasks can write to."""
     for volume in volumes(spec):
         if volume.keeps_data:
@@ -149,7 +150,7 @@ def _list_sources(spec: Spec) -> Iterator[str]:
             yield posixpath.normpath(mount["Source"])
 
 
-def _list_nodes(plan: DataPlan, spec: Spec) -> list[str]:
+def _list_nodes(plan: DataPlan, spec: api.ServiceSpec) -> list[str]:
     """The node of the spec's data, or else all that its pins allow."""
     for group in plan.groups:
         if group.node_id and spec["Name"] in group.services:
@@ -166,9 +167,9 @@ def _list_nodes(plan: DataPlan, spec: Spec) -> list[str]:
 
 def _find_networks(client: Client, specs: StackSpecs) -> Iterator[_Obstacle]:
     """Compose's networks on the manager, which would stop the next attempt."""
-    for network in client.list("/networks"):
+    for network in cast("list[api.Network]", client.list("/networks")):
         name, project = network["Name"], (network.get("Labels") or {}).get(COMPOSE_PROJECT_LABEL)
         if project == specs.stack and name in specs.networks and network["Scope"] == "local":
             host = client.get("/info")["Name"]
             text = f"network {name} of Docker Compose on {host} has a name that the project needs"
-            yield _Obstacle(text, host, build_network_command(name, project))
+            yield _Obstacle(text, host, build_network_command(name, specs.stack))

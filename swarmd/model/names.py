@@ -108,6 +108,13 @@ def familiar_image(text: str) -> str:
     return text if "/" in official else official
 
 
+def tagged_image(text: str) -> str:
+    """The short form, with ":latest" if it has no tag or digest."""
+    image = familiar_image(text).removesuffix("@")
+    is_bare = image and "@" not in image and ":" not in image.rpartition("/")[2]
+    return f"{image}:latest" if is_bare else image
+
+
 def is_mutable(image: str) -> bool:
     """Whether the reference is a tag, which can later point to another image."""
     return "@" not in image and not image.startswith(("sha256:", BUILT))

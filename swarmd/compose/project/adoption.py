@@ -1,16 +1,17 @@
 """Decides what becomes of the anonymous volumes that deployed tasks have, and says what starts empty."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.project.data import Group, Swarm
 from swarmd.compose.project.image_volumes import find_kept, make_source
 from swarmd.compose.project.mounts import DATA_DIRECTORY
 from swarmd.model.settings import is_sticky
 from swarmd.model.storage.stamps import Condition
-from swarmd.model.storage.volumes import Spec, expand_slot, volumes
+from swarmd.model.storage.volumes import expand_slot, volumes
 
 
 class TaskVolume(NamedTuple):
@@ -61,7 +62,7 @@ def plan_adoptions(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> 
 
     A named volume that exists wins: the anonymous one is then what a rollback has started empty.
     """
-    services: Mapping[str, Spec] = specs.services
+    services = specs.services
     found: dict[tuple[str, str], Adoption] = {}
     for old in list_task_volumes(swarm):
         if not old.path or (spec := services.get(old.service)) is None:
@@ -78,14 +79,14 @@ def plan_adoptions(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> 
 
 def assume_adopted(swarm: Swarm, adoptions: Sequence[Adoption]) -> Swarm:
     """The swarm as it will be afterwards."""
-    added = [
+    added: list[api.Volume] = [
         {"Name": name, "NodeID": old.node_id, "State": "in use", "Driver": "local"}
         for old, name, is_set_aside in adoptions
         if not is_set_aside
     ]
     if not added:
         return swarm
-    listed = {**swarm.volumes(), "Volumes": [*swarm.volumes()["Volumes"], *added]}
+    listed: api.VolumeList = {**swarm.volumes(), "Volumes": [*swarm.volumes()["Volumes"], *added]}
     return replace(swarm, volumes=lambda: listed)
 
 
@@ -107,7 +108,7 @@ def describe_empty_volumes(
     specs: StackSpecs, swarm: Swarm, groups: Sequence[Group], filled: Collection[str]
 ) -> Iterator[str]:
     """A line for each mount of a local volume that has yet to be made, and is not to be `filled`."""
-    services: Mapping[str, Spec] = specs.services
+    services = specs.services
     homes = {name: group.node_id for group in groups for name in group.services}
     for service, spec in services.items():
         slots = range(1, _count_replicas(spec) + 1)
@@ -137,9 +138,9 @@ def _find_removed(swarm: Swarm, name: str) -> set[str]:
     return {key for key, state in swarm.find_current(name).items() if state in stamped} - silent
 
 
-def _count_replicas(spec: Spec) -> int:
+def _count_replicas(spec: api.ServiceSpec) -> int:
     replicas = spec["Mode"].get("Replicated", {}).get("Replicas")
-    return 1 if replicas is None else int(replicas)
+    return 1 if replicas is None else replicas
 
 
 def _is_missing(swarm: Swarm, name: str, home: str) -> bool:

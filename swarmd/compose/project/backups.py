@@ -2,13 +2,16 @@
 
 from collections.abc import Iterator, Mapping
 
+from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.model.settings import BACKUP, BACKUP_COMMAND, BACKUP_MODE, value
 from swarmd.model.storage.operation import Mode
-from swarmd.model.storage.volumes import MIRROR, SHARED_HOME, Spec
+from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
 
 
-def describe_backup_stops(specs: StackSpecs, deployed: Mapping[str, Spec]) -> Iterator[str]:
+def describe_backup_stops(
+    specs: StackSpecs, deployed: Mapping[str, api.ServiceSpec]
+) -> Iterator[str]:
     """A line for each home of these services whose scheduled backups stop its tasks."""
     labels = {name: spec["Labels"] for name, spec in {**deployed, **specs.services}.items()}
     owners = {name: own.get(SHARED_HOME) or name for name, own in labels.items()}

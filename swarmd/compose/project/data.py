@@ -9,8 +9,9 @@ A home's label does not say which volumes went with it, so it never decides betw
 import posixpath
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.data_notes import pins
 from swarmd.compose.errors import ComposeError
@@ -32,7 +33,6 @@ from swarmd.model.storage.volumes import (
     MIRROR,
     REPLICA_SUFFIX,
     SHARED_HOME,
-    Spec,
     Volume,
     home_slot,
     old_copy_label,
@@ -48,11 +48,11 @@ class Swarm:
     """What the swarm has, as its API says it."""
 
     #: the stack's ServiceSpecs, by name
-    services: Mapping[str, Spec]
+    services: Mapping[str, api.ServiceSpec]
     #: by id
-    nodes: Mapping[str, dict[str, Any]]
+    nodes: Mapping[str, api.Node]
     #: `GET /swarmd/volumes`, which asks all nodes, and so is called only if it matters
-    volumes: Callable[[], Mapping[str, Any]]
+    volumes: Callable[[], api.VolumeList]
     #: hostnames or ids of the nodes that, by the user's word, have none of the project's data
     ignored_nodes: Collection[str] = ()
     #: why the list would not show a volume of this name to the caller; empty if it would
@@ -60,13 +60,13 @@ class Swarm:
     #: whether all nodes can keep a project's files in volumes
     takes_folders: Callable[[], bool] = lambda: False
     #: the last specs of removed services whose images are found only by their ids
-    former: Mapping[str, Spec] = field(default_factory=dict)
+    former: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
     #: `GET /swarmd/versions`; empty if the manager is too old for that
-    versions: Callable[[], dict[str, Any]] = dict
+    versions: Callable[[], api.Versions] = api.Versions
 
     def has_safeguards(self) -> bool:
         """Whether the swarm knows guarded deployments and pull policies."""
-        return bool(self.versions().get("FeatureLevel", 0) >= ROLLOUT_LEVEL)
+        return self.versions().get("FeatureLevel", 0) >= ROLLOUT_LEVEL
 
     def explain_doubt(self, volume: str, node_ids: Collection[str]) -> str:
         """Why one of these nodes may have a volume that the list lacks; empty if none can."""
@@ -98,12 +98,12 @@ class Swarm:
         """Whether a service of the stack mounts it, or a node has it."""
         return any(self.users(name)) or bool(self.copies(name))
 
-    def users(self, volume: str) -> Iterator[Spec]:
+    def users(self, volume: str) -> Iterator[api.ServiceSpec]:
         """The stack's services that mount the volume."""
         specs = self.services.values()
         return (spec for spec in specs if any(used.name == volume for used in _list_volumes(spec)))
 
-    def copies(self, name: str) -> list[Mapping[str, Any]]:
+    def copies(self, name: str) -> list[api.Volume]:
         """The volumes of that name."""
         return [copy for copy in self.volumes()["Volumes"] if copy["Name"] == name]
 
@@ -162,7 +162,7 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
 
     `specs` are those of the whole project.  Raises ComposeError.
     """
-    services: Mapping[str, Spec] = specs.services
+    services = specs.services
     mounted = [store for name, spec in services.items() for store in _stores(name, spec, swarm)]
     filled = [store for store in mounted if store.has_data]
     stores = [store for store in mounted if any(_overlap(store, other) for other in filled)]
@@ -179,7 +179,7 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
 
 def tied(specs: StackSpecs, found: Sequence[Group]) -> StackSpecs:
     """The specs with the labels of their groups, and with the pins of all members in each."""
-    services: dict[str, Any] = dict(specs.services)
+    services = dict(specs.services)
     for group in found:
         for name in services.keys() & group.services:
             spec = services[name]
@@ -194,32 +194,32 @@ def tied(specs: StackSpecs, found: Sequence[Group]) -> StackSpecs:
     return replace(specs, services=services)
 
 
-def _created(mount: Spec) -> Spec:
+def _created(mount: api.Mount) -> api.Mount:
     """Compose makes a directory that is missing."""
     if not _data_path(mount) or mount.get("ReadOnly"):
         return mount
     return {**mount, "BindOptions": {**mount.get("BindOptions", {}), "CreateMountpoint": True}}
 
 
-def _data_path(mount: Spec) -> str:
+def _data_path(mount: api.Mount) -> str:
     path = posixpath.normpath(mount.get("Source", ""))
     return "" if mount["Type"] != "bind" or is_system_path(path) else path
 
 
-def has_replicas(spec: Spec) -> bool:
+def has_replicas(spec: api.ServiceSpec) -> bool:
     """Whether it is meant to run several."""
     replicas = spec["Mode"].get("Replicated", {}).get("Replicas") or 0
     return replicas > 1 or is_autoscaled(spec["Labels"])
 
 
-def _list_volumes(spec: Spec) -> list[Volume]:
+def _list_volumes(spec: api.ServiceSpec) -> list[Volume]:
     """The first replica's own volume stands for those of all."""
     return [
         volume._replace(name=volume.name.removesuffix(REPLICA_SUFFIX)) for volume in volumes(spec)
     ]
 
 
-def _stores(name: str, spec: Spec, swarm: Swarm) -> Iterator[_Store]:
+def _stores(name: str, spec: api.ServiceSpec, swarm: Swarm) -> Iterator[_Store]:
     """Nothing of a service whose labels say where it runs."""
     labels, mounts = spec["Labels"], spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
     if labels.get(STICKY) == "no" or move_after(labels) or labels.get(SHARED_HOME):
@@ -242,7 +242,8 @@ def _stores(name: str, spec: Spec, swarm: Swarm) -> Iterator[_Store]:
         if not (
             is_external and any(copy["Driver"] != "local" for copy in swarm.copies(volume.name))
         ):
-            path, has_data = volume.device * volume.is_local, volume.is_writable or is_external
+            path = volume.device if volume.is_local else ""
+            has_data = volume.is_writable or is_external
             has_data |= is_folder_volume(volume.name) and not is_store(volume.name)
             yield _Store(name, volume.name, has_data, path, is_external, not volume.is_local)
 
@@ -253,7 +254,7 @@ def _overlap(store: _Store, other: _Store) -> bool:
     return store.name == other.name
 
 
-def list_partners(spec: Spec, kinds: Collection[str] = PARTNER_LABELS) -> list[str]:
+def list_partners(spec: api.ServiceSpec, kinds: Collection[str] = PARTNER_LABELS) -> list[str]:
     """The services that these labels of its container name."""
     labels = spec["TaskTemplate"]["ContainerSpec"].get("Labels", {})
     entries = ",".join(labels.get(label, "") for label in kinds).split(",")
@@ -281,8 +282,7 @@ class _Placing:
     ) -> None:
         self._specs, self._swarm, self._stores = specs, swarm, stores
         self._chosen = chosen
-        everything: Mapping[str, Spec] = specs.services
-        self._members = {name: everything[name] for name in members if name in everything}
+        self._members = {name: specs.services[name] for name in members if name in specs.services}
         self._owner = min(self._members, key=self._rank)
 
     def _rank(self, name: str) -> tuple[bool, ...]:

@@ -5,17 +5,19 @@ The manual's table is in docs/from-compose.md.  One-shots, builds and uploads ha
 
 from collections.abc import Iterator, Mapping
 
-from swarmd.compose import model
+from swarmd.compose import api, model
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
 from swarmd.compose.relations import name_in
 from swarmd.model.project import COMPOSE
 from swarmd.model.routes import ROUTE, option
-from swarmd.model.storage.volumes import Spec
 
 
 def describe_departures(
-    loaded: Loaded, stack: str, services: Mapping[str, Spec], known: Mapping[str, Spec]
+    loaded: Loaded,
+    stack: str,
+    services: Mapping[str, api.ServiceSpec],
+    known: Mapping[str, api.ServiceSpec],
 ) -> Iterator[str]:
     """Lines for the plan.  What already holds for a service's spec in `known` is not repeated."""
     affected: dict[str, list[str]] = {}
@@ -31,19 +33,19 @@ def describe_departures(
         yield from (f"  {text}: {', '.join(names)}" for text, names in affected.items() if names)
 
 
-def _check_service(stack: str, written: model.Service, spec: Spec) -> dict[str, bool]:
+def _check_service(stack: str, written: model.Service, spec: api.ServiceSpec) -> dict[str, bool]:
     """Each departure, and whether it applies."""
     template = spec["TaskTemplate"]
     container = template.get("ContainerSpec", {})
     mounts = container.get("Mounts", ())
     sources = [mount.get("Source", "") for mount in mounts]
     writable = [mount.get("Source", "") for mount in mounts if not mount.get("ReadOnly")]
-    for kind in ("Config", "Secret"):
-        sources += [reference[f"{kind}Name"] for reference in container.get(f"{kind}s", ())]
+    sources += [reference["ConfigName"] for reference in container.get("Configs", ())]
+    sources += [reference["SecretName"] for reference in container.get("Secrets", ())]
     ports = spec.get("EndpointSpec", {}).get("Ports", ())
     has_ingress_port = any(port.get("PublishMode") != "host" for port in ports)
     has_own_policy = "restart" in written or "restart_policy" in written.get("deploy", {})
-    check = container.get("Healthcheck")
+    check = container.get("Healthcheck", {})
     directory = f"{stack}_{DATA_DIRECTORY}"
     return {
         "files outside volumes are lost at each restart": not container.get("ReadOnly"),

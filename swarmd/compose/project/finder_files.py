@@ -8,24 +8,27 @@ import posixpath
 from collections.abc import Mapping
 from dataclasses import replace
 
-from swarmd.compose import model
+from swarmd.compose import api, model
 from swarmd.compose.load import Loaded
 from swarmd.compose.payloads import SECTIONS
 from swarmd.compose.relations import name_in
 from swarmd.model.storage.folders import FINDER_FILE
-from swarmd.model.storage.volumes import Spec
 from swarmd.model.storage.writers import is_within
 
 
-def keep_finder_files(loaded: Loaded, stack: str, deployed: Mapping[str, Spec]) -> Loaded:
+def keep_finder_files(
+    loaded: Loaded, stack: str, deployed: Mapping[str, api.ServiceSpec]
+) -> Loaded:
     """The project, whose mounts are uploads already, with those that its services have now."""
     loaded = replace(loaded, model=copy.deepcopy(loaded.model))
     for name, service in loaded.model["services"].items():
         spec = deployed.get(name_in(stack, name))
         container = spec["TaskTemplate"].get("ContainerSpec", {}) if spec else {}
-        for kind, section in SECTIONS.items():
-            for reference in container.get(section.capitalize(), ()):
-                source, file = reference[f"{kind.capitalize()}Name"], reference.get("File") or {}
+        uses = {"secrets": container.get("Secrets", []), "configs": container.get("Configs", [])}
+        for section in SECTIONS.values():
+            for reference in uses[section]:
+                source = reference.get("SecretName") or reference["ConfigName"]
+                file = reference.get("File") or {}
                 if source.startswith(f"{stack}_file.") and _fits(service, file.get("Name", "")):
                     loaded.model[section][source] = {"external": True, "name": source}
                     use: model.Reference = {"source": source, "target": file["Name"]}

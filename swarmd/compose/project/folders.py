@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from swarmd.compose import model
+from swarmd.compose import api, model
 from swarmd.compose.containers import volume_name
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.data import Swarm
@@ -37,7 +37,7 @@ from swarmd.model.storage.folders import (
     is_database_file,
     make_store_target,
 )
-from swarmd.model.storage.volumes import SHARED_HOME, Spec, home_slot
+from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.model.storage.writers import is_within
 
 #: The first engine that can mount one file of a volume.
@@ -148,7 +148,7 @@ class FolderChooser:
                 return f"the engine of {name} is older than {SUBPATH_ENGINE}: mount its folder"
         return ""
 
-    def _find_deployed(self, use: Use) -> Spec | None:
+    def _find_deployed(self, use: Use) -> api.ServiceSpec | None:
         return self._swarm.services.get(name_in(self._stack, use.name))
 
     def _is_upload(self, use: Use) -> bool:

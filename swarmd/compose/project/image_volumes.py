@@ -7,8 +7,9 @@ follows from its service, its path and its slot.  From then on it is a named vol
 import posixpath
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
+from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.project.data import has_replicas, list_partners
 from swarmd.compose.project.mounts import UNNAMED, name_anonymous_volume
@@ -16,7 +17,7 @@ from swarmd.model.container_options import VOLUMES_FROM
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.project import ADOPTED_LABEL, COMPOSE
 from swarmd.model.settings import CANARY, ONE_SHOT, STICKY
-from swarmd.model.storage.volumes import REPLICA_SUFFIX, Spec, volumes
+from swarmd.model.storage.volumes import REPLICA_SUFFIX, volumes
 
 #: a service's full name → paths in its containers
 Paths = Mapping[str, Collection[str]]
@@ -31,24 +32,27 @@ class Naming(NamedTuple):
     warnings: Mapping[str, str]
 
 
-def make_source(stack: str, spec: Spec, path: str) -> str:
+def make_source(stack: str, spec: api.ServiceSpec, path: str) -> str:
     """The source of the mount that keeps this path."""
     name = name_anonymous_volume(spec["Name"].removeprefix(f"{stack}_"), path)
     # Also for one replica: `service scale` must not start a second server on its files.
     return f"{stack}_{name}" + REPLICA_SUFFIX * ("Replicated" in spec["Mode"])
 
 
-def find_kept(stack: str, spec: Spec) -> dict[str, str]:
+def find_kept(stack: str, spec: api.ServiceSpec) -> dict[str, str]:
     """The sources that `up` has named, by their paths."""
     named = (volume for volume in volumes(spec) if volume.name.startswith(f"{stack}_{UNNAMED}"))
     return {posixpath.normpath(volume.target): volume.name for volume in named}
 
 
 def plan_names(
-    specs: StackSpecs, declared: Paths, deployed: Mapping[str, Spec], completed: Collection[str]
+    specs: StackSpecs,
+    declared: Paths,
+    deployed: Mapping[str, api.ServiceSpec],
+    completed: Collection[str],
 ) -> Naming:
     """Decide by the paths that each service's image has `declared`.  Raises ComposeError."""
-    services: Mapping[str, Spec] = specs.services
+    services = specs.services
     kept, warnings = {}, {}
     for name, spec in services.items():
         paths = sorted(_find_unnamed(name, services, declared))
@@ -74,7 +78,7 @@ def plan_names(
 
 
 def list_lost_paths(
-    name: str, services: Mapping[str, Spec], declared: Paths, former: Collection[str]
+    name: str, services: Mapping[str, api.ServiceSpec], declared: Paths, former: Collection[str]
 ) -> list[str]:
     """Where a deployed service would lose data if it got a new image without `plan_names`.
 
@@ -88,7 +92,7 @@ def list_lost_paths(
 
 def add_mounts(specs: StackSpecs, kept: Paths) -> StackSpecs:
     """The specs with a named volume at each of these paths, and tied to it."""
-    services: dict[str, Any] = dict(specs.services)
+    services = dict(specs.services)
     for name in services.keys() & kept.keys():
         spec = services[name]
         mounts = [mount for mount in _get_mounts(spec) if _get_path(mount) not in kept[name]]
@@ -110,22 +114,22 @@ def add_mounts(specs: StackSpecs, kept: Paths) -> StackSpecs:
 
 def label_adopted(specs: StackSpecs, adopted: Paths) -> StackSpecs:
     """The specs with a record of these paths, by which the leader refuses a rollback."""
-    services: dict[str, Any] = dict(specs.services)
+    services = dict(specs.services)
     for name, spec in services.items():
         if paths := ":".join(sorted(adopted.get(name, ()))):
             services[name] = {**spec, "Labels": {**spec["Labels"], ADOPTED_LABEL: paths}}
     return replace(specs, services=services)
 
 
-def _get_mounts(spec: Spec) -> list[Spec]:
+def _get_mounts(spec: api.ServiceSpec) -> list[api.Mount]:
     return list(spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ()))
 
 
-def _get_path(mount: Spec) -> str:
-    return str(posixpath.normpath(mount["Target"]))
+def _get_path(mount: api.Mount) -> str:
+    return posixpath.normpath(mount["Target"])
 
 
-def _find_unnamed(name: str, services: Mapping[str, Spec], declared: Paths) -> set[str]:
+def _find_unnamed(name: str, services: Mapping[str, api.ServiceSpec], declared: Paths) -> set[str]:
     """Only a mount at that very path replaces an image's volume: one above it does not."""
     spec = services[name]
     container = spec["TaskTemplate"]["ContainerSpec"]
@@ -138,7 +142,7 @@ def _find_unnamed(name: str, services: Mapping[str, Spec], declared: Paths) -> s
     return written | (set(declared.get(name, ())) - covered)
 
 
-def _list_lenders(name: str, services: Mapping[str, Spec]) -> Iterator[str]:
+def _list_lenders(name: str, services: Mapping[str, api.ServiceSpec]) -> Iterator[str]:
     """The services whose volumes it gets by `volumes_from`, directly or not."""
     found = [name]
     for borrower in found:
@@ -148,7 +152,7 @@ def _list_lenders(name: str, services: Mapping[str, Spec]) -> Iterator[str]:
                 yield lender
 
 
-def _explain_obstacle(name: str, services: Mapping[str, Spec]) -> str:
+def _explain_obstacle(name: str, services: Mapping[str, api.ServiceSpec]) -> str:
     """Why its tasks cannot hand a volume on; empty if they can."""
     if obstacle := _explain_own_obstacle(services[name]):
         return f"it {obstacle}"
@@ -165,8 +169,12 @@ def _explain_obstacle(name: str, services: Mapping[str, Spec]) -> str:
     return ""
 
 
-def _explain_own_obstacle(spec: Spec) -> str:
-    orders = [(spec.get(key) or {}).get("Order") for key in ("UpdateConfig", "RollbackConfig")]
+def _explain_own_obstacle(spec: api.ServiceSpec) -> str:
+    orders = [
+        config.get("Order")
+        for config in (spec.get("UpdateConfig"), spec.get("RollbackConfig"))
+        if config
+    ]
     if spec["Mode"].keys().isdisjoint(("Replicated", "Global")):
         return "is a job"
     if "start-first" in orders:

@@ -3,20 +3,23 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
+from swarmd.compose import api
 from swarmd.model.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
 from swarmd.model.settings import BACKUP
 from swarmd.model.storage.folders import is_store
-from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, Spec, volumes
+from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, volumes
 
 _TRAEFIK_RULE = re.compile(r"traefik\.http\.routers\.[^.]+\.rule")
 _TRAEFIK_CHAIN = re.compile(r"traefik\.http\.routers\.[^.]+\.middlewares")
 
 
-def _list_data(spec: Spec) -> set[str]:
+def _list_data(spec: api.ServiceSpec) -> set[str]:
     return {v.name for v in volumes(spec) if v.keeps_data and v.is_local and not is_store(v.name)}
 
 
-def describe_unmounted(before: Mapping[str, Spec], after: Iterable[Spec]) -> Iterator[str]:
+def describe_unmounted(
+    before: Mapping[str, api.ServiceSpec], after: Iterable[api.ServiceSpec]
+) -> Iterator[str]:
     """A sentence for each service of a stack with data that no service mounts afterwards."""
     mounted = {volume.name for spec in after for volume in volumes(spec)}
     for name, spec in sorted(before.items()):
@@ -24,7 +27,9 @@ def describe_unmounted(before: Mapping[str, Spec], after: Iterable[Spec]) -> Ite
             yield f"no service mounts volume {', '.join(left)} of {name} any more: its data stays behind"
 
 
-def describe_unprotected(removed: Mapping[str, Spec], after: Mapping[str, Spec]) -> Iterator[str]:
+def describe_unprotected(
+    removed: Mapping[str, api.ServiceSpec], after: Mapping[str, api.ServiceSpec]
+) -> Iterator[str]:
     """A sentence for each removed service whose data goes on without its backups or its mirror."""
     for name, spec in sorted(removed.items()):
         heirs = [new for new in after.values() if _list_data(new) & _list_data(spec)]
@@ -38,7 +43,9 @@ def describe_unprotected(removed: Mapping[str, Spec], after: Mapping[str, Spec])
             )
 
 
-def describe_unguarded(removed: Mapping[str, Spec], new: Mapping[str, Spec]) -> Iterator[str]:
+def describe_unguarded(
+    removed: Mapping[str, api.ServiceSpec], new: Mapping[str, api.ServiceSpec]
+) -> Iterator[str]:
     """A sentence for each new service that may get a removed one's pages without their guard."""
     for name, spec in sorted(removed.items()):
         for heir in (heir for heir in new.values() if _list_hosts(heir) & _list_hosts(spec)):
@@ -50,19 +57,19 @@ def describe_unguarded(removed: Mapping[str, Spec], new: Mapping[str, Spec]) -> 
                 )
 
 
-def _list_labels(spec: Spec) -> dict[str, str]:
+def _list_labels(spec: api.ServiceSpec) -> dict[str, str]:
     """Traefik's labels may be the container's."""
     return {**spec["TaskTemplate"]["ContainerSpec"].get("Labels", {}), **spec["Labels"]}
 
 
-def _list_hosts(spec: Spec) -> set[str]:
+def _list_hosts(spec: api.ServiceSpec) -> set[str]:
     labels = _list_labels(spec)
     rules = " ".join(text for label, text in labels.items() if _TRAEFIK_RULE.fullmatch(label))
     own = (re.split("[/:]", route.strip())[0] for route in labels.get(ROUTE, "").split(","))
     return {host.lower() for host in (*own, *re.findall("`([^`/]+)`", rules))} - {""}
 
 
-def _list_guards(spec: Spec) -> dict[str, str]:
+def _list_guards(spec: api.ServiceSpec) -> dict[str, str]:
     """By kind, the labels that guard a route.  Any of Traefik's middlewares may."""
     labels = _list_labels(spec)
     guards = {label: label for label in (ALLOW, AUTH, FORWARD_AUTH) if labels.get(label)}
@@ -70,6 +77,6 @@ def _list_guards(spec: Spec) -> dict[str, str]:
     return guards | {"middlewares": chain} if chain else guards
 
 
-def has_routes(spec: Spec) -> bool:
+def has_routes(spec: api.ServiceSpec) -> bool:
     """Whether a spec's labels name a host for the proxy."""
     return bool(_list_hosts(spec))

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.model.container_options import NETWORK_OF, READY
 from swarmd.model.rollout import (
@@ -16,7 +17,6 @@ from swarmd.model.rollout import (
 )
 from swarmd.model.routes import ROUTE
 from swarmd.model.settings import ONE_SHOT, PRE_PULL
-from swarmd.model.storage.volumes import Spec
 
 _PRE_PULL_TIMEOUT, _PORT_TIMEOUT = "30m", "1m"
 _PLAN_TEXTS = {
@@ -31,10 +31,10 @@ _PLAN_TEXTS = {
 
 def add_safeguards(specs: StackSpecs, policies: Mapping[str, PullPolicy]) -> StackSpecs:
     """The specs with those of the labels that the files do not set."""
-    services: Mapping[str, Spec] = specs.services
+    services = specs.services
     # The server behind such a service's port may be a partner that waits for it.
     shared = {_get_container_labels(spec).get(NETWORK_OF) for spec in services.values()}
-    guarded = {}
+    guarded: dict[str, api.ServiceSpec] = {}
     for name, spec in services.items():
         # With `always`, the deployment itself pulls, and pins the digest.
         policy = PullPolicy.NEVER if policies[name] is PullPolicy.NEVER else PullPolicy.MISSING
@@ -51,11 +51,11 @@ def add_safeguards(specs: StackSpecs, policies: Mapping[str, PullPolicy]) -> Sta
     return replace(specs, services=guarded)
 
 
-def _get_container_labels(spec: Spec) -> Mapping[str, str]:
-    return dict(spec["TaskTemplate"]["ContainerSpec"].get("Labels", {}))
+def _get_container_labels(spec: api.ServiceSpec) -> Mapping[str, str]:
+    return spec["TaskTemplate"]["ContainerSpec"].get("Labels", {})
 
 
-def _has_unchecked_port(spec: Spec) -> bool:
+def _has_unchecked_port(spec: api.ServiceSpec) -> bool:
     """Only a node knows whether the image has a check."""
     test = spec["TaskTemplate"]["ContainerSpec"].get("Healthcheck", {}).get("Test") or ["NONE"]
     if (
@@ -68,9 +68,11 @@ def _has_unchecked_port(spec: Spec) -> bool:
     return ROUTE in spec["Labels"] or any(port.get("Protocol", "tcp") == "tcp" for port in ports)
 
 
-def describe_safeguards(specs: StackSpecs, deployed: Mapping[str, Spec]) -> Iterator[str]:
+def describe_safeguards(
+    specs: StackSpecs, deployed: Mapping[str, api.ServiceSpec]
+) -> Iterator[str]:
     """A line of the plan for each of these labels that is new to some services."""
-    services: Mapping[str, Spec] = specs.services
+    services = specs.services
     names: dict[str, list[str]] = {}
     for label, text in _PLAN_TEXTS.items():
         for name, spec in services.items():

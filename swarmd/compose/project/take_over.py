@@ -6,11 +6,11 @@ A mount of a container corresponds to the mount of the same service at the same 
 import posixpath
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from msgspec import structs
 
-from swarmd.compose import model
+from swarmd.compose import api, model
 from swarmd.compose.containers import volume_name
 from swarmd.compose.data_notes import pins
 from swarmd.compose.load import Loaded
@@ -23,7 +23,7 @@ from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.storage.folders import FILE_SUFFIX
 from swarmd.model.storage.take_over import Copy, Installation
-from swarmd.model.storage.volumes import Spec, expand_slot, home_slot, old_copy_label
+from swarmd.model.storage.volumes import expand_slot, home_slot, old_copy_label
 from swarmd.model.storage.writers import describe_source, is_within
 from swarmd.ports.compose import ComposeContainer, ComposeMount
 
@@ -164,26 +164,28 @@ class Origin:
         uses = list(self.list_uses(loaded.model["services"]))
         names = self.name_volumes(loaded) - {use.mount.source for use in uses}
         homes = {home_label(name_in(self.stack, u.container.service), u.slot) for u in uses}
-        nodes = {}
+        nodes: dict[str, api.Node] = {}
         for node_id, node in swarm.nodes.items():
             labels = {key: text for key, text in node["Spec"]["Labels"].items() if key not in homes}
             labels |= dict.fromkeys(homes if node_id == self.node_id else (), "yes")
             nodes[node_id] = {**node, "Spec": {**node["Spec"], "Labels": labels}}
-        listed = dict(swarm.volumes())
-        new: dict[str, Any] = {"NodeID": self.node_id, "Driver": "local", "State": "idle"}
+        listed = swarm.volumes().copy()
+        new: api.Volume = {"NodeID": self.node_id, "Driver": "local", "State": "idle"}
         new |= {"Hostname": self.host, "UsedBy": [], "IsAnonymous": False}
-        added = [{**new, "Name": name} for name in sorted(names)]
+        added: list[api.Volume] = [{**new, "Name": name} for name in sorted(names)]
         # `plan_copies` refuses an earlier volume of such a name.
         listed["Volumes"] = [*(v for v in listed["Volumes"] if v["Name"] not in names), *added]
         listed["Writers"] = {**listed.get("Writers", {}), self.node_id: self._list_strangers(swarm)}
         return replace(swarm, nodes=nodes, volumes=lambda: listed)
 
-    def _list_strangers(self, swarm: Swarm) -> list[Mapping[str, Any]]:
+    def _list_strangers(self, swarm: Swarm) -> list[api.Writer]:
         own = {container.name for container in self.installation.containers}
         writers = swarm.volumes().get("Writers", {}).get(self.node_id, ())
         return [writer for writer in writers if writer["Name"] not in own]
 
-    def _pair_mounts(self, services: Mapping[str, Spec]) -> Iterator[tuple[Use, Spec, Spec]]:
+    def _pair_mounts(
+        self, services: Mapping[str, api.ServiceSpec]
+    ) -> Iterator[tuple[Use, api.ServiceSpec, api.Mount]]:
         """Each use with its service's spec, and the mount that takes its place, if any."""
         for name, spec in services.items():
             mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
@@ -191,7 +193,7 @@ class Origin:
             for use in self.list_uses([name.removeprefix(f"{self.stack}_")]):
                 yield use, spec, by_target.get(use.mount.target, {})
 
-    def plan_homes(self, services: Mapping[str, Spec]) -> dict[tuple[str, int], str]:
+    def plan_homes(self, services: Mapping[str, api.ServiceSpec]) -> dict[tuple[str, int], str]:
         """The slots whose home this node becomes."""
         homes = {}
         here = {"node.id": self.node_id, "node.hostname": self.host.lower()}
@@ -208,7 +210,9 @@ class Origin:
                 homes[home_slot(spec["Labels"], spec["Name"], use.slot)] = self.node_id
         return homes
 
-    def plan_copies(self, services: Mapping[str, Spec], swarm: Swarm) -> list[tuple[Use, Copy]]:
+    def plan_copies(
+        self, services: Mapping[str, api.ServiceSpec], swarm: Swarm
+    ) -> list[tuple[Use, Copy]]:
         """One copy for each volume that gets data.  No data may be left without a place."""
         pairs = list(self._pair_mounts(services))
         copies: dict[str, tuple[Use, Copy]] = {}
@@ -241,7 +245,7 @@ class Origin:
             self._check_copy(use, copy, swarm)
         return list(copies.values())
 
-    def _check_readable(self, mount: ComposeMount, new: Spec) -> None:
+    def _check_readable(self, mount: ComposeMount, new: api.Mount) -> None:
         """A container keeps a folder that has been moved, while its engine tells the former path."""
         is_unseen = mount.content == "other" and mount.source.startswith("/")
         if is_unseen and mount.is_writable and new.get("Type") == "volume":
@@ -251,7 +255,7 @@ class Origin:
                 "it by its absolute path, from outside the project"
             )
 
-    def _advise(self, use: Use, spec: Spec) -> str:
+    def _advise(self, use: Use, spec: api.ServiceSpec) -> str:
         service, count = use.container.service, len(self.list_replicas(use.container.service))
         if spec["Mode"].get("Replicated", {}).get("Replicas", count) < use.slot:
             return f"add --scale {service}={count}"
@@ -321,7 +325,7 @@ def _is_of_project(loaded: Loaded, mount: model.Mount) -> bool:
     return posixpath.normpath(mount.get("source", "")) in find_uses(loaded)
 
 
-def _make_copy(use: Use, new: Spec) -> Copy | None:
+def _make_copy(use: Use, new: api.Mount) -> Copy | None:
     options, is_file = new.get("VolumeOptions", {}), use.mount.content == "file"
     name, driver = expand_slot(new.get("Source", ""), use.slot), options.get("DriverConfig", {})
     is_plain = driver.get("Name", "") in ("", "local") and not driver.get("Options")

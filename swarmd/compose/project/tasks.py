@@ -4,8 +4,9 @@ import copy
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Final
 
+from swarmd.compose import api
 from swarmd.compose.data_notes import pins
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.data import Group, Swarm
@@ -15,11 +16,11 @@ from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.project import COMPOSE, START_DEADLINE
 from swarmd.model.rollout import HEALTH_WAIT
 from swarmd.model.settings import autoscaled_hint, is_autoscaled
-from swarmd.model.storage.volumes import Spec
 
 #: Remembers `--node` for the next `up`.  It is no setting: only the command line reads it.
 _NODE_LABEL = "io.swarmd.project.node"
 _DEFAULT_START_DEADLINE, _DEFAULT_HEALTH_WAIT = "10m", "1m"
+_ADDRESS_KEYS: Final = ("ipv4_address", "ipv6_address")
 _SCALE = re.compile(r"(.+)=([0-9]{1,9})")
 
 
@@ -100,7 +101,9 @@ def pin_services(loaded: Loaded, swarm: Swarm, hostnames: Mapping[str, str]) -> 
     return loaded
 
 
-def check_data_nodes(services: Mapping[str, Spec], groups: Sequence[Group], swarm: Swarm) -> None:
+def check_data_nodes(
+    services: Mapping[str, api.ServiceSpec], groups: Sequence[Group], swarm: Swarm
+) -> None:
     """Raises PreconditionError if `--node` would part a service from its data."""
     for group in groups:
         home = swarm.names({group.node_id}) if group.node_id else ""
@@ -115,9 +118,9 @@ def check_data_nodes(services: Mapping[str, Spec], groups: Sequence[Group], swar
 def check_fixed_addresses(loaded: Loaded, names: Collection[str]) -> None:
     """Raises ComposeError if one of these services asks for an address, which nobody could reach."""
     for name in sorted(names):
-        networks: Mapping[str, Any] = loaded.model["services"][name].get("networks") or {}
+        networks = loaded.model["services"][name].get("networks") or {}
         for network, options in networks.items():
-            for key in ("ipv4_address", "ipv6_address"):
+            for key in _ADDRESS_KEYS:
                 if address := (options or {}).get(key):
                     raise loaded.place("services", name, "networks", network, key).refusal(
                         f"a task cannot have a fixed address: remove this key, and use the name "
@@ -125,7 +128,7 @@ def check_fixed_addresses(loaded: Loaded, names: Collection[str]) -> None:
                     )
 
 
-def warn_of_sockets(services: Mapping[str, Spec], swarm: Swarm) -> Iterator[str]:
+def warn_of_sockets(services: Mapping[str, api.ServiceSpec], swarm: Swarm) -> Iterator[str]:
     """A warning for each service that may watch another engine than the project's."""
     for name, spec in services.items() if len(swarm.nodes) > 1 else ():
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())

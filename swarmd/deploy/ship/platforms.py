@@ -2,13 +2,13 @@
 
 from collections.abc import Iterable
 
-from swarmd.client.http import Json
+from swarmd.compose import api
 from swarmd.engine.archive import platform_of
 
 _NAMED = 3
 
 
-def node_platforms(nodes: Iterable[Json]) -> dict[str, list[str]]:
+def node_platforms(nodes: Iterable[api.Node]) -> dict[str, list[str]]:
     """The host names of the nodes that may get tasks, by their platform."""
     found: dict[str, list[str]] = {}
     described = [one for one in nodes if one["Description"].get("Platform", {}).get("Architecture")]

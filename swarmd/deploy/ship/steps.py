@@ -13,7 +13,7 @@ from typing import IO, Any, cast
 from swarmd.client.background import run_in_background
 from swarmd.client.http import Client, Json, path
 from swarmd.client.progress import report_progress
-from swarmd.compose import Loaded
+from swarmd.compose import Loaded, api
 from swarmd.compose.model import Model
 from swarmd.compose.relations import in_start_order
 from swarmd.deploy.ship import tags
@@ -40,7 +40,7 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
     say: tuple[Say, Say],
     *,
     is_quiet: bool = False,
-    nodes: Collection[Json] = (),
+    nodes: Collection[api.Node] = (),
     on_built: Callable[[str, Json], None] = lambda _name, _image: None,
     copies: PendingCopies | None = None,
 ) -> Loaded:
@@ -55,7 +55,9 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
     if not any("build" in service for service in loaded.written["services"].values()):
         return loaded
     known = KnownLayers(client, stack)
-    wanted = recipes(loaded, str(folder), node_platforms(nodes or client.list("/nodes")))
+    wanted = recipes(
+        loaded, str(folder), node_platforms(nodes or cast("list[api.Node]", client.list("/nodes")))
+    )
     shipper = _Shipper(client, stack, Docker(), say, known)
     for recipe in wanted:
         shipper.docker.check(recipe)

@@ -7,14 +7,16 @@ removed, only the stack's revisions know which id the tag stood for.
 import functools
 import itertools
 from collections.abc import Callable
+from typing import cast
 
 from swarmd import compose
-from swarmd.client.http import ApiError, Client, Json, path
+from swarmd.client.http import ApiError, Client, path
+from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.relations import name_in
+from swarmd.deploy import answers
 from swarmd.model.project import TAKEN_FROM_LABEL
-from swarmd.model.storage.volumes import Spec
 
 
 def fetch_former_specs(
@@ -23,7 +25,7 @@ def fetch_former_specs(
     loaded: compose.Loaded,
     swarm: Swarm,
     is_published: Callable[[str], object],
-) -> dict[str, Spec]:
+) -> dict[str, api.ServiceSpec]:
     """Fetch the last specs of removed services whose taken-over image is in no registry."""
     services = loaded.model["services"]
     tags = {name_in(stack, name): service.get("image", "") for name, service in services.items()}
@@ -39,19 +41,19 @@ def fetch_former_specs(
     }
 
 
-def fetch_last_specs(client: Client, stack: str, names: set[str]) -> dict[str, Spec]:
+def fetch_last_specs(client: Client, stack: str, names: set[str]) -> dict[str, api.ServiceSpec]:
     """Fetch the last spec of each of these services from the stack's revisions."""
     target = path("swarmd", "stacks", stack, "revisions")
     try:
-        revisions = client.list(target)
+        revisions = cast("list[answers.Revision]", client.list(target))
     except ApiError as error:
         if not error.is_not_found:
             raise
         return {}
 
     @functools.cache
-    def fetch_objects(number: int) -> list[Json]:
-        return list(client.get(f"{target}/{number}", {"specs": "1"})["Objects"])
+    def fetch_objects(number: int) -> list[answers.Member]:
+        return cast("answers.Revision", client.get(f"{target}/{number}", {"specs": "1"}))["Objects"]
 
     before_removal = {
         changed["Name"]: before["Number"]

@@ -1,10 +1,9 @@
 """Adds the images and the data of an installation of Docker Compose to the plan of `swarmd up`."""
 
 import os
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from swarmd import compose
 from swarmd.compose.convert import IMAGE_LABEL
@@ -18,7 +17,6 @@ from swarmd.errors import PreconditionError
 from swarmd.model.names import familiar_image, short_image
 from swarmd.model.storage.folders import FINDER_FILE
 from swarmd.model.storage.take_over import Copy, Order, Phase
-from swarmd.model.storage.volumes import Spec
 from swarmd.ports.compose import ComposeContainer
 
 
@@ -83,13 +81,13 @@ class TakeOver:
         full_name, container = name_in(self.origin.stack, name), self.origin.list_replicas(name)[0]
         if deployed := self._current_swarm.services.get(full_name):
             self._image_labels[full_name] = deployed["Labels"][IMAGE_LABEL]
-            return str(deployed["TaskTemplate"]["ContainerSpec"]["Image"])
+            return deployed["TaskTemplate"]["ContainerSpec"]["Image"]
         if not container.image_id:
             raise self.origin.refuse(
                 f"the engine no longer has the image of {container.name}: let Compose recreate that "
                 "container first"
             )
-        written: Spec = dict(loaded.written["services"][name])
+        written = loaded.written["services"][name]
         if "build" in written:
             image, note = container.image_id, "; the next `up` builds it"
         else:
@@ -124,7 +122,7 @@ class TakeOver:
 
     def complete(self, specs: compose.StackSpecs) -> compose.StackSpecs:
         """Plan the copies for these specs, and return the specs as they are sent."""
-        services: dict[str, Any] = dict(specs.services)
+        services = dict(specs.services)
         if not self.is_resumed:
             self._copies = self.origin.plan_copies(services, self._current_swarm)
             self._homes = self.origin.plan_homes(services)
@@ -167,14 +165,15 @@ class TakeOver:
 
     def list_warnings(self, specs: compose.StackSpecs) -> Iterator[str]:
         """Yield a warning for each way in which the stack will differ from the installation."""
-        services: Mapping[str, Spec] = specs.services
-        for name in () if self.is_resumed else self._names:
-            count = len(self.origin.list_replicas(name))
-            mode = services[name_in(self.origin.stack, name)]["Mode"]
-            if mode.get("Replicated", {}).get("Replicas", count) < count:
-                yield f"{name} has more containers under Compose: to keep that, add --scale {name}={count}"
-            if "pre_stop" in self.loaded.written["services"][name]:
-                yield f"Compose's {name} is stopped without its pre_stop hooks: if it needs them, run `docker compose stop` first"
+        services = specs.services
+        if not self.is_resumed:
+            for name in self._names:
+                count = len(self.origin.list_replicas(name))
+                mode = services[name_in(self.origin.stack, name)]["Mode"]
+                if mode.get("Replicated", {}).get("Replicas", count) < count:
+                    yield f"{name} has more containers under Compose: to keep that, add --scale {name}={count}"
+                if "pre_stop" in self.loaded.written["services"][name]:
+                    yield f"Compose's {name} is stopped without its pre_stop hooks: if it needs them, run `docker compose stop` first"
         for container in self.origin.installation.containers:
             if container.service not in self._names and not container.is_one_off:
                 yield f"The stopped container {container.name} is not taken over, and keeps its data"

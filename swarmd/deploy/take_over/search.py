@@ -117,8 +117,9 @@ def _check_unsearched(
         return
     pattern = re.compile(rf"{re.escape(stack)}[-_]({'|'.join(map(re.escape, names))})[-_][0-9]+")
     for volume in swarm.volumes()["Volumes"]:
-        is_anonymous = volume["NodeID"] == node_id and volume["IsAnonymous"]
-        for user in filter(pattern.fullmatch, volume["UsedBy"] if is_anonymous else ()):
+        if volume["NodeID"] != node_id or not volume["IsAnonymous"]:
+            continue
+        for user in filter(pattern.fullmatch, volume["UsedBy"]):
             raise PreconditionError(
                 one_line(
                     f"container {user} of Docker Compose on {host} has data that cannot be taken "

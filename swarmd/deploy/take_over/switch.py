@@ -2,11 +2,13 @@
 
 import contextlib
 from collections.abc import Iterator
+from typing import cast
 
 import msgspec
 
-from swarmd.client.http import Client, Json, filters, path
+from swarmd.client.http import Client, filters, path
 from swarmd.client.polling import Deadline, poll, retry
+from swarmd.compose import api
 from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.remove import remove_all
 from swarmd.deploy.take_over.plan import TakeOver
@@ -22,7 +24,7 @@ _POLL_INTERVAL_S, _PROGRESS_INTERVAL_S = 0.5, 5.0
 _STEP_TIMEOUT_S = 180.0
 
 
-def may_have_written(task: Json) -> bool:
+def may_have_written(task: api.Task) -> bool:
     """Whether a task has a writable mount, and its container may have started."""
     status, mounts = task["Status"], task["Spec"]["ContainerSpec"].get("Mounts", ())
     has_not_started = "starting container failed" in status.get("Err", "")
@@ -32,7 +34,7 @@ def may_have_written(task: Json) -> bool:
     return any(mount.get("Source") and not mount.get("ReadOnly") for mount in mounts)
 
 
-def _may_still_run(task: Json) -> bool:
+def _may_still_run(task: api.Task) -> bool:
     state = TaskState(task["Status"]["State"])
     if state in UNPLACED_STATES:
         return task["DesiredState"] not in (TaskState.SHUTDOWN, TaskState.REMOVE)
@@ -137,7 +139,7 @@ class Switch:
 
     def _remove_unused_stack(self) -> bool:
         """Remove the stack unless one of its tasks may have written; return whether it is gone."""
-        if any(map(may_have_written, self._client.list("/tasks", self._stack_filter))):
+        if any(map(may_have_written, self._list_tasks())):
             return False
         if self._send_order(self._status.phase).has_started:  # the leader may not know yet
             return False
@@ -157,11 +159,14 @@ class Switch:
         """Stop the stack's tasks, keeping their containers; return whether all ended in time."""
         self._order_services("stop")
         answers = poll(
-            lambda: self._client.list("/tasks", self._stack_filter),
+            self._list_tasks,
             interval_s=_POLL_INTERVAL_S,
             timeout_s=_STEP_TIMEOUT_S,
         )
         return any(not any(map(_may_still_run, tasks)) for tasks in answers)
+
+    def _list_tasks(self) -> list[api.Task]:
+        return cast("list[api.Task]", self._client.list("/tasks", self._stack_filter))
 
     def _order_services(self, verb: str) -> None:
         for service in self._client.list("/services", self._stack_filter):

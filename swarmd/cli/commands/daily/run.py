@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, cast
 
 import click
 
@@ -25,6 +25,7 @@ from swarmd.cli.registry import auth_header
 from swarmd.client.files import text
 from swarmd.client.planned import PlannedClient
 from swarmd.client.services import warnings_of
+from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.envfile import parse_as_compose
 from swarmd.compose.relations import name_in
@@ -220,7 +221,7 @@ def _derive_specs(
 ) -> compose.StackSpecs:
     """The specs with the one-off service in place of its origin."""
     origin = name_in(specs.stack, args[0])
-    spec = derive_spec(specs.services[origin], name, args, flags)
+    spec = cast("api.ServiceSpec", derive_spec(specs.services[origin], name, args, flags))
     deployed = plan.data.swarm.services.get(origin, {"Labels": {}})
     if deployed["Labels"].get(IMAGE_LABEL) == spec["Labels"][IMAGE_LABEL]:
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = fetch_running_image(plan.client, origin)

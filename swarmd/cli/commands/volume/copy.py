@@ -48,7 +48,7 @@ def import_(session: Session, args: list[str], /, **flags: Any) -> None:
             )
             click.echo(one_line(warning), err=True)
         ended = import_volume(client, target, source, _make_display(), replace=flags["replace"])
-    report_outcomes(client, [ended])
+    report_outcomes(client, [dict(ended)])
     if target.is_undeployed:
         click.echo("No service mounts it yet: the next `swarmd up` will.")
 
@@ -69,7 +69,7 @@ def export(session: Session, args: list[str], /, **flags: Any) -> None:
     with _create_archive(name) as write, contextlib.redirect_stdout(messages):
         ended = export_volume(client, target, write, _make_display(), is_live=flags["live"])
     with contextlib.redirect_stdout(messages):
-        report_outcomes(client, [ended])
+        report_outcomes(client, [dict(ended)])
 
 
 def _find_target(

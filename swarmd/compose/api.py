@@ -1,0 +1,339 @@
+"""The JSON of the daemon's API as types: Docker's objects, and swarmd's list of volumes.
+
+They have the keys that a deployment reads or changes.  The dicts have more, which are passed on.
+Docker leaves zero values out, so any key may be absent.  Nothing is checked at run time: a value
+is cast once, where it is fetched or where `convert` makes it.
+"""
+
+from typing import TypedDict
+
+from swarmd.compose.model import Labels
+
+
+class Driver(TypedDict, total=False):
+    """A volume's driver."""
+
+    Name: str
+    Options: Labels
+
+
+class VolumeOptions(TypedDict, total=False):
+    """The options of a volume mount; an external volume has no `Labels`."""
+
+    NoCopy: bool
+    Subpath: str
+    Labels: Labels
+    DriverConfig: Driver
+
+
+class BindOptions(TypedDict, total=False):
+    """The options of a bind mount."""
+
+    CreateMountpoint: bool
+    NonRecursive: bool
+
+
+class Mount(TypedDict, total=False):
+    """A mount; `Source` may be a template."""
+
+    Type: str
+    Source: str
+    Target: str
+    ReadOnly: bool
+    VolumeOptions: VolumeOptions
+    BindOptions: BindOptions
+
+
+class File(TypedDict, total=False):
+    """Where a container gets a secret or config."""
+
+    Name: str
+    UID: str
+    GID: str
+    Mode: int
+
+
+class Reference(TypedDict, total=False):
+    """The use of a secret or config."""
+
+    SecretName: str
+    ConfigName: str
+    File: File
+
+
+class Healthcheck(TypedDict, total=False):
+    """A container's health check."""
+
+    Test: list[str]
+
+
+class ContainerSpec(TypedDict, total=False):
+    """A task's container."""
+
+    Image: str
+    Labels: Labels
+    ReadOnly: bool
+    Mounts: list[Mount]
+    Secrets: list[Reference]
+    Configs: list[Reference]
+    Healthcheck: Healthcheck
+
+
+class Platform(TypedDict, total=False):
+    """What an image runs on."""
+
+    Architecture: str
+    OS: str
+
+
+class Placement(TypedDict, total=False):
+    """Where tasks may run."""
+
+    Constraints: list[str]
+    Platforms: list[Platform]
+
+
+class RestartPolicy(TypedDict, total=False):
+    """What happens when a task ends."""
+
+    Condition: str
+
+
+class TaskSpec(TypedDict, total=False):
+    """What each task of a service is made from."""
+
+    ContainerSpec: ContainerSpec
+    Placement: Placement
+    RestartPolicy: RestartPolicy
+    ForceUpdate: int
+
+
+class Replicated(TypedDict, total=False):
+    """The mode with a number of tasks."""
+
+    Replicas: int
+
+
+class Mode(TypedDict, total=False):
+    """Has one key: this, `Global`, `ReplicatedJob` or `GlobalJob`."""
+
+    Replicated: Replicated
+
+
+class UpdateConfig(TypedDict, total=False):
+    """How an update or rollback proceeds."""
+
+    FailureAction: str
+    Order: str
+
+
+class Port(TypedDict, total=False):
+    """A published port."""
+
+    Protocol: str
+    TargetPort: int
+    PublishedPort: int
+    PublishMode: str
+    #: only in a client: a spec has the addresses in a label
+    HostIP: str
+
+
+class Endpoint(TypedDict, total=False):
+    """The ports that a service asks for, or has got."""
+
+    Ports: list[Port]
+
+
+class ServiceSpec(TypedDict, total=False):
+    """What a service is to be."""
+
+    Name: str
+    Labels: Labels
+    TaskTemplate: TaskSpec
+    Mode: Mode
+    UpdateConfig: UpdateConfig
+    RollbackConfig: UpdateConfig
+    EndpointSpec: Endpoint
+
+
+class Version(TypedDict):
+    """What an update has to name."""
+
+    Index: int
+
+
+class ServiceStatus(TypedDict):
+    """Listed only with `status=true`."""
+
+    RunningTasks: int
+
+
+class Service(TypedDict, total=False):
+    """`GET /services/{id}`."""
+
+    ID: str
+    Version: Version
+    Spec: ServiceSpec
+    Endpoint: Endpoint
+    ServiceStatus: ServiceStatus
+
+
+class Status(TypedDict, total=False):
+    """Of a task or a node."""
+
+    State: str
+    Err: str
+
+
+class Task(TypedDict, total=False):
+    """`GET /tasks/{id}`."""
+
+    NodeID: str
+    Spec: TaskSpec
+    Status: Status
+    DesiredState: str
+
+
+class NodeSpec(TypedDict, total=False):
+    """What users set on a node."""
+
+    Labels: Labels
+    Availability: str
+
+
+class Engine(TypedDict, total=False):
+    """A node's engine."""
+
+    EngineVersion: str
+
+
+class NodeDescription(TypedDict, total=False):
+    """What a node reports of itself."""
+
+    Hostname: str
+    Platform: Platform
+    Engine: Engine
+    Grants: list[str]
+
+
+class Node(TypedDict, total=False):
+    """`GET /nodes/{id}`."""
+
+    ID: str
+    Spec: NodeSpec
+    Description: NodeDescription
+    Status: Status
+
+
+class Pool(TypedDict, total=False):
+    """One subnet."""
+
+    Subnet: str
+    IPRange: str
+    Gateway: str
+
+
+class Ipam(TypedDict, total=False):
+    """The subnets of a network."""
+
+    Config: list[Pool] | None
+
+
+class Network(TypedDict, total=False):
+    """`GET /networks/{id}`, and the body that creates one.  An engine's may have nulls."""
+
+    Name: str
+    Driver: str
+    Scope: str
+    Internal: bool
+    Attachable: bool
+    EnableIPv6: bool
+    Options: Labels | None
+    Labels: Labels | None
+    IPAM: Ipam | None
+
+
+class PayloadSpec(TypedDict, total=False):
+    """What a secret or config is to be."""
+
+    Name: str
+    Labels: Labels
+    #: base64
+    Data: str
+    Generator: str
+
+
+class Payload(TypedDict, total=False):
+    """`GET /secrets/{id}` or `/configs/{id}`."""
+
+    ID: str
+    Version: Version
+    Spec: PayloadSpec
+
+
+class Volume(TypedDict, total=False):
+    """One node's volume."""
+
+    Name: str
+    NodeID: str
+    Hostname: str
+    Driver: str
+    OptionNames: list[str]
+    State: str
+    Stack: str
+    IsAnonymous: bool
+    #: names of slots and of other containers
+    UsedBy: list[str]
+    ForeignContainers: list[str]
+    #: of an anonymous volume: slot → the id of its task, and where that mounts it
+    Tasks: Labels
+    Target: str
+
+
+class KeptVolume(TypedDict):
+    """Where the swarm's records have the current copy of a volume."""
+
+    Name: str
+    NodeID: str
+    Condition: str
+
+
+class MissingNode(TypedDict, total=False):
+    """A node that gave no list."""
+
+    NodeID: str
+    Hostname: str
+    Error: str
+    Advice: str
+
+
+class Writer(TypedDict):
+    """A container outside the swarm with writable mounts."""
+
+    Name: str
+    #: of Docker Compose, or empty
+    Project: str
+    IsRunning: bool
+    Sources: list[str]
+    AnonymousTargets: list[str]
+    #: what stops it for good
+    Command: str
+
+
+class VolumeList(TypedDict, total=False):
+    """`GET /swarmd/volumes`."""
+
+    Volumes: list[Volume]
+    Missing: list[MissingNode]
+    Kept: list[KeptVolume]
+    #: by node id
+    Writers: dict[str, list[Writer]]
+    LostSlots: list[str]
+    UndecidedSlots: list[str]
+
+
+class Versions(TypedDict, total=False):
+    """`GET /swarmd/versions`: the managers' level, and that of each node by its id."""
+
+    FeatureLevel: int
+    Nodes: dict[str, "Versions"]
