@@ -31,21 +31,19 @@ from swarmd.client.expiries import fetch_expiries
 from swarmd.client.http import Client, Json
 from swarmd.compose.relations import name_in
 from swarmd.compose.single_host import escape_templates
+from swarmd.deploy.facts import look_at
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.pipeline import ProjectPlan, plan_project
 from swarmd.deploy.project import Project
 from swarmd.deploy.request import Request
 from swarmd.deploy.revision import Deployment, has_safeguards, terms_of
 from swarmd.deploy.ship.copies import PendingCopies
-from swarmd.deploy.up import look_at
 from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.lib.sites import is_host
 from swarmd.model.names import APP_RECORD_LABEL
 from swarmd.model.project import Source
-from swarmd.model.settings import (
-    OPERATOR_SETTINGS,
-)
+from swarmd.model.settings import OPERATOR_SETTINGS
 from swarmd.model.storage.volumes import Spec
 
 #: These give nothing of a host: its time zone, and devices that each container has anyway.

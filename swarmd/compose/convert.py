@@ -16,12 +16,7 @@ from swarmd.compose.document import Json, Place
 from swarmd.compose.load import Loaded
 from swarmd.compose.networks import attachments, stack_networks
 from swarmd.compose.notyet import refuse_not_yet
-from swarmd.compose.payloads import (
-    ReadData,
-    StackPayloads,
-    references,
-    stack_payloads,
-)
+from swarmd.compose.payloads import ReadData, StackPayloads, references, stack_payloads
 from swarmd.compose.relations import in_start_order, name_in, service_labels
 from swarmd.compose.single_host import privileges
 from swarmd.defaults import UPDATE_PARALLELISM

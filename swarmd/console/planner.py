@@ -14,9 +14,9 @@ from pathlib import Path
 from swarmd.client.files import explained, payload_data, text
 from swarmd.client.http import Client, Json
 from swarmd.client.planned import PlannedClient
+from swarmd.deploy.facts import fetch_project
 from swarmd.deploy.files import load_files
 from swarmd.deploy.messages import Messages
-from swarmd.deploy.sources import fetch_project
 from swarmd.deploy.steps import Options, prepare, send
 from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError
 from swarmd.lib.printable import in_lines

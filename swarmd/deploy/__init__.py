@@ -8,15 +8,13 @@
     project   finds the files, variables and name of a project, and reads what it mounts
     sources   what the swarm knows of a deployed project
     request   what a caller asks for
+    planner   decides all that such a request will do
+    facts     answers its queries through the API
     pipeline  the one sequence by which a project is deployed, whoever asks
     up down   what `swarmd up` and `down` add to a deployment and a removal
-    rollout   the safeguards of `swarmd up`
-    pulls     which image a tag stands for; fetches images before anything changes
+    pulls     fetches images before anything changes
     followed  keeps the image of a service that follows its tag
-    builds    which services with `build` are not built
     ship      builds images on the client, and uploads them
-    tasks     how `swarmd up` runs tasks, and which stopped servers it starts
-    writers   refuses `swarmd up` while another container writes to the project's data
     take_over replaces a project's containers of Docker Compose, and keeps their data
     generated keeps generated secrets as long as their data
     grants    names all grants that a caller lacks for a deployment
@@ -27,11 +25,9 @@
     follower  the process that deploys a followed branch for the leader
     followed_commit  its deployment of one commit
 
-    image_volumes   keeps the volumes that images declare
     volume_copies   imports and exports a volume of any node
     volume_targets  finds the volume that a project's short name means
-    folders         plans and sends the files of mounted folders
-    _folder_plans   the plan for one of them, and its texts
+    _volumes        sends the files of mounted folders, and adopts anonymous volumes
     folder_scans    lists such a folder, and packs a version of it
     long_calls      repeats a pull or a folder query after an outage
     tar_streams     reads a folder or an archive as a stream

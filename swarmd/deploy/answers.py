@@ -25,7 +25,7 @@ class Progress(TypedDict):
 
 
 class NodeImage(TypedDict, total=False):
-    """One node's part of `POST /swarmd/stacks/{id}/pull`."""
+    """What one node has under an image reference."""
 
     Hostname: str
     #: only if it has the image
@@ -34,6 +34,12 @@ class NodeImage(TypedDict, total=False):
     Volumes: list[str]
     Error: str
     IsSilent: bool
+
+
+class Pull(TypedDict):
+    """`POST /swarmd/stacks/{id}/pull`."""
+
+    Nodes: list[NodeImage]
 
 
 class RunningImage(TypedDict):

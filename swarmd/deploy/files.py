@@ -6,7 +6,6 @@ from functools import partial
 from pathlib import Path
 
 from swarmd import compose
-from swarmd.client.http import Json
 from swarmd.compose.differences import with_differences
 
 
@@ -20,7 +19,7 @@ def load_files(  # noqa: PLR0913 - all that the outcome depends on
     named: Sequence[str] = (),
     interpolate: bool = True,
     is_compose: bool = False,
-) -> tuple[compose.Loaded, list[Json]]:
+) -> tuple[compose.Loaded, list[dict[str, str]]]:
     """Load Compose files, each of which overrides those before it.
 
     Also returns the Compose files as written, with those that they include or extend.  Files of

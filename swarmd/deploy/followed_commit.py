@@ -12,10 +12,11 @@ from swarmd.client.http import Client
 from swarmd.compose.pin import Pin
 from swarmd.deploy.checkout import mask_variables, open_checkout
 from swarmd.deploy.commit import repeat_while_outdated
+from swarmd.deploy.facts import look_up_digest
 from swarmd.deploy.messages import SILENT
 from swarmd.deploy.pipeline import ProjectPlan, plan_project
 from swarmd.deploy.project import Asked
-from swarmd.deploy.pulls import MissingImageError, look_up_digest
+from swarmd.deploy.pulls import MissingImageError
 from swarmd.deploy.request import Request
 from swarmd.deploy.revision import terms_of
 from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError, UnavailableError
@@ -79,8 +80,8 @@ def _send(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> Follower
     if risks and job.is_cautious:
         refusal = "\n".join(("Nothing was deployed, because of what the commit would do:", *risks))
         return FollowerResult(commit=job.commit, refusal=refusal, is_held=True)
-    if plan.rollout.images:
-        plan.rollout.images.check_available()
+    if plan.puller:
+        plan.puller.check_available()
     terms = terms_of(describe_commit(job.commit), is_atomic=False, timeout=0)
     plan.apply(terms, SILENT)
     return result

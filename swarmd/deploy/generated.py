@@ -1,26 +1,19 @@
 """Keeps generated secrets and the data that depends on them together, in deployments and removals."""
 
-import re
-import shlex
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
-from fnmatch import fnmatchcase
+from collections.abc import Callable, Container, Sequence
+from typing import cast
 
 from swarmd import compose
 from swarmd.client.http import Client, filters, path
-from swarmd.client.payload_refs import named
 from swarmd.client.polling import retry
 from swarmd.compose import api
 from swarmd.compose.project.data import Swarm
+from swarmd.deploy.facts import ClientFacts
 from swarmd.deploy.messages import Messages
-from swarmd.deploy.remove import name_of
-from swarmd.deploy.up import look_at
-from swarmd.errors import PreconditionError
-from swarmd.model.features import GENERATED_SECRETS_LEVEL
-from swarmd.model.generators import JWT_PREFIX
+from swarmd.deploy.planner import generated
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import BACKUP_TO
 from swarmd.model.storage.operation import KEPT_SUFFIX
-from swarmd.model.storage.volumes import volumes
 
 
 def check_generated(
@@ -32,69 +25,16 @@ def check_generated(
     supplied: Container[str] = (),
 ) -> None:
     """Refuse to generate a password for data that was set up with another.  Raises SwarmError."""
-    generators = specs.secrets.generators
-    if not generators:
-        return
-    if (client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) < GENERATED_SECRETS_LEVEL:
-        raise PreconditionError("generated secrets need swarmd 0.4: upgrade all managers")
-    wanted = {name: text for name, text in generators.items() if not text.startswith(JWT_PREFIX)}
-    wanted = {name: text for name, text in wanted.items() if name not in supplied}
-    existing = named(client, "secret", list(wanted))
-    for name, secret in existing.items():
-        if secret["Spec"].get("Generator") != wanted[name]:
-            warn(f"Secret {name} keeps its value: {wanted[name]} applies only to a new secret")
-    new = {name: text for name, text in wanted.items() if name not in existing}
-    if new and is_take_over:
-        raise _make_refusal(specs.stack, "the data of the Compose project", new)
-    if new:
-        _check_volumes(look_at(client, specs.stack), specs, new, warn)
-
-
-def _check_volumes(
-    swarm: Swarm, specs: compose.StackSpecs, new: Mapping[str, str], warn: Callable[[str], None]
-) -> None:
-    """A volume in use gets only a warning, since upgrades often add a secret to its service."""
-    services = specs.services
-    in_use = {volume.name for spec in swarm.services.values() for volume in volumes(spec)}
-    lost: dict[str, str] = {}
-    for spec in services.values():
-        references = spec["TaskTemplate"]["ContainerSpec"].get("Secrets", ())
-        for secret in sorted(new.keys() & {reference["SecretName"] for reference in references}):
-            for source, volume in _find_existing_volumes(swarm, spec):
-                if source in in_use:
-                    warn(f"Secret {secret} is new: a password in volume {volume} does not change")
-                else:
-                    lost[secret] = f"volume {volume}"
-    if lost:
-        data = " and ".join(sorted(set(lost.values())))
-        raise _make_refusal(specs.stack, data, {name: new[name] for name in lost})
-
-
-def _find_existing_volumes(swarm: Swarm, spec: api.ServiceSpec) -> Iterator[tuple[str, str]]:
-    """Yield each source of a service's data that a node has, and the name of one such volume."""
-    for source in (volume.name for volume in volumes(spec) if volume.keeps_data):
-        pattern = re.sub(r"\{\{.*?\}\}", "*", source.replace("{{.Service.Name}}", spec["Name"]))
-        names = (copy["Name"] for copy in swarm.volumes()["Volumes"])
-        if found := next((name for name in names if fnmatchcase(name, pattern)), ""):
-            yield source, found
-
-
-def _make_refusal(stack: str, data: str, generators: Mapping[str, str]) -> PreconditionError:
-    create = f"  swarmd secret create -l {shlex.quote(f'{NAMESPACE_LABEL}={stack}')}"
-    lines = [
-        f"{data} may depend on secrets that the swarm lacks, so nothing was changed.",
-        "Supply the former values:",
-        *(f"{create} {name} FILE" for name in generators),
-        "If the data does not depend on one, generate it:",
-        *(f"{create} --generate {text} {name}" for name, text in generators.items()),
-    ]
-    return PreconditionError("\n".join(lines))
+    generated.check_generated(
+        ClientFacts(client), specs, warn, is_take_over=is_take_over, supplied=supplied
+    )
 
 
 def list_generated(client: Client, stack: str, external: Container[tuple[str, str]]) -> list[str]:
     """Return the names of the stack's own generated secrets."""
-    secrets = client.list("/secrets", filters({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
-    names = (name_of(secret) for secret in secrets if secret["Spec"].get("Generator"))
+    query = filters({"label": [f"{NAMESPACE_LABEL}={stack}"]})
+    specs = (secret["Spec"] for secret in cast("list[api.Payload]", client.list("/secrets", query)))
+    names = (spec["Name"] for spec in specs if spec.get("Generator"))
     return sorted(name for name in names if ("secret", name) not in external)
 
 

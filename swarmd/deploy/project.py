@@ -10,8 +10,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from swarmd import compose
-from swarmd.client.files import STDIN, explained, text
-from swarmd.client.http import Json
+from swarmd.client.files import STDIN, explained, payload_data, text
 from swarmd.compose.document import Place, parse
 from swarmd.compose.envfile import parse_as_compose
 from swarmd.compose.interpolate import interpolate
@@ -88,7 +87,7 @@ class Project:
 
     def load(
         self, profiles: Sequence[str] = (), named: Sequence[str] = ()
-    ) -> tuple[compose.Loaded, list[Json]]:
+    ) -> tuple[compose.Loaded, list[dict[str, str]]]:
         """Load the project's files with Compose's semantics; see `load_files`."""
         return load_files(
             list(self.texts),
@@ -120,6 +119,11 @@ def confine(root: Path | None, path: str) -> str:
                     f"{real.relative_to(root)} is in Git LFS, which is not fetched: {_COPY_ADVICE}"
                 )
     return path
+
+
+def read_payload(root: Path | None, path: str, kind: str) -> bytes:
+    """The data of a secret or config (`kind`).  Raises InvalidArgumentError; see `confine`."""
+    return payload_data(confine(root, path), kind)
 
 
 def find(

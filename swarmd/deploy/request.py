@@ -1,11 +1,13 @@
 """What the caller of a project's deployment asks for."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from swarmd.deploy.pulls import Logins
 from swarmd.deploy.sources import DeployedProject
 from swarmd.model.project import Source
+
+#: image → the headers with the login for its registry
+Logins = Callable[[str], dict[str, str]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

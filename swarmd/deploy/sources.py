@@ -6,7 +6,6 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from swarmd.client.http import ApiError, Client, path
 from swarmd.model.branch import BranchSpec
 from swarmd.model.project import Source
 
@@ -46,14 +45,3 @@ def _identify(branch: BranchSpec) -> tuple[str, str, bool]:
     folder = branch.directory or (posixpath.dirname(branch.files[0]) if branch.files else "")
     address = _ACCESS.sub("", branch.url).replace(":", "/").rstrip("/").removesuffix(".git")
     return address, posixpath.normpath(folder), bool(branch.env_secret)
-
-
-def fetch_project(client: Client, stack: str) -> DeployedProject:
-    """Ask the leader.  One that is older than 0.5 knows of no source."""
-    try:
-        found = client.find(path("swarmd", "stacks", stack, "project"))
-    except ApiError as error:
-        if not error.is_too_old:
-            raise
-        found = None
-    return msgspec.convert(found or {}, DeployedProject)

@@ -13,8 +13,9 @@ from swarmd.compose.project.folders import FolderChooser
 from swarmd.compose.project.mounts import LocalFile, carried
 from swarmd.compose.project.tasks import choose_nodes, pin_services
 from swarmd.compose.relations import name_in
+from swarmd.deploy.facts import look_at
+from swarmd.deploy.planner.data import DataPlan, unbuilt
 from swarmd.deploy.project import Project, local_files
-from swarmd.deploy.up import DataPlan, look_at, unbuilt
 from swarmd.deploy.volume_copies import Target
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.settings import is_sticky

@@ -16,6 +16,7 @@ The adapters and removed functions, by subject:
     console    the console's server and tables
     shortages  what waiting tasks lack, as the console once derived it
     daemon     a daemon's ports, and the hooks between its parts
+    deploy     the parts of a project's plan, with a client
     iproute2   parsers of the output of `ip`, `bridge` and `ss`
     leader     the leader's passes and explanations
     network    published ports and limits of connections

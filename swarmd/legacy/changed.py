@@ -1,4 +1,4 @@
-"""What version 0.2.0 called differently.  All paths are below `swarmd`."""
+"""What released versions called differently.  All paths are below `swarmd`."""
 
 _RUNNER = {"life": "runner"}
 _REPAIRS = {"upkeep": "repairs"}
@@ -105,6 +105,18 @@ MEMBERS = {
     "dataplane.overlay.loop:OverlayLoop.look": "resync",
     "dataplane.standalone:StandaloneLoop.look": "resync",
     "dataplane.standalone:StandaloneLoop.look_anew": "resync_all",
+    "deploy.planner.data:DataPlan.set_homes": "legacy.deploy:set_homes",
+    "deploy.planner.folders:FolderPlanner.check_arrival": "legacy.deploy:check_arrival",
+    "deploy.planner.folders:FolderPlanner.send": "legacy.deploy:send_folders",
+    "deploy.planner.folders:FolderPlanner.update_others": "legacy.deploy:update_others",
+    "deploy.planner.image_volumes:VolumePlanner.adopt": "legacy.deploy:adopt_volumes",
+    "deploy.planner.image_volumes:VolumePlanner.check": "legacy.deploy:check_volumes",
+    "deploy.planner.images:ImagePlanner.check_available": "legacy.deploy:check_available",
+    "deploy.planner.images:ImagePlanner.fetch": "legacy.deploy:fetch",
+    "deploy.planner.images:ImagePlanner.fetch_volumes": "legacy.deploy:fetch_volumes",
+    "deploy.planner.images:ImagePlanner.pull": "legacy.deploy:pull",
+    "deploy.planner.rollout:Rollout.fetch_images": "legacy.deploy:fetch_images",
+    "deploy.planner.tasks:TaskPlan.start_servers": "legacy.deploy:start_servers",
     "importing.stack:Stack.network_check": "legacy.parsers:network_check",
     "ingress.host:HostMesh.lead_silent": "move_idle_flows",
     "ingress.loop:MeshLoop.lead_silent": "move_idle_flows",

@@ -70,6 +70,15 @@ def test_imports_form_no_cycle() -> None:
     TopologicalSorter(graph).prepare()  # its CycleError names the modules
 
 
+def test_what_plans_a_deployment_reads_no_untyped_json() -> None:
+    """Mypy forbids `Any` there, but does not look into an alias.  Use the types of `compose.api`."""
+    untyped = {"swarmd.client.http.Json", "swarmd.model.storage.volumes.Spec"}
+    planners = (
+        f for f in files() if name_of(f).startswith(("swarmd.compose", "swarmd.deploy.planner"))
+    )
+    assert [name_of(file) for file in planners if imports(file) & untyped] == []
+
+
 def test_each_https_client_of_the_daemon_names_its_context() -> None:
     """In the daemon, aiohttp's default context lacks the CA bundle (`daemon/footprint.py`)."""
     texts = {name_of(file): file.read_text() for file in files()}

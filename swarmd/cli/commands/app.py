@@ -24,10 +24,11 @@ from swarmd.client.files import text
 from swarmd.client.http import Client
 from swarmd.client.polling import retry
 from swarmd.deploy.commit import repeat_while_outdated
+from swarmd.deploy.facts import look_at
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.request import Request
 from swarmd.deploy.revision import Deployment
-from swarmd.deploy.up import addresses, look_at
+from swarmd.deploy.up import addresses
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.rollout import PullPolicy

@@ -32,20 +32,17 @@ from swarmd.deploy.down import (
     remove_volumes,
     skip_foreign_volumes,
 )
+from swarmd.deploy.facts import fetch_project, look_at
 from swarmd.deploy.generated import list_generated, may_leave_data, remove_generated
 from swarmd.deploy.messages import SILENT
 from swarmd.deploy.pipeline import ProjectPlan, plan_project, plan_pull
 from swarmd.deploy.project import Asked, Project, find
+from swarmd.deploy.pulls import Puller
 from swarmd.deploy.remove import remove_app_record
 from swarmd.deploy.request import Request
 from swarmd.deploy.revision import Deployment, terms_of
 from swarmd.deploy.ship.copies import PendingCopies
-from swarmd.deploy.sources import fetch_project
-from swarmd.deploy.up import (
-    addresses,
-    look_at,
-    unnamed_volumes,
-)
+from swarmd.deploy.up import addresses, unnamed_volumes
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds
 from swarmd.lib.printable import in_lines, one_line
@@ -287,8 +284,8 @@ def pull(session: Session, names: list[str], /, **flags: Any) -> None:
         build=flags["ignore_buildable"],
         logins=auth_header,
     )
-    images = plan_pull(client, project, request)
-    problems = images.pull(
+    puller = Puller(client, plan_pull(client, project, request), request.logins)
+    problems = puller.pull(
         SILENT if flags["quiet"] else PRINTED,
         PullPolicy(flags["policy"]),
         is_dry_run=flags["dry_run"],

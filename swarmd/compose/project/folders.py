@@ -155,7 +155,7 @@ class FolderChooser:
         """Whether the service is deployed with an upload there, and so may run on any node."""
         spec, target = self._find_deployed(use), posixpath.normpath(use.mount.get("target", ""))
         container = spec["TaskTemplate"]["ContainerSpec"] if spec else {}
-        payloads = (*container.get("Configs", ()), *container.get("Secrets", ()))
+        payloads = container.get("Configs", []) + container.get("Secrets", [])
         return any(is_within(found.get("File", {}).get("Name", ""), target) for found in payloads)
 
     def _are_apart(self, uses: Sequence[Use]) -> bool:

@@ -133,7 +133,7 @@ def _find_unnamed(name: str, services: Mapping[str, api.ServiceSpec], declared: 
     """Only a mount at that very path replaces an image's volume: one above it does not."""
     spec = services[name]
     container = spec["TaskTemplate"]["ContainerSpec"]
-    files = (*container.get("Configs", ()), *container.get("Secrets", ()))
+    files = container.get("Configs", []) + container.get("Secrets", [])
     covered = {*map(_get_path, _get_mounts(spec)), *(f.get("File", {}).get("Name") for f in files)}
     for lender in _list_lenders(name, services):
         covered.update(declared.get(lender, ()), map(_get_path, _get_mounts(services[lender])))

@@ -10,8 +10,8 @@ from swarmd.client.http import Client, filters, path
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.compose import api
 from swarmd.deploy.messages import SILENT, Messages
+from swarmd.deploy.planner.take_over import TakeOver
 from swarmd.deploy.remove import remove_all
-from swarmd.deploy.take_over.plan import TakeOver
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line

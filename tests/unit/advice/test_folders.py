@@ -181,13 +181,13 @@ def test_a_service_that_is_left_out_does_not_bring_old_files_back(blog: Blog) ->
 
 def test_older_nodes_get_an_upload_which_stays_one_until_it_is_written(blog: Blog) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("swarmd.deploy.up.FOLDERS_LEVEL", 99)
+        patch.setattr("swarmd.deploy.facts.FOLDERS_LEVEL", 99)
         assert "./conf is uploaded" in blog.up(a="1")
     assert "add :rw" in blog.up("--dry-run")
     write_project(app={"volumes": ["./conf:/conf:rw"]})
     blog.up()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("swarmd.deploy.folders.FOLDERS_LEVEL", 99)
+        patch.setattr("swarmd.deploy.planner.folders.FOLDERS_LEVEL", 99)
         assert "Nothing in ./conf is sent" in blog.up(a="2")
     assert blog.read() == {"a": "1"}
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmd.deploy.rollout import Rollout
+from swarmd.deploy.pulls import Puller
 from swarmd.model.storage.volumes import OLD_COPY, REPLICA_SUFFIX, SHARED_HOME
 from swarmd.sim.fakes.engine_state import volume_path
 from tests.advice import find_commands
@@ -188,7 +188,7 @@ def test_a_move_during_up_is_not_undone(site: Site, monkeypatch: pytest.MonkeyPa
     run(site, UP)
     write(db=mount("data"), web=mount("data", backup="@yearly"))
     with monkeypatch.context() as patch:
-        patch.setattr(Rollout, "fetch_images", lambda *_: move_and_write(site, "blog_db"))
+        patch.setattr(Puller, "fetch", lambda *_: move_and_write(site, "blog_db"))
         assert "has moved to another node meanwhile" in site.user.refused(site.swarm.first, UP)
     run(site, UP)
     run(site, "swarmd restart")

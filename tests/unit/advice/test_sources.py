@@ -354,7 +354,7 @@ def test_a_commits_folder_belongs_to_the_services_user(site: Site, user: str, ow
     write(web={"user": user, "volumes": ["./pages:/pages"]})
     project = open_checkout(site.folder, Asked(name="blog"), "")
     plan = plan_project(Client(HOST), project, Request(pull="never"), print)
-    (folder,) = plan.folders._plans
+    (folder,) = plan.folders.items
     assert {(entry.uid, entry.gid) for entry in folder.scan.entries.values()} == {owner}
 
 

@@ -429,7 +429,7 @@ def test_a_bug_after_the_stop_brings_compose_back_and_is_named(
 def test_an_image_without_a_registry_is_found_after_a_drain_and_down(
     blog: Blog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("swarmd.deploy.pipeline.look_up_digest", lambda *_: "")
+    monkeypatch.setattr("swarmd.deploy.facts.look_up_digest", lambda *_: "")
     engine = blog.manager.engine
     engine.images.add(IMAGE_ID)  # as a copy, it has no tag
     blog.take_over()

@@ -14,8 +14,9 @@ from swarmd.compose import ComposeError
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.selection import chosen
 from swarmd.deploy.down import own_volumes
+from swarmd.deploy.planner.data import DataPlan, plan_data
 from swarmd.deploy.project import Asked, Project, find
-from swarmd.deploy.up import DataPlan, plan_data
+from swarmd.deploy.up import set_homes
 from swarmd.errors import PreconditionError
 
 TOP = """
@@ -304,10 +305,10 @@ def test_a_caller_who_may_not_label_nodes_is_refused_only_if_a_home_must_change(
     )
     monkeypatch.setattr(client, "post", refuse)
     for there in (swarm(), swarm("s_one@n2", "a@n2")):
-        planned(tmp_path, there, a="volumes: [one:/d]").set_homes(client)
+        set_homes(client, planned(tmp_path, there, a="volumes: [one:/d]"))
     renamed = planned(tmp_path, swarm("s_one@n2", "a@n2"), b="volumes: [one:/d]")
     with pytest.raises(PreconditionError, match=r"on n2.*administrator.*swarmd.home.s_b.1=yes"):
-        renamed.set_homes(client)
+        set_homes(client, renamed)
 
 
 def test_the_projects_variables_may_come_from_a_named_pipe(tmp_path: Path) -> None:

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from swarmd.compose import ComposeError
+from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.project import Project
-from swarmd.deploy.up import DataPlan
 from swarmd.model.storage.folders import HEAD_BYTES, is_database_file
 from tests.unit.compose.test_project_data import container, fill, planned, specs_of, swarm
 

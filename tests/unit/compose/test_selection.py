@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from swarmd.compose import Existing, stack_plan
+from swarmd.deploy.planner.data import plan_data, unbuilt
 from swarmd.deploy.project import Project
-from swarmd.deploy.up import plan_data, unbuilt
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.volumes import SHARED_HOME

@@ -37,7 +37,7 @@ def test_the_new_defaults_replace_no_task_and_only_a_server_is_started_again(
 ) -> None:
     services = {"db": {}, "seed": {"command": "seed"}, "web": {"depends_on": ["db"]}}
     with monkeypatch.context() as patch:  # for older managers, it sends what 0.3.0 did
-        patch.setattr("swarmd.deploy.tasks.COMPOSE_LEVEL", 1000)
+        patch.setattr("swarmd.deploy.planner.tasks.COMPOSE_LEVEL", 1000)
         assert "upgrade swarmd on all managers" in up(shop, **services).err
     assert COMPOSE not in shop("service inspect shop_web").out
     finish(shop, "seed")

@@ -31,10 +31,11 @@ from swarmd.compose.envfile import parse_as_compose
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen
 from swarmd.deploy.commit import repeat_while_outdated
+from swarmd.deploy.facts import fetch_project
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.pipeline import ProjectPlan, plan_project
 from swarmd.deploy.request import Request
-from swarmd.deploy.sources import DeployedProject, fetch_project
+from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.features import ONE_OFF_LEVEL
 from swarmd.model.names import MAX_DNS_NAME

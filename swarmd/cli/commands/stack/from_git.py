@@ -15,8 +15,8 @@ from swarmd.client.files import text
 from swarmd.client.http import ApiError
 from swarmd.deploy import git
 from swarmd.deploy.checkout import name_project, open_checkout
+from swarmd.deploy.facts import fetch_project
 from swarmd.deploy.project import Asked
-from swarmd.deploy.sources import fetch_project
 from swarmd.errors import PreconditionError
 from swarmd.model.branch import BranchSpec, describe_commit
 from swarmd.model.project import Source

@@ -2,10 +2,12 @@
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
+from typing import cast
 
 from swarmd import compose
 from swarmd.compose import api, model
 from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.document import Json
 from swarmd.compose.relations import name_in
 from swarmd.deploy.ship.steps import with_images
 from swarmd.model.names import BUILT
@@ -66,7 +68,7 @@ def replace_builds(loaded: compose.Loaded, images: Mapping[str, str]) -> compose
     secrets: list[str] = []
     for name in images:
         service = services[name].copy()
-        build = service.pop("build", None)
+        build = cast("Json", service.pop("build", None))
         if isinstance(build, dict) and isinstance(build_secrets := build.get("secrets"), list):
             secrets += [
                 str(item.get("source") if isinstance(item, dict) else item)

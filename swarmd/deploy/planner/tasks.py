@@ -2,15 +2,14 @@
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import cast
 
 from swarmd import compose
-from swarmd.client.http import Client, path
 from swarmd.compose import api
 from swarmd.compose.project import tasks as project_tasks
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.relations import name_in
 from swarmd.deploy import answers
+from swarmd.deploy.planner.facts import Facts
 from swarmd.model.features import COMPOSE_LEVEL
 from swarmd.model.project import COMPOSE, START_DEADLINE
 from swarmd.model.settings import ONE_SHOT
@@ -37,12 +36,11 @@ class TaskPlan:
         """The servers that have stopped by themselves, and are started again."""
         return frozenset(name for name, obstacle in self.stopped.items() if not obstacle)
 
-    def start_servers(self, client: Client) -> None:
-        """Start the stopped servers.  Call it after the updates, so that no old version starts."""
+    def list_started(self) -> list[str]:
+        """The ids of the services that are told to start after the updates."""
         # The update has ended a user's stop, but the server may have exited before that.
-        for name in sorted({*self.restarted, *self._list_resumed()}):
-            target = path("swarmd", "services", self.progress[name]["ID"], "start")
-            client.post(target, None, {"if-server": "1"})
+        names = sorted({*self.restarted, *self._list_resumed()})
+        return [self.progress[name]["ID"] for name in names]
 
     @property
     def starts_services(self) -> bool:
@@ -112,7 +110,7 @@ def _is_too_old(versions: api.Versions) -> bool:
 
 
 def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
-    client: Client,
+    facts: Facts,
     stack: str,
     loaded: compose.Loaded,
     swarm: Swarm,
@@ -132,9 +130,7 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
     if not _is_too_old(versions):
         loaded = project_tasks.add_compose_labels(loaded)
         if deployed := {name_in(stack, name) for name in names} & swarm.services.keys():
-            listed = cast(
-                "answers.Progress", client.get(path("swarmd", "stacks", stack, "progress"))
-            )["Services"]
+            listed = facts.list_verdicts(stack)
             progress = {status["Name"]: status for status in listed if status["Name"] in deployed}
     stopped = {
         name: _explain_obstacle(swarm, name)

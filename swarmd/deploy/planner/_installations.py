@@ -6,23 +6,20 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 import msgspec
 
 from swarmd import compose
-from swarmd.client.http import Client, path
-from swarmd.client.polling import poll
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.take_over import Origin
 from swarmd.compose.relations import name_in
+from swarmd.deploy import answers
+from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
-from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Installation, Phase
-
-_POLL_INTERVAL_S = 1.0
+from swarmd.model.storage.take_over import Installation, Phase
 
 
-def _fetch_installations(
-    client: Client, stack: str, swarm: Swarm
+def _read_installations(
+    response: answers.Installations | None, stack: str, swarm: Swarm
 ) -> tuple[list[Origin], Mapping[str, str]]:
     """Return the project's Compose installations, and why each skipped node was not searched."""
-    response = client.find(path("swarmd", "stacks", stack, "installations"))
     if response is None:
         return [], dict.fromkeys(swarm.nodes, "this manager is too old to ask it: upgrade swarmd")
     origins = [
@@ -40,15 +37,11 @@ def _describe_busy(origin: Origin) -> str:
 
 
 def find_origin(
-    client: Client, stack: str, swarm: Swarm, node: str | None, warn: Callable[[str], None]
+    facts: Facts, stack: str, swarm: Swarm, node: str | None, warn: Callable[[str], None]
 ) -> Origin:
     """The installation to take over, once an earlier attempt has ended.  Raises PreconditionError."""
-    answers = poll(
-        lambda: _fetch_installations(client, stack, swarm),
-        interval_s=_POLL_INTERVAL_S,
-        timeout_s=3 * CLIENT_TIMEOUT_S,
-    )
-    for attempt, (origins, missing) in enumerate(answers):
+    for attempt, response in enumerate(facts.watch_installations(stack)):
+        origins, missing = _read_installations(response, stack, swarm)
         if not origins:
             lines = [
                 (
@@ -75,11 +68,13 @@ def find_origin(
 
 
 def check_installations(
-    client: Client, stack: str, loaded: compose.Loaded, swarm: Swarm, names: Collection[str]
+    facts: Facts, stack: str, loaded: compose.Loaded, swarm: Swarm, names: Collection[str]
 ) -> Iterator[str]:
     """Yield warnings.  Raises PreconditionError if a new service would lack its data from Compose."""
     new = [name for name in names if name_in(stack, name) not in swarm.services]
-    origins, missing = _fetch_installations(client, stack, swarm) if new else ([], {})
+    if not new:
+        return
+    origins, missing = _read_installations(facts.find_installations(stack), stack, swarm)
     for origin in origins:
         phase = origin.installation.phase
         if phase.is_busy or phase is Phase.COMMITTED:

@@ -4,11 +4,10 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from swarmd import compose
-from swarmd.client.http import Client
 from swarmd.compose.project.rollout import add_safeguards, describe_safeguards
-from swarmd.deploy.messages import Messages
-from swarmd.deploy.pulls import Logins, ProjectImages, read_policies
-from swarmd.deploy.up import DataPlan
+from swarmd.deploy.planner.data import DataPlan
+from swarmd.deploy.planner.facts import Facts
+from swarmd.deploy.planner.images import ImagePlanner, read_policies
 from swarmd.model.rollout import PullPolicy
 
 
@@ -17,7 +16,7 @@ class Rollout:
     """How a project is rolled out."""
 
     #: None if the managers are too old
-    images: ProjectImages | None = None
+    images: ImagePlanner | None = None
     policies: Mapping[str, PullPolicy] = field(default_factory=dict)
     #: the plan's lines for the user
     lines: Sequence[str] = ()
@@ -35,18 +34,12 @@ class Rollout:
         """Add the rollout's safeguards to the specs, if the managers support them."""
         return add_safeguards(specs, self.policies) if self.images else specs
 
-    def fetch_images(self, messages: Messages) -> None:
-        """Pull new images on their nodes; see `ProjectImages.fetch`."""
-        if self.images:
-            self.images.fetch(messages)
-
 
 def plan_rollout(
-    client: Client,
+    facts: Facts,
     plan: DataPlan,
     specs: compose.StackSpecs,
     pull: str,
-    logins: Logins | None,
     warn: Callable[[str], None],
 ) -> Rollout:
     """Choose images and safeguards, changing nothing.  `pull` is the flag's value, or empty."""
@@ -57,7 +50,7 @@ def plan_rollout(
         )
         return Rollout(resolve_image="changed" if pull in ("", PullPolicy.MISSING) else pull)
     policies = read_policies(plan.files.loaded, plan.stack, pull)
-    images = ProjectImages(client, plan, specs, policies, logins)
+    images = ImagePlanner(facts, plan, specs, policies)
     safeguards = describe_safeguards(add_safeguards(specs, policies), plan.swarm.services)
     # Rolling back a first deployment would only remove its logs.
     terms = ("atomic", "guarded") if plan.swarm.services else ()

@@ -39,12 +39,14 @@ class FolderPlan:
 
     @property
     def needs_sending(self) -> bool:
+        """Whether its store lacks the new version, and can get it."""
         return (
             bool(self.update.version and not self.obstacle)
             and self.version not in self.state.stored
         )
 
     def join(self, paths: Collection[str]) -> str:
+        """Name the first of these paths in the folder, for a message."""
         folder, more = self.folder, len(paths) - _MAX_NAMED_PATHS
         shown = (
             folder.shown if folder.file_name or name == ROOT else f"{folder.shown}/{name}"
@@ -89,6 +91,7 @@ def check_complete(item: FolderPlan) -> None:
 
 
 def describe_volume(item: FolderPlan) -> str:
+    """The plan's line on the folder."""
     folder = item.folder
     if not folder.is_written:
         return f"{folder.shown} cannot be an upload: it is volume {folder.volume}, and is read-only"
@@ -104,6 +107,7 @@ def describe_volume(item: FolderPlan) -> str:
 
 
 def describe_changes(item: FolderPlan) -> Iterator[str]:
+    """Yield the plan's lines on its files."""
     update, found = item.update, item.update.found
     files = {
         name: entry
@@ -132,6 +136,7 @@ def describe_changes(item: FolderPlan) -> Iterator[str]:
 
 
 def describe_omissions(item: FolderPlan) -> Iterator[str]:
+    """Yield a warning for the files that are not sent."""
     if item.former_volume:
         yield _describe_replacement(item)
     if item.obstacle and (item.scan.has_files or (item.is_new and item.scan.databases)):
@@ -149,6 +154,7 @@ def describe_omissions(item: FolderPlan) -> Iterator[str]:
 
 
 def describe_conflicts(item: FolderPlan) -> Iterator[str]:
+    """Yield the lines of the refusal, if both sides have changed a file."""
     if paths := item.update.merged.conflicts:
         yield (
             f"both the project and the application have changed {item.join(paths)}, so nothing was "

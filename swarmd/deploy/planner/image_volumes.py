@@ -4,45 +4,33 @@ An image may be built or pulled only after the plan is shown.  So `up` plans twi
 anything changes.  Where an image stays unknown, the deployed tasks tell its volumes.
 """
 
-import functools
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from http import HTTPStatus
-from typing import cast
 
 from swarmd import compose
-from swarmd.client.http import ApiError, Client, filters, path
-from swarmd.client.planned import PlannedClient
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project import adoption
 from swarmd.compose.project.data import Swarm, groups
 from swarmd.compose.project.image_volumes import Paths, add_mounts, find_kept, plan_names
 from swarmd.compose.relations import name_in
 from swarmd.deploy import answers
-from swarmd.deploy.long_calls import post_with_retry
 from swarmd.deploy.messages import Messages
-from swarmd.deploy.tasks import TaskPlan
-from swarmd.deploy.up import DataPlan
+from swarmd.deploy.planner.data import DataPlan
+from swarmd.deploy.planner.facts import Facts
+from swarmd.deploy.planner.tasks import TaskPlan
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import IMAGE_VOLUMES_LEVEL
 from swarmd.model.names import BUILT, is_image, tagged_image
 from swarmd.model.project import COMPOSE, read_adopted_paths
-from swarmd.model.rollout import PullPolicy
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
-from swarmd.model.storage.volumes import (
-    SHARED_HOME,
-    UNNAMED,
-    clean_paths,
-    expand_slot,
-    home_slot,
-)
+from swarmd.model.storage.volumes import SHARED_HOME, UNNAMED, clean_paths, expand_slot, home_slot
 
 
 def look_up_volumes(
-    client: Client, stack: str, loaded: compose.Loaded, swarm: Swarm
+    facts: Facts, stack: str, loaded: compose.Loaded, swarm: Swarm
 ) -> dict[str, tuple[str, ...]]:
     """The paths that each service's image declares, by its short name.  Nothing is pulled.
 
@@ -62,16 +50,8 @@ def look_up_volumes(
         image = tagged_image(image)
         if not is_image(image) or image.startswith((BUILT, "sha256:")):
             continue
-        body = {"Image": image, "Service": name, "Policy": PullPolicy.NEVER}
-        try:
-            response = post_with_retry(client, path("swarmd", "stacks", stack, "pull"), body)
-        except ApiError as error:
-            if error.status != HTTPStatus.FORBIDDEN:
-                raise
-            continue  # the rehearsal names all missing grants
-        assert isinstance(response, dict)
-        if holders := [node for node in response["Nodes"] if "ImageID" in node]:
-            paths[short_name] = tuple(holders[0].get("Volumes", ()))
+        if (declared := facts.find_declared_volumes(stack, name, image)) is not None:
+            paths[short_name] = tuple(declared)
     return paths
 
 
@@ -91,9 +71,9 @@ class VolumePlanner:
         plan: with the mounts and homes that are known so far.
     """
 
-    def __init__(self, client: Client, plan: DataPlan, tasks: TaskPlan, declared: Paths) -> None:
+    def __init__(self, facts: Facts, plan: DataPlan, tasks: TaskPlan, declared: Paths) -> None:
         """Plan with the images' `declared` paths, by short service name.  Raises SwarmError."""
-        self._client, self._base, self._tasks = client, plan, tasks
+        self.facts, self._base, self._tasks = facts, plan, tasks
         self._stack, self._swarm = plan.stack, plan.swarm
         self._chosen = {name_in(plan.stack, name) for name in plan.files.loaded.model["services"]}
         self._anonymous = list(adoption.list_task_volumes(plan.swarm))
@@ -169,8 +149,7 @@ class VolumePlanner:
             if (new_paths or (is_new and name not in self._declared)) and self._swarm.volumes()[
                 "Missing"
             ]:
-                wanted = filters({"service": [name], "desired-state": ["running"]})
-                nodes = [task.get("NodeID", "") for task in self._client.list("/tasks", wanted)]
+                nodes = [task.get("NodeID", "") for task in self.facts.list_tasks(name, "running")]
                 if problem := self._swarm.explain_silence(f"an anonymous volume of {name}", nodes):
                     raise PreconditionError(problem).with_code(ErrorCode.UNAVAILABLE)
 
@@ -294,32 +273,31 @@ class VolumePlanner:
                     "volume's path under the service's `volumes`"
                 )
 
-    def check(self, rehearse: Callable[[], PlannedClient]) -> None:
+    def check_replaced(self, forecast: Callable[[], answers.Outcome]) -> None:
         """Raises PreconditionError if a task is replaced whose anonymous volume nobody can keep."""
-        replaced = functools.cache(lambda: _find_replaced(rehearse()))
         for old in self._anonymous:
             must_preserve = old.service in self._chosen and self._must_preserve(
                 old.service, self._specs
             )
-            if must_preserve and self._is_node_too_old(old.node_id) and old.service in replaced():
+            if (
+                must_preserve
+                and self._is_node_too_old(old.node_id)
+                and old.service in _find_replaced(forecast())
+            ):
                 raise PreconditionError(
                     f"{old.service} would lose its anonymous volume {old.volume[:12]}: upgrade swarmd "
                     f"on {self._swarm.names({old.node_id})} and on all managers, then run `swarmd up` again"
                 )
 
-    def adopt(self, rehearse: Callable[[], PlannedClient], messages: Messages) -> None:
-        """Name the anonymous volumes.  Their tasks go on writing to them until they are replaced."""
-        replaced = functools.cache(lambda: _find_replaced(rehearse()))
-        for old, name, is_set_aside in self._adoptions:
-            if not is_set_aside or old.service in replaced():
-                body = {"Volume": old.volume, "Name": name, "IsSetAside": is_set_aside}
-                response = self._client.post(path("swarmd", "tasks", old.task_id, "volumes"), body)
-                assert isinstance(response, dict)
-                subject = f"{old.path} of {old.service} on {self._swarm.names({old.node_id})}"
-                messages.progress(one_line(f"Keeping {subject} as volume {response['Name']}"))
+    def select_adoptions(
+        self, forecast: Callable[[], answers.Outcome]
+    ) -> Iterator[adoption.Adoption]:
+        """Yield those to carry out.  A volume is set aside only if its task is replaced."""
+        for item in self._adoptions:
+            if not item.is_set_aside or item.old.service in _find_replaced(forecast()):
+                yield item
 
 
-def _find_replaced(planned: PlannedClient) -> set[str]:
+def _find_replaced(outcome: answers.Outcome) -> set[str]:
     """The services that get new tasks, or lose some."""
-    differences = cast("answers.Outcome", planned.outcome())["Differences"]
-    return {diff["Name"] for diff in differences if diff["Tasks"] or diff["Waiting"]}
+    return {diff["Name"] for diff in outcome["Differences"] if diff["Tasks"] or diff["Waiting"]}

@@ -6,15 +6,18 @@ from dataclasses import replace
 from pathlib import Path
 
 from swarmd import compose
+from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.take_over import Origin, Use
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen
-from swarmd.deploy.builds import replace_builds
-from swarmd.deploy.up import DataPlan
+from swarmd.deploy.planner._builds import replace_builds
+from swarmd.deploy.planner.data import DataPlan
+from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import PreconditionError
 from swarmd.model.names import familiar_image, short_image
+from swarmd.model.project import TAKEN_FROM_LABEL
 from swarmd.model.storage.folders import FINDER_FILE
 from swarmd.model.storage.take_over import Copy, Order, Phase
 from swarmd.ports.compose import ComposeContainer
@@ -177,6 +180,32 @@ class TakeOver:
         for container in self.origin.installation.containers:
             if container.service not in self._names and not container.is_one_off:
                 yield f"The stopped container {container.name} is not taken over, and keeps its data"
+
+
+def find_former_specs(
+    facts: Facts,
+    stack: str,
+    loaded: compose.Loaded,
+    swarm: Swarm,
+    is_published: Callable[[str], object],
+) -> dict[str, api.ServiceSpec]:
+    """The last specs of removed services whose taken-over image is in no registry.
+
+    Such an image is copied between nodes by its id, without its tag.  After `down`, only the stack's
+    revisions know which id the tag stood for.
+    """
+    services = loaded.model["services"]
+    tags = {name_in(stack, name): service.get("image", "") for name, service in services.items()}
+    missing = tags.keys() - swarm.services.keys()
+    if not (missing and swarm.has_safeguards()):
+        return {}
+    return {
+        name: spec
+        for name, spec in facts.find_last_specs(stack, missing).items()
+        if TAKEN_FROM_LABEL in spec["Labels"] and spec["Labels"].get(IMAGE_LABEL) == tags[name]
+        if spec["TaskTemplate"]["ContainerSpec"]["Image"].startswith("sha256:")
+        if not is_published(tags[name])
+    }
 
 
 def _list_references(container: ComposeContainer) -> Iterator[str]:

@@ -4,12 +4,12 @@ import posixpath
 import re
 from collections.abc import Callable, Iterator
 from shlex import quote
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
-from swarmd.client.http import Client, filters
 from swarmd.compose import StackSpecs, api
 from swarmd.compose.data_notes import pins
-from swarmd.deploy.up import DataPlan
+from swarmd.deploy.planner.data import DataPlan
+from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.storage.volumes import volumes
@@ -34,13 +34,13 @@ class _Obstacle(NamedTuple):
 
 
 def check_writers(
-    client: Client, plan: DataPlan, specs: StackSpecs, warn: Callable[[str], None]
+    facts: Facts, plan: DataPlan, specs: StackSpecs, warn: Callable[[str], None]
 ) -> None:
     """Refuse a deployment while another container writes to its data; warn of stopped ones.
 
     Raises PreconditionError with all the commands that stop those writers.
     """
-    _check_renamed(client, plan, specs)
+    _check_renamed(facts, plan, specs)
     found = dict.fromkeys(
         obstacle for spec in specs.services.values() for obstacle in _find_writers(plan, spec)
     )
@@ -50,7 +50,7 @@ def check_writers(
             warn(one_line(f"{text}: run `{command}` on {host}"))
     if not obstacles:
         return
-    obstacles += _find_networks(client, specs)
+    obstacles += _find_networks(facts, specs)
     lines = [
         "the project's data is in use, and a second writer would damage it:",
         *(f"  {obstacle.text}" for obstacle in obstacles),
@@ -63,13 +63,13 @@ def check_writers(
     raise PreconditionError("\n".join(map(one_line, lines)))
 
 
-def _check_renamed(client: Client, plan: DataPlan, specs: StackSpecs) -> None:
+def _check_renamed(facts: Facts, plan: DataPlan, specs: StackSpecs) -> None:
     """Refuse a renamed service while its former self still writes to the same volume.
 
     Even with --remove-orphans, the new service would start while the former one still stops.
     """
     for former, name, volume in _find_renamed(plan, specs):
-        tasks = cast("list[api.Task]", client.list("/tasks", filters({"service": [former]})))
+        tasks = facts.list_tasks(former)
         if sum(task["Status"]["State"] in ("starting", "running") for task in tasks) == 1:
             stop = f"swarmd -p {specs.stack} stop {former.removeprefix(f'{specs.stack}_')}"
             raise PreconditionError(
@@ -165,11 +165,11 @@ def _list_nodes(plan: DataPlan, spec: api.ServiceSpec) -> list[str]:
     return list(filter(is_allowed, plan.swarm.nodes))
 
 
-def _find_networks(client: Client, specs: StackSpecs) -> Iterator[_Obstacle]:
+def _find_networks(facts: Facts, specs: StackSpecs) -> Iterator[_Obstacle]:
     """Compose's networks on the manager, which would stop the next attempt."""
-    for network in cast("list[api.Network]", client.list("/networks")):
+    for network in facts.list_networks():
         name, project = network["Name"], (network.get("Labels") or {}).get(COMPOSE_PROJECT_LABEL)
         if project == specs.stack and name in specs.networks and network["Scope"] == "local":
-            host = client.get("/info")["Name"]
+            host = facts.fetch_hostname()
             text = f"network {name} of Docker Compose on {host} has a name that the project needs"
             yield _Obstacle(text, host, build_network_command(name, specs.stack))

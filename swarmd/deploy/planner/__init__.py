@@ -1,0 +1,22 @@
+"""Decides all that a project's deployment will do, and changes nothing.
+
+It reads the project's files, and asks the swarm only through `Facts`.  The plan that it returns is
+carried out by `deploy.pipeline`.
+
+    facts           what it may ask of the swarm
+    plan            `plan_project`, which orders the others, and the plan
+    _installations  finds a project under Docker Compose, and keeps a plain `up` from ignoring its data
+    take_over       adds the images and the data of such an installation
+    _builds         which services with `build` are not built
+    tasks           how tasks run, and which stopped servers start again
+    data            what becomes of mounts, and which services stay with which data
+    folders         the version of each mounted folder
+    folder_plans    the plan for one of them, and its texts
+    image_volumes   keeps the volumes that images declare
+    _writers        refuses while another container writes to the project's data
+    generated       refuses a new password for old data
+    images          which image a tag stands for
+    rollout         the safeguards of `swarmd up`
+
+`compose.project` has the rules that need no query of their own.
+"""

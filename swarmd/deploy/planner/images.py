@@ -1,0 +1,204 @@
+"""Gives `--pull` and `pull_policy` Compose's meaning.
+
+Compose runs the image that its host has under a tag.  Here the service's nodes stand for that host,
+and their image is pinned by its digest, so that it stays the same on any other node.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from swarmd import compose
+from swarmd.compose import api
+from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.relations import name_in
+from swarmd.deploy.answers import NodeImage
+from swarmd.deploy.planner.data import DataPlan
+from swarmd.deploy.planner.facts import Facts
+from swarmd.errors import PreconditionError
+from swarmd.lib.printable import one_line
+from swarmd.model.names import BUILT, is_mutable, tagged_image
+from swarmd.model.project import TAKEN_FROM_LABEL
+from swarmd.model.rollout import PullPolicy
+from swarmd.model.settings import prune_threshold, shares_image, updates_image
+
+
+def read_policies(loaded: compose.Loaded, stack: str, flag: str) -> dict[str, PullPolicy]:
+    """The policy of each service, by its full name.  The flag overrides the files."""
+    known = {policy.value: policy for policy in PullPolicy}
+    services = loaded.written["services"]
+    return {
+        name_in(stack, name): known.get(flag or str(service.get("pull_policy")), PullPolicy.MISSING)
+        for name, service in services.items()
+    }
+
+
+class ImagePlanner:
+    """The images of a project that come from registries.
+
+    Attributes:
+        tags: each such service's reference, as the files have it.
+        lookups: see `Options.lookups`; `choose` fills it.
+    """
+
+    def __init__(
+        self,
+        facts: Facts,
+        plan: DataPlan,
+        specs: compose.StackSpecs,
+        policies: Mapping[str, PullPolicy],
+    ) -> None:
+        self.facts, self._plan, self.policies = facts, plan, policies
+        self.stack, self.specs = plan.stack, specs.services
+        images = {name: tagged_image(_get_image(spec)) for name, spec in self.specs.items()}
+        self.tags = {
+            name: image
+            for name, image in images.items()
+            if not image.startswith((BUILT, "sha256:"))
+        }
+        self.lookups: dict[str, str] = {}
+
+    def choose(self) -> list[str]:
+        """Decide which image each tag stands for, and return the lines of the plan."""
+        lines = []
+        for name, image in self.tags.items():
+            policy = self.policies[name]
+            if policy is PullPolicy.ALWAYS:
+                self.lookups[name] = image
+            elif name in self._plan.swarm.former:
+                lines.append(f"{self.short_name(name)} {self._choose_by_id(name, image)}")
+            elif policy is PullPolicy.MISSING and (followed := self._find_followed_image(name)):
+                self.lookups[name] = followed
+                lines.append(f"{self.short_name(name)} runs the {image} that it ran last")
+            elif policy is PullPolicy.MISSING:
+                choose = (
+                    self._choose_new_image
+                    if self.has_new_image(name)
+                    else self._choose_pulled_image
+                )
+                answers = self.inspect(name, image) if is_mutable(image) else []
+                if line := choose(name, image, [node for node in answers if "ImageID" in node]):
+                    lines.append(f"{self.short_name(name)} {line}")
+        return lines
+
+    def _find_followed_image(self, name: str) -> str:
+        """The last image of a removed service that follows its tag.  The nodes' tag may be older."""
+        labels = self.specs[name]["Labels"]
+        if name in self._plan.swarm.services or not updates_image(labels):
+            return ""
+        last = self.facts.find_last_specs(self.stack, {name}).get(name)
+        if last is None or last["Labels"].get(IMAGE_LABEL) != labels[IMAGE_LABEL]:
+            return ""
+        return _get_image(last) if "@" in _get_image(last) else ""
+
+    def has_new_image(self, name: str) -> bool:
+        """Whether the files name another image than at the last deployment."""
+        deployed = self._plan.swarm.services.get(name, {}).get("Labels", {})
+        return deployed.get(IMAGE_LABEL) != self.specs[name]["Labels"][IMAGE_LABEL]
+
+    def _choose_new_image(self, name: str, image: str, holders: Sequence[NodeImage]) -> str:
+        """Pin a new tag to the image that a node already has, if any; return the plan's line."""
+        if not holders:
+            self.lookups[name] = image
+            return ""
+        for digest in holders[0].get("Digests", ()):
+            if self.facts.look_up_digest(f"{image}@{digest}"):
+                self.lookups[name] = f"{image}@{digest}"
+                break
+        return f"runs the {image} that {holders[0]['Hostname']} has"
+
+    def _choose_by_id(self, name: str, image: str) -> str:
+        """Pin a taken-over service's image by id; return the plan's line.
+
+        The tag is resolved on the node of the service's data, or else on Compose's former host.
+        """
+        former = self._plan.swarm.former[name]
+        has_home = any(name in group.services and group.node_id for group in self._plan.groups)
+        origin = former["Labels"][TAKEN_FROM_LABEL]
+        for node in self.inspect(name, image):
+            if "ImageID" in node and (has_home or node["Hostname"] == origin):
+                self.lookups[name] = node["ImageID"]
+                return f"runs the {image} that {node['Hostname']} has"
+        self.lookups[name] = _get_image(former)
+        return f"runs the {image} that it ran last, because no registry has that"
+
+    def _choose_pulled_image(self, name: str, image: str, holders: Sequence[NodeImage]) -> str:
+        """Switch to a newer image that a node has under the same tag; return the plan's line.
+
+        Only the registry's current image counts: any other may be older than the deployed one.
+        """
+        deployed = self._plan.swarm.services[name]
+        if updates_image(deployed["Labels"]):
+            return ""  # the leader chooses, and what a node has pulled may have failed
+        adopted_id = _get_image(deployed) if _get_image(deployed).startswith("sha256:") else ""
+        for node in holders:
+            is_origin = node["Hostname"] == deployed["Labels"].get(TAKEN_FROM_LABEL)
+            # As Compose would on that host.
+            if adopted_id and is_origin and node["ImageID"] != adopted_id:
+                self.lookups[name] = node["ImageID"]
+                return f"gets the other {image} that {node['Hostname']} has now"
+        holders = [node for node in holders if "Digests" in node]
+        if not holders:
+            return ""
+        current = self.facts.fetch_running_image(name)
+        digest = adopted_id or current["Image"].partition("@")[2] or current["Digest"]
+        running = {digest} if digest else set(current["LocalImages"].values())
+        others = [n for n in holders if running.isdisjoint((n["ImageID"], *n["Digests"]))]
+        if not (running and others) or (newest := self.facts.look_up_digest(image)) in running:
+            return ""
+        for node in others:
+            if newest in node["Digests"]:
+                self.lookups[name] = f"{image}@{newest}"
+                return f"gets the newer {image} that was pulled on {node['Hostname']}"
+        return f"keeps its image, though {others[0]['Hostname']} has another {image}: see --pull always"
+
+    def is_idle(self, name: str) -> bool:
+        """Whether the service is to have no task."""
+        return self.specs[name]["Mode"].get("Replicated", {}).get("Replicas") == 0
+
+    def list_needed(self) -> Iterator[tuple[str, str]]:
+        """Yield (service, image) for each image to fetch before the deployment."""
+        for name, image in self.tags.items():
+            labels, policy = self.specs[name]["Labels"], self.policies[name]
+            if self.is_idle(name) or shares_image(labels) or prune_threshold(labels):
+                continue  # only the pre-pull copies an image, or records it for pruning
+            is_changed = name in self.lookups or (
+                policy is PullPolicy.NEVER and self.has_new_image(name)
+            )
+            if policy is PullPolicy.ALWAYS or (is_changed and self._plan.swarm.services):
+                yield name, self.lookups.get(name, image)
+
+    def _list_homes(self, name: str) -> list[str]:
+        return [g.node_id for g in self._plan.groups if name in g.services and g.node_id]
+
+    def list_constraints(self, name: str, hostname: str = "") -> Sequence[str]:
+        """What selects a service's nodes: its data, or else `hostname`, or else its spec."""
+        if homes := self._list_homes(name):
+            return [f"node.id=={home}" for home in homes]
+        if hostname:
+            return [f"node.hostname=={hostname}"]
+        return self.specs[name]["TaskTemplate"].get("Placement", {}).get("Constraints", ())
+
+    def inspect(self, name: str, image: str) -> list[NodeImage]:
+        """What each of the service's nodes has under that reference.
+
+        Raises PreconditionError if the image that has run on the service's data is unknown.
+        """
+        nodes = self.facts.inspect_image(self.stack, name, image, self.list_constraints(name))
+        is_first = (
+            name not in self._plan.swarm.services and self.policies[name] is PullPolicy.MISSING
+        )
+        if self._list_homes(name) and is_first and nodes and "IsSilent" in nodes[0]:
+            raise PreconditionError(
+                one_line(
+                    f"{nodes[0]['Hostname']} has the data of {self.short_name(name)}, and did not say which {image} it "
+                    f"has ({nodes[0]['Error']}): try again, or name the image by its digest"
+                )
+            )
+        return nodes
+
+    def short_name(self, name: str) -> str:
+        """The service's name in the files."""
+        return name.removeprefix(f"{self.stack}_")
+
+
+def _get_image(spec: api.ServiceSpec) -> str:
+    return spec["TaskTemplate"]["ContainerSpec"]["Image"]

@@ -1,0 +1,291 @@
+"""Orders the planner's parts, and returns all that they have decided for a request."""
+
+import functools
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass, field, replace
+
+from swarmd import compose
+from swarmd.compose import api
+from swarmd.compose.fixed_options import check_volume_options
+from swarmd.compose.project.backups import describe_backup_stops
+from swarmd.compose.project.data import Swarm
+from swarmd.compose.project.departures import describe_departures
+from swarmd.compose.project.inheritance import inherit
+from swarmd.compose.project.risks import (
+    describe_unguarded,
+    describe_unmounted,
+    describe_unprotected,
+    has_routes,
+)
+from swarmd.compose.project.tasks import check_data_nodes
+from swarmd.compose.relations import name_in
+from swarmd.compose.selection import chosen, only
+from swarmd.deploy.messages import SILENT, record_warnings
+from swarmd.deploy.planner._builds import prefer_pulls, skip_builds
+from swarmd.deploy.planner._installations import check_installations, find_origin
+from swarmd.deploy.planner._writers import check_writers
+from swarmd.deploy.planner.data import DataPlan, plan_data, unbuilt
+from swarmd.deploy.planner.facts import Facts
+from swarmd.deploy.planner.folders import FolderPlanner
+from swarmd.deploy.planner.generated import check_generated
+from swarmd.deploy.planner.image_volumes import VolumePlanner, look_up_volumes
+from swarmd.deploy.planner.images import ImagePlanner, read_policies
+from swarmd.deploy.planner.rollout import Rollout, plan_rollout
+from swarmd.deploy.planner.take_over import TakeOver, find_former_specs
+from swarmd.deploy.planner.tasks import TaskPlan, plan_tasks
+from swarmd.deploy.project import Project
+from swarmd.deploy.request import Request
+from swarmd.deploy.sources import DeployedProject
+from swarmd.errors import PreconditionError
+from swarmd.model.names import NOT_BUILT, registry_of
+from swarmd.model.rollout import PullPolicy
+from swarmd.model.routes import ROUTE
+from swarmd.model.settings import describe_kept_settings
+
+
+@dataclass(frozen=True, kw_only=True)
+class Plan:
+    """All that was decided for a request."""
+
+    project: Project
+    request: Request
+    #: the Compose files, for the stack's history
+    files: list[dict[str, str]]
+    tasks: TaskPlan
+    data: DataPlan
+    folders: FolderPlanner
+    rollout: Rollout
+    #: with stand-ins for the images that are yet to be built
+    specs: compose.StackSpecs
+    #: None for a one-off, whose anonymous volumes are its own, as in Compose
+    volumes: VolumePlanner | None = None
+    take_over: TakeOver | None = None
+    deployed: DeployedProject = field(default_factory=DeployedProject)
+    #: the last specs of the services that are new, but were deployed before a `down`
+    former_specs: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
+    #: those that the steps have given so far
+    warnings: list[str] = field(default_factory=list)
+
+    @property
+    def needs_build(self) -> bool:
+        """Whether images are built.  A one-off takes the deployed build if there is one."""
+        if self.request.is_one_off and not self.request.build:
+            return self.data.has_builds and any(NOT_BUILT in name for name in self._list_images())
+        return self.data.has_builds
+
+    def list_warnings(self) -> Iterator[str]:
+        """Yield warnings about what may not work as the user expects."""
+        yield from self.data.warnings()
+        yield from self.folders.list_warnings()
+        if self.request.is_one_off:
+            return
+        yield from self.list_risks()
+        yield from map(str, self.data.files.loaded.notes)
+        yield from self.tasks.warnings(self.specs)
+        if self.volumes:
+            yield from self.volumes.warnings()
+        if self.take_over:
+            yield from self.take_over.list_warnings(self.specs)
+        known = {*self.specs.services, *self.specs.left_out}
+        orphans = ", ".join(sorted(self.data.swarm.services.keys() - known))
+        if orphans and not self.request.remove_orphans:
+            yield f"The files no longer have {orphans}: add --remove-orphans to remove that"
+
+    def list_risks(self) -> Iterator[str]:
+        """Yield the warnings about data that is left behind, or unprotected.  The leader has more."""
+        before, known = self.data.swarm.services, {*self.specs.services, *self.specs.left_out}
+        is_pruned = self.request.remove_orphans
+        removed = {name: spec for name, spec in before.items() if is_pruned and name not in known}
+        after = {name: spec for name, spec in before.items() if name not in removed}
+        after |= self.specs.services
+        yield from describe_unmounted(before, after.values())
+        yield from describe_unprotected({**self.former_specs, **removed}, after)
+        yield from describe_unguarded({**self.former_specs, **removed}, after)
+
+    def describe(self) -> Iterator[str]:
+        """Yield the plan as lines for the user."""
+        if self.take_over:
+            yield from self.take_over.describe()
+        yield from self.folders.describe()
+        yield from self.data.lines()
+        if self.volumes:
+            yield from self.volumes.lines(self.take_over.filled if self.take_over else ())
+        yield from self.tasks.lines(self.specs)
+        yield from describe_backup_stops(self.specs, self._list_untouched())
+        yield from self._describe_kept_settings()
+        yield from self.rollout.lines
+        private = filter(self.request.logins, self._list_images()) if self.request.logins else ()
+        for registry in sorted(set(map(registry_of, private))):
+            yield f"your login for {registry} is stored in the swarm, unless --with-registry-auth=false"
+        yield from describe_departures(
+            self.data.files.loaded, self.project.name, self.specs.services, self.data.swarm.services
+        )
+
+    def _describe_kept_settings(self) -> Iterator[str]:
+        for name, labels in sorted(self.deployed.manual_settings.items()):
+            if spec := self.specs.services.get(name):
+                kept = (label for label in labels if label not in spec["Labels"])
+                if shown := [k for k in kept if has_routes(spec) or not k.startswith(ROUTE)]:
+                    yield describe_kept_settings(name, shown)
+
+    def list_lookups(self) -> Mapping[str, str]:
+        """A one-off service, whatever its name, gets the image of its origin."""
+        if not self.request.is_one_off:
+            return self.rollout.lookups
+        image = self.rollout.lookups.get(name_in(self.project.name, self.request.names[0]))
+        return dict.fromkeys(self.specs.services, image) if image else {}
+
+    def _list_untouched(self) -> dict[str, api.ServiceSpec]:
+        """The deployed services of the files that this deployment leaves as they are."""
+        deployed = self.data.swarm.services
+        return {name: deployed[name] for name in self.specs.left_out if name in deployed}
+
+    def list_recreated(self) -> frozenset[str]:
+        """The services that --force-recreate restarts; as in Compose, not their dependencies."""
+        named = [name_in(self.project.name, name) for name in self.request.names]
+        return frozenset((named or self.specs.services) if self.request.force_recreate else ())
+
+    def _list_images(self) -> list[str]:
+        specs = self.specs.services.values()
+        return [spec["TaskTemplate"]["ContainerSpec"]["Image"] for spec in specs]
+
+
+def plan_project(
+    facts: Facts,
+    project: Project,
+    request: Request,
+    warn: Callable[[str], None],
+    explain_refusal: Callable[[DataPlan], AbstractContextManager[object]] = nullcontext,
+) -> Plan:
+    """Decide all that `up` or `run` will do.  Raises SwarmError for what cannot work.
+
+    `explain_refusal` surrounds the queries that may lack a grant, and gets the plan so far.
+    """
+    warnings: list[str] = []
+    warn = record_warnings(SILENT._replace(warn=warn), warnings.append).warn
+    loaded, files = project.load(request.profiles, request.names)
+    wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
+    deployed = request.deployed or facts.fetch_project(project.name)  # before all other facts
+    swarm = facts.look_at(project.name, request.ignored_nodes)
+    if request.is_one_off:
+        for name in wanted:
+            loaded.model["services"][name].pop("waits_for", None)  # already met, or not wanted
+    take_over = _plan_take_over(facts, project.name, loaded, swarm, request, warn)
+    if take_over:
+        loaded, swarm = take_over.loaded, take_over.swarm
+    if request.no_build:
+        loaded = skip_builds(loaded, project.name, swarm.services, wanted)
+    else:
+        loaded = _prefer_pulls(facts, project.name, loaded, swarm, request)
+    tasks = plan_tasks(
+        facts, project.name, loaded, swarm, wanted, scales=request.scales, node=request.node
+    )
+    loaded = unbuilt(project, tasks.loaded, swarm)
+    if not take_over:
+        is_published = functools.partial(_is_published, facts, request)
+        former = find_former_specs(facts, project.name, loaded, swarm, is_published)
+        swarm = replace(swarm, former=former)
+    loaded = inherit(loaded, project.name, swarm, take_over.origin if take_over else None)
+    data = plan_data(project, loaded, swarm, wanted)
+    with explain_refusal(data):
+        folders = FolderPlanner(
+            facts,
+            data,
+            tasks.versions,
+            keep=request.keep_files,
+            overwrite=request.overwrite_files,
+            adopted=take_over.adopted if take_over else (),
+        )
+    data, volumes = folders.plan, None
+    if not request.is_one_off:
+        declared = look_up_volumes(facts, project.name, data.files.loaded, swarm)
+        declared |= take_over.anonymous_targets if take_over else {}
+        volumes = VolumePlanner(facts, data, tasks, declared)
+        started = dict.fromkeys(volumes.adopters & tasks.stopped.keys(), "")
+        data, tasks = volumes.plan, replace(tasks, stopped={**tasks.stopped, **started})
+    specs = data.specs(data.files.loaded)
+    check_data_nodes(specs.services, data.groups, swarm)
+    check_volume_options(specs, swarm)
+    check_writers(facts, data, specs, warn)
+    check_generated(
+        facts, specs, warn, is_take_over=take_over is not None, supplied=request.supplied_secrets
+    )
+    with explain_refusal(data):
+        rollout = plan_rollout(facts, data, specs, request.pull, warn)
+    return Plan(
+        project=project,
+        request=request,
+        files=files,
+        tasks=tasks,
+        data=data,
+        folders=folders,
+        rollout=rollout,
+        specs=rollout.guard(take_over.complete(specs) if take_over else specs),
+        take_over=take_over,
+        volumes=volumes,
+        deployed=deployed,
+        former_specs=_find_former_protected(facts, data, specs),
+        warnings=warnings,
+    )
+
+
+def _find_former_protected(
+    facts: Facts, data: DataPlan, specs: compose.StackSpecs
+) -> Mapping[str, api.ServiceSpec]:
+    """The last specs of the removed services that are to return to their data or their routes."""
+    names = {group.owner for group in data.groups if group.node_id}
+    names |= {name for name, spec in specs.services.items() if has_routes(spec)}
+    names -= data.swarm.services.keys()
+    return facts.find_last_specs(data.stack, names) if names else {}
+
+
+def _plan_take_over(
+    facts: Facts,
+    stack: str,
+    loaded: compose.Loaded,
+    swarm: Swarm,
+    request: Request,
+    warn: Callable[[str], None],
+) -> TakeOver | None:
+    """Plan a take-over if requested; else refuse services that would lack their Compose data."""
+    if not request.take_over:
+        wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
+        for warning in check_installations(facts, stack, loaded, swarm, wanted):
+            warn(warning)
+        return None
+    if facts.is_limited():
+        raise PreconditionError("a take-over reads a host's folders: it needs the role administer")
+    if not swarm.has_safeguards():
+        raise PreconditionError("a take-over needs swarmd 0.4: upgrade all managers")
+    is_published = functools.partial(_is_published, facts, request)
+    return TakeOver(
+        find_origin(facts, stack, swarm, request.node, warn), loaded, swarm, is_published
+    )
+
+
+def _is_published(facts: Facts, request: Request, image: str) -> bool:
+    return request.pull != PullPolicy.NEVER and bool(facts.look_up_digest(image))
+
+
+def plan_pull(facts: Facts, project: Project, request: Request) -> ImagePlanner:
+    """Find the images and their nodes.  What only forbids a start does not stop a pull."""
+    loaded, _ = project.load(request.profiles, request.names)
+    wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
+    swarm = facts.look_at(project.name, request.ignored_nodes)
+    if not swarm.has_safeguards():
+        raise PreconditionError("the managers are too old for this: use `swarmd up --pull always`")
+    loaded = _prefer_pulls(facts, project.name, loaded, swarm, request)
+    loaded = plan_tasks(facts, project.name, loaded, swarm, ()).loaded
+    data = plan_data(project, unbuilt(project, loaded, swarm), swarm)
+    specs = data.specs(only(data.files.loaded, wanted))
+    policies = read_policies(loaded, project.name, "")
+    return ImagePlanner(facts, data, specs, policies)
+
+
+def _prefer_pulls(
+    facts: Facts, stack: str, loaded: compose.Loaded, swarm: Swarm, request: Request
+) -> compose.Loaded:
+    if request.build or request.pull == PullPolicy.NEVER:
+        return loaded
+    return prefer_pulls(loaded, stack, swarm.services, facts.look_up_digest)

@@ -1,0 +1,166 @@
+"""The planner decides from facts in memory, without a daemon."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import cast
+
+import pytest
+
+from swarmd.compose import api
+from swarmd.compose.project.data import Swarm
+from swarmd.deploy.answers import NodeImage, Verdict
+from swarmd.deploy.planner.facts import Facts
+from swarmd.deploy.planner.plan import Plan, plan_project
+from swarmd.deploy.project import Project
+from swarmd.deploy.request import Request
+from swarmd.deploy.sources import DeployedProject
+from swarmd.errors import SwarmError
+
+DB = "db: {image: db, volumes: [data:/data]}"
+WEB = "web: {image: web}"
+DATA: api.Volume = {
+    "Name": "s_data",
+    "NodeID": "n2",
+    "Driver": "local",
+    "State": "orphan",
+    "IsAnonymous": False,
+    "UsedBy": [],
+}
+WRITER: api.Writer = {
+    "Name": "old",
+    "Project": "s",
+    "IsRunning": True,
+    "Sources": ["s_data"],
+    "AnonymousTargets": [],
+    "Command": "docker stop old",
+}
+
+
+@dataclass(frozen=True)
+class Known:
+    """A swarm of two nodes.  It lacks the queries that these plans must not need."""
+
+    services: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
+    volumes: api.VolumeList = field(default_factory=api.VolumeList)
+    verdicts: Sequence[Verdict] = ()
+    #: what the nodes have under any tag
+    image: NodeImage = field(default_factory=lambda: NodeImage(Hostname="n1"))
+    level: int = 1000
+
+    def look_at(self, _stack: str, ignored_nodes: Collection[str]) -> Swarm:
+        node: api.Node = {"Spec": {"Labels": {}}, "Status": {"State": "ready"}}
+        return Swarm(
+            services=self.services,
+            nodes={key: {**node, "Description": {"Hostname": key}} for key in ("n1", "n2")},
+            volumes=lambda: {"Volumes": [], "Missing": [], **self.volumes},
+            ignored_nodes=ignored_nodes,
+            versions=self.fetch_versions,
+        )
+
+    def fetch_versions(self) -> api.Versions:
+        return {"FeatureLevel": self.level}
+
+    def fetch_project(self, _stack: str) -> DeployedProject:
+        return DeployedProject()
+
+    def list_verdicts(self, _stack: str) -> Sequence[Verdict]:
+        return self.verdicts
+
+    def inspect_image(self, *_: object) -> list[NodeImage]:
+        return [self.image]
+
+    def find_declared_volumes(self, *_: object) -> list[str] | None:
+        return self.image.get("Volumes")
+
+    def look_up_digest(self, image: str) -> str:
+        return image.partition("@")[2]
+
+    def find_installations(self, _stack: str) -> object:
+        return {"Installations": {}, "Missing": {}}
+
+    def find_last_specs(self, *_: object) -> dict[str, api.ServiceSpec]:
+        return {}
+
+    def list_networks(self) -> list[api.Network]:
+        return []
+
+
+def plan(known: Known, *services: str, request: Request | None = None) -> Plan:
+    text = f"services: {{{', '.join(services)}}}\nvolumes: {{data: }}"
+    project = Project(name="s", folder=Path("/nowhere"), texts={"c.yml": text}, variables={})
+    return plan_project(cast("Facts", known), project, request or Request(), lambda _: None)
+
+
+def deployed(*services: str) -> Known:
+    return Known(services=plan(Known(), *services).specs.services)
+
+
+@pytest.mark.parametrize(
+    ("known", "service", "line"),
+    [
+        (Known(), DB, "db stays on one node, with s_data"),
+        (Known(), DB, "db starts empty at /data (volume s_data)"),
+        (Known(volumes={"Volumes": [DATA]}), DB, "db stays on n2, with s_data"),
+        (
+            Known(image={"Hostname": "n1", "ImageID": "i"}),
+            WEB,
+            "web runs the web:latest that n1 has",
+        ),
+        (
+            Known(image={"Hostname": "n1", "ImageID": "i", "Volumes": ["/cache"]}),
+            WEB,
+            "web stays on one node, with s_at.web.cache",
+        ),
+    ],
+)
+def test_the_plan_follows_from_the_facts(known: Known, service: str, line: str) -> None:
+    assert line in list(plan(known, service).describe())
+
+
+@pytest.mark.parametrize(
+    ("volumes", "refusal"),
+    [
+        ({"Volumes": [DATA, {**DATA, "NodeID": "n1"}]}, "n1 and n2 each have a volume s_data"),
+        ({"Missing": [{"NodeID": "n2", "Hostname": "n2", "Error": "down"}]}, "--ignore-node n2"),
+        ({"Volumes": [DATA], "Writers": {"n2": [WRITER]}}, "docker stop old  # on n2"),
+    ],
+)
+def test_data_in_doubt_is_refused(volumes: api.VolumeList, refusal: str) -> None:
+    with pytest.raises(SwarmError, match=refusal):
+        plan(Known(volumes=volumes), DB)
+
+
+@pytest.mark.parametrize(
+    ("pull", "level", "lookups"),
+    [
+        ("", 1000, {"s_web": "web:latest@sha256:1"}),
+        ("always", 1000, {"s_web": "web:latest"}),
+        ("never", 1000, {}),
+        ("", 0, {}),
+    ],
+)
+def test_a_tag_stands_for_what_the_policy_says(
+    pull: str, level: int, lookups: Mapping[str, str]
+) -> None:
+    known = Known(image={"Hostname": "n1", "ImageID": "i", "Digests": ["sha256:1"]}, level=level)
+    assert plan(known, WEB, request=Request(pull=pull)).list_lookups() == lookups
+
+
+def test_only_a_later_deployment_is_atomic() -> None:
+    assert plan(Known(), WEB).rollout.terms == ()
+    assert plan(deployed(WEB), WEB).rollout.terms == ("atomic", "guarded")
+
+
+def test_a_server_that_has_stopped_is_started_again() -> None:
+    verdict = Verdict(ID="id", Name="s_web", Text="stopped", StoppedSlots=1)
+    assert plan(deployed(WEB), WEB).tasks.list_started() == []
+    assert plan(replace(deployed(WEB), verdicts=[verdict]), WEB).tasks.list_started() == ["id"]
+
+
+def test_the_data_of_an_orphan_is_at_risk_only_if_that_is_removed() -> None:
+    known = deployed(DB, WEB)
+    assert list(plan(known, WEB).list_risks()) == []
+    assert list(plan(known, WEB, request=Request(remove_orphans=True)).list_risks()) == [
+        "no service mounts volume s_data of s_db any more: its data stays behind"
+    ]
