@@ -1,5 +1,7 @@
 """No task writes to a copy that a move has left behind, unless somebody names that copy."""
 
+import functools
+
 import pytest
 
 from swarmd.deploy.pulls import Puller
@@ -188,9 +190,9 @@ def test_a_move_during_up_is_not_undone(site: Site, monkeypatch: pytest.MonkeyPa
     run(site, UP)
     write(db=mount("data"), web=mount("data", backup="@yearly"))
     with monkeypatch.context() as patch:
-        patch.setattr(Puller, "fetch", lambda *_: move_and_write(site, "blog_db"))
-        assert "has moved to another node meanwhile" in site.user.refused(site.swarm.first, UP)
-    run(site, UP)
+        move_once = functools.cache(lambda: move_and_write(site, "blog_db"))
+        patch.setattr(Puller, "fetch", lambda *_: move_once())
+        assert "Planning again, because volume blog_data has moved to another node" in run(site, UP)
     run(site, "swarmd restart")
     assert list_hosts(site) == ["h3"]
 
