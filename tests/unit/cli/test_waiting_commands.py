@@ -52,11 +52,11 @@ TABLES = {
     ],
     "rotation": [("swarm ca --rotate", "/update", "CA certificates: 5/5 nodes")],
     "stacks": [
-        (STACK, "/report", "is deployed"),
+        (STACK, "/deploy", "is deployed"),
         ("service scale shop_web=2", "", ""),
         ("stack rollback shop 1", "/rollback", "is deployed"),
         ("stack rm --detach=false shop", "/networks/", "Removing"),
-        ("up --pull never", "/report", "is deployed"),
+        ("up --pull never", "/deploy", "is deployed"),
         ("stop", "/stop", "db  stopped"),
         ("start", "/start", "1/1 running"),
         ("restart", "/restart", "1/1 running"),
@@ -206,7 +206,7 @@ def test_a_take_over_outlasts_the_leader(site: Site, monkeypatch: pytest.MonkeyP
         patch.setattr(site, "world", SimpleNamespace(machines=site.world.machines[2:]))
         patch.setattr(site, "join", lambda *_: None)
         blog = Blog(site, monkeypatch)
-    outage = Outage(site, "/report")
+    outage = Outage(site, "/deploy")
     ran = outage.run("up --take-over")
     assert (ran.code, find_leader(site) is outage.leader) == (0, False), ran
     blog.check_is_taken_over()
