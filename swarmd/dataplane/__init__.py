@@ -7,6 +7,7 @@ loop                 passes it to the network loops
 withdrawals          announces stopping tasks to other nodes
 withdrawal_delivery  delivers those announcements, also behind NAT
 open_requests        waits for the requests that proxies have sent to such a task
+_resets              resets the connections to tasks that have ended, or are abandoned
 local_tasks          what the network loops need to know of this node's containers
 standalone           standalone containers in cluster networks
 nameservers          the host's current name servers

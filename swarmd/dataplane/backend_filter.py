@@ -112,6 +112,10 @@ class BackendFilter:
         """
         return None if self.told is None else self._filtered_plane.plane()
 
+    def read_planes(self) -> tuple[DataPlane, DataPlane] | None:
+        """`told` and `plane`, which have the same services in the same networks."""
+        return None if self.told is None else (self.told, self._filtered_plane.plane())
+
     def _index(
         self, network_id: NetworkID, gone: Iterable[Endpoint], come: Iterable[Endpoint]
     ) -> None:

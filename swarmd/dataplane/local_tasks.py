@@ -23,6 +23,16 @@ def with_host_ports(containers: Iterable[LocalContainer]) -> set[TaskID]:
     return {c.task.id for c in attached if not all(port.is_ingress for port in c.spec.ports)}
 
 
+def with_own_servers(containers: Iterable[LocalContainer]) -> frozenset[TaskID]:
+    """The tasks for which the user has named the name servers."""
+    specs = ((c.task.id, c.spec.task_template.container_spec) for c in containers)
+    return frozenset(
+        task_id
+        for task_id, spec in specs
+        if spec and spec.dns_config and spec.dns_config.nameservers
+    )
+
+
 def _local_task(container: LocalContainer) -> LocalTask:
     task = container.task
     return LocalTask(

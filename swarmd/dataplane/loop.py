@@ -15,10 +15,11 @@ import msgspec
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.presence import LocalContainer
 from swarmd.autoscale.wake import Waker
+from swarmd.dataplane._resets import ResetLoop
 from swarmd.dataplane.backend_filter import BackendFilter
 from swarmd.dataplane.dns.server import Known, Resolver
 from swarmd.dataplane.dns.upstreams import Upstreams
-from swarmd.dataplane.local_tasks import attached_tasks, with_host_ports
+from swarmd.dataplane.local_tasks import attached_tasks, with_host_ports, with_own_servers
 from swarmd.dataplane.open_requests import OpenRequests
 from swarmd.dataplane.overlay.apply import leave as leave_overlay
 from swarmd.dataplane.overlay.loop import OverlayLoop
@@ -49,7 +50,6 @@ from swarmd.model.networking.dataplane import (
 )
 from swarmd.model.networking.devices import BRIDGE_PREFIX, VXLAN_PREFIX
 from swarmd.model.networking.segments import split
-from swarmd.model.spec import ContainerSpec
 from swarmd.model.task import Task
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Peer
@@ -100,6 +100,7 @@ class DataPlanes:
         counts = self.connection_counts, self.container_counts.connections, self.proxy.waiting
         self._waker = Waker(links, *counts)
         self._routes = RouteLoop(ports.kernel)
+        self._resets = ResetLoop(ports.kernel, self._repairs, self._settled)
         self._resolver = Resolver(
             self._connected,
             listen=ports.resolver_sockets,
@@ -112,6 +113,7 @@ class DataPlanes:
         )
         self._upstreams = upstreams
         self._backends = BackendFilter(node_id)
+        self.read_planes = self._backends.read_planes
         #: processes of this node's containers
         self._pids: frozenset[int] = frozenset()
         self._delivery = delivery
@@ -162,6 +164,7 @@ class DataPlanes:
                 ("relay", self._mesh.relaying.run),
                 ("vips", self._vips.run),
                 ("routes", self._routes.run),
+                ("resets", self._resets.run),
                 ("resolver", self._resolver.run),
                 ("plane", self._stream.run),
                 ("withdrawals", self._withdrawals.run),
@@ -198,6 +201,7 @@ class DataPlanes:
         self._prober.follow(bridges)
         self._tunnel_prober.follow(bridges)
         self._waker.follow(plane)
+        self._resets.follow(plane)
         self._is_told.set()
         self._tell()
 
@@ -412,9 +416,7 @@ class DataPlanes:
         self._tasks = attached_tasks(containers)
         self._with_host_ports = with_host_ports(containers)
         self.open_requests.retain([task.task_id for task in self._tasks])
-        self._with_own_servers = frozenset(
-            c.task.id for c in containers if _has_servers(c.spec.task_template.container_spec)
-        )
+        self._with_own_servers = with_own_servers(containers)
         self._follow_containers()
         self._tell()
 
@@ -423,6 +425,7 @@ class DataPlanes:
         tasks = (*self._tasks, *self.standalone.tasks)
         self._vips.follow_tasks(tasks)
         self._routes.follow_tasks(tasks)
+        self._resets.follow_tasks(tasks)
         self._resolver.leave_to_users(self._with_own_servers | self.standalone.with_own_servers)
         self._overlay.follow_tasks(tasks)
         self._route_directly()
@@ -487,9 +490,3 @@ class DataPlanes:
         self._withdrawals.announce([task.id], self._backends.told)
         await self._drain_connections(task.node_id, [task.id], {task.service_id})
         await self._withdrawals.heard(task.id)
-
-
-def _has_servers(container: ContainerSpec | None) -> bool:
-    """The user has named those that are asked."""
-    dns = container and container.dns_config
-    return bool(dns and dns.nameservers)

@@ -28,7 +28,8 @@ Networking:
     listings      links, routes, rules and entries, as the kernel lists them
     rtnetlink     writes neighbours, forwarding entries and routes
     netlink       queries, and notifications of deleted links and changed firewall rules
-    conntrack     deletes the closed connections of removed backends, and stale UDP flows
+    conntrack     deletes the connections of removed backends, and stale UDP flows
+    _resets       ends the connections to tasks that are gone
     overlay_sockets  sockets of the host that reach addresses in overlays
     patching      updates the copy of a large file in place
     port_users    the programs that listen at a port

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from swarmd.linux import listings
+from swarmd.linux._resets import destroy_sockets, reset_clients
 from swarmd.linux.conntrack import forget_closed, forget_udp_flows
 from swarmd.linux.netlink import (
     ChainName,
@@ -199,6 +200,22 @@ class LinuxKernel:
         """As `Kernel.forget_udp_flows`, by ctnetlink."""
         forget = partial(forget_udp_flows, is_stale, ports, is_ipv6=is_ipv6)
         await self._conntrack_thread.run(partial(_call_in, pid, forget))
+
+    async def reset_connections(
+        self,
+        own: Collection[str],
+        peers: Collection[str],
+        vips: Collection[str] = (),
+        *,
+        pid: int = 0,
+    ) -> None:
+        """As `Kernel.reset_connections`, by sock_diag."""
+        destroy = partial(destroy_sockets, own, peers, vips)
+        await self._conntrack_thread.run(partial(_call_in, pid, destroy))
+
+    async def reset_clients(self, backends: Collection[str]) -> None:
+        """As `Kernel.reset_clients`, by ctnetlink and a raw socket."""
+        await self._conntrack_thread.run(partial(reset_clients, backends))
 
     async def output(self, *argv: str) -> str:
         """Run a command and return its output.  Raises OSError with its message if it fails."""

@@ -232,8 +232,15 @@ def route_dump(request: int, query: bytes, what: str) -> list[bytes]:
 def route_query(request: int, query: bytes, what: str) -> list[bytes]:
     """As `route_dump`, for a question about one object.  The OSError has the kernel's number."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as asked:
-        asked.send(message(request, _ACKNOWLEDGE, query))
-        return _listing(asked, what)[0]
+        return ask(asked, request, query, what)
+
+
+def ask(
+    asked: socket.socket, request: int, query: bytes, what: str, *, is_dump: bool = False
+) -> list[bytes]:
+    """The bodies of the answer to one request.  The OSError has the kernel's number."""
+    asked.send(message(request, _REQUEST_ALL if is_dump else _ACKNOWLEDGE, query))
+    return _listing(asked, what)[0]
 
 
 def _listing(asked: socket.socket, what: str) -> tuple[list[bytes], int]:

@@ -219,6 +219,24 @@ class Kernel(Protocol):
         """
         ...
 
+    async def reset_connections(
+        self,
+        own: Collection[str],
+        peers: Collection[str],
+        vips: Collection[str] = (),
+        *,
+        pid: int = 0,
+    ) -> None:
+        """End the TCP sockets between `own` addresses and `peers`, here or in the namespace of `pid`.
+
+        A connection to one of `vips` counts as one to its backend.
+        """
+        ...
+
+    async def reset_clients(self, backends: Collection[str]) -> None:
+        """End the open TCP connections that conntrack translated to these IPv4 addresses."""
+        ...
+
     async def output(self, *argv: str) -> str:
         """Standard output of a read-only command (`iptables -S`, `nft list ...`)."""
         ...

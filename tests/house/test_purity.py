@@ -60,7 +60,7 @@ IO = {
     "console": "access apps assets client feed main planner projects server stacks terminal volumes",
     "daemon": "daemon deferred follower footprint import_guard main metrics_server node_runner preflight systemd task_api",
     "daemon.lifecycle": "init join leave recover restore transfer_leadership",
-    "dataplane": "loop nameservers open_requests standalone stream withdrawal_delivery withdrawals",
+    "dataplane": "_resets loop nameservers open_requests standalone stream withdrawal_delivery withdrawals",
     "dataplane.dns": "forward probe server sockets standby",
     "dataplane.overlay": "loop prober routing tunnel",
     "deploy": "checkout _volumes folder_scans followed_commit follower git tar_streams volume_targets files project revision",
@@ -70,7 +70,7 @@ IO = {
     "dispatcher.control": "loop",
     "dispatcher.feed": "digest_loop",
     "engine": "calls content log_settings registries tags",
-    "entrance": "draining floating",
+    "entrance": "_reach draining floating",
     "gossip": "loop",
     "health": "survey",
     "health.doctor": "checks collect echo limits log_files",
@@ -86,7 +86,7 @@ IO = {
     "linux": (
         "trees background ca_roots clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
         "netlink nft_batch nft_sockets nftables patching port_users programs rtnetlink thread "
-        "arp exec_guard overlay_sockets peer_socket pool pool_setup sandbox socket_tables tar task_probes"
+        "_resets arp exec_guard overlay_sockets peer_socket pool pool_setup sandbox socket_tables tar task_probes"
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "

@@ -35,7 +35,7 @@ from swarmd.model.networking.dataplane_delta import (
 )
 from swarmd.model.networking.port_addresses import addresses_of, port_addresses
 from swarmd.model.networking.standalone import StandaloneContainer
-from swarmd.model.node import Node, NodeDescription
+from swarmd.model.node import Node, NodeDescription, NodeState
 from swarmd.model.project import container_name
 from swarmd.model.routes import is_in_mesh
 from swarmd.model.service import Service
@@ -43,12 +43,15 @@ from swarmd.model.settings import (
     EARLY_NAMES,
     NAMED_PORTS,
     has_ipv6_vip,
+    home_label,
     is_stateful,
+    is_sticky,
     move_after,
     port_map,
     value,
 )
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.volumes import home_slot
 from swarmd.model.task import Attachment, Task, task_name
 from swarmd.store.view import View
 from swarmd.wire.container import hostname_of
@@ -212,6 +215,23 @@ def is_serving(view: View, task: Task) -> bool:
     return node is not None and node.may_serve
 
 
+def is_abandoned(view: View, task: Task) -> bool:
+    """Whether the task's peers must reset their connections, although its end is not reported.
+
+    A task that is spared may return.  One that was replaced while its host answers goes on serving its
+    open connections, unless its slot has moved: then it is fenced, or writes to an old copy.
+    """
+    node = None if task.is_wanted else view.node(task.node_id)
+    if node is None or node.status.state is not NodeState.DOWN:
+        return False
+    if not node.status.is_host_up:
+        return True
+    service = view.service(task.service_id)
+    if service is None or not is_sticky(labels := view.spec(service).labels):
+        return False
+    return home_label(*home_slot(labels, service.name, task.slot)) not in node.spec.labels
+
+
 def _backend_parts(view: View, service: Service, network_id: NetworkID) -> Iterator[BackendPart]:
     for task in view.tasks_of(service.id).values():
         if is_serving(view, task) and _find_attachment(task, network_id):
@@ -298,6 +318,7 @@ def endpoint_part(
             node_id=task.node_id,
             task_id=task.id,
             stack=stack_of(view, task),
+            is_abandoned=is_abandoned(view, task),
         )
     return EndpointPart(network_id=network_id, task_id=task_id, endpoint=endpoint)
 

@@ -21,6 +21,7 @@ from swarmd.dispatcher.feed.build import (
     endpoint_part,
     has_early_names,
     has_endpoint,
+    is_abandoned,
     is_serving,
     network_part,
     node_part,
@@ -75,6 +76,7 @@ class _TaskEntry(msgspec.Struct, frozen=True, gc=False):
     stack: str = ""
     canary_share: int | None = None
     is_fallback: bool = False
+    is_abandoned: bool = False
 
 
 _ABSENT = _TaskEntry(ServiceID(""))
@@ -100,6 +102,8 @@ class PlaneLog:
         self._nodes: dict[NodeID, PlaneNode] = {}
         #: node → its addresses by network, and whether it and its host are down
         self._node_states: dict[NodeID, tuple[Mapping[NetworkID, str], tuple[bool, bool]]] = {}
+        #: those that are down while their hosts answer; `is_abandoned` reads their labels
+        self._unattended: dict[NodeID, None] = {}
         self._networks: dict[NetworkID, NetworkPart] = {}
         self._services: dict[ServiceID, Mapping[NetworkID, ServicePart]] = {}
         #: the traffic shares of the services that have canaries
@@ -224,12 +228,18 @@ class PlaneLog:
         for network_id in dict.fromkeys((*old_addresses, *addresses)):
             if old_addresses.get(network_id) != addresses.get(network_id):
                 self._append(node_part(view, node_id, network_id, addresses.get(network_id)))
-        if outage != last_outage:
-            for task_id in view.tasks_on(node_id):
-                self._sync_task(view, task_id)
-            for container in view.containers().values():
-                if container.node_id == node_id:
-                    self._sync_container(view, container.id)
+        self._unattended.pop(node_id, None)
+        if node is not None and node.status.is_host_up:
+            self._unattended[node_id] = None
+        if outage != last_outage or node_id in self._unattended:
+            self._sync_containers_on(view, node_id)
+
+    def _sync_containers_on(self, view: View, node_id: NodeID) -> None:
+        for task_id in view.tasks_on(node_id):
+            self._sync_task(view, task_id)
+        for container in view.containers().values():
+            if container.node_id == node_id:
+                self._sync_container(view, container.id)
 
     def _sync_service(self, view: View, service_id: ServiceID) -> None:
         service = view.service(service_id)
@@ -248,6 +258,10 @@ class PlaneLog:
         if has_new_shares or _stacks(before) != _stacks(parts) or was_early or is_early:
             for task_id in view.tasks_of(service_id):
                 self._sync_task(view, task_id)
+        for node_id in self._unattended:
+            for task in view.tasks_on(node_id).values():
+                if task.service_id == service_id:
+                    self._sync_task(view, task.id)
 
     def _sync_shares(self, view: View, service_id: ServiceID) -> bool:
         """Record the shares of the service's canaries, and return whether they changed."""
@@ -269,7 +283,8 @@ class PlaneLog:
         known = entry or before
         assert known is not None
         old, new = before or _ABSENT, entry or _ABSENT
-        kept = old.endpoints if old.stack == new.stack or entry is None else ()
+        is_alike = (old.stack, old.is_abandoned) == (new.stack, new.is_abandoned)
+        kept = old.endpoints if is_alike or entry is None else ()
         for network_id in _symmetric_difference(kept, new.endpoints):
             self._append(endpoint_part(view, task_id, network_id, task if entry else None))
         is_same = (old.canary_share, old.is_fallback) == (new.canary_share, new.is_fallback)
@@ -315,7 +330,13 @@ class PlaneLog:
         share = self._shares.get(task.service_id, {}).get(task.spec_version)
         is_fallback = is_serving_unattended(view, task)
         return _TaskEntry(
-            task.service_id, endpoints, backends, stack_of(view, task), share, is_fallback
+            task.service_id,
+            endpoints,
+            backends,
+            stack_of(view, task),
+            share,
+            is_fallback,
+            is_abandoned(view, task),
         )
 
     # ---- reading

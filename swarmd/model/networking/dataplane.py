@@ -61,6 +61,8 @@ class Endpoint(Record, frozen=True, kw_only=True, gc=False):
     task_id: TaskID = NO_TASK
     #: of a task: the stack whose services it calls by their short names
     stack: str = ""
+    #: of a task that may never close its connections: its host is silent, or its slot has moved
+    is_abandoned: bool = False
 
 
 class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):

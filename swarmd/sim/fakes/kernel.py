@@ -327,6 +327,21 @@ class SimKernel:
         """As `Kernel.forget_udp_flows`: flows are not tracked here either."""
         assert callable(is_stale), (ports, is_ipv6, pid)
 
+    async def reset_connections(
+        self,
+        own: Collection[str],
+        peers: Collection[str],
+        vips: Collection[str] = (),
+        *,
+        pid: int = 0,
+    ) -> None:
+        """As `Kernel.reset_connections`: containers have no sockets here."""
+        assert own, (peers, vips, pid)
+
+    async def reset_clients(self, backends: Collection[str]) -> None:
+        """As `Kernel.reset_clients`."""
+        assert backends
+
     async def output(self, *argv: str) -> str:
         """As `Kernel.output`; the firewall of the engine accepts everything."""
         assert argv

@@ -1,0 +1,137 @@
+"""Resets this node's TCP connections to tasks that have ended, or that the leader has abandoned.
+
+A task whose host dies, or that is fenced, closes nothing.  Its peers would wait for a quarter of an
+hour, or for ever if they only read.  A task that ends in order leaves nothing to reset.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import partial
+
+from swarmd.ingress.balance import ipv4
+from swarmd.lib.bell import Bell
+from swarmd.lib.repairs import Repairs
+from swarmd.model.ids import NetworkID
+from swarmd.model.network import with_ipv6
+from swarmd.model.networking.dataplane import DataPlane, LocalTask
+from swarmd.model.networking.dataplane_diff import differing
+from swarmd.ports import Kernel, Seconds
+
+log = logging.getLogger(__name__)
+
+#: Rounds take a twentieth of the time while many tasks end, but no pause is longer than this.
+_REST_FACTOR, _MAX_REST_S = 20, 2.0
+_SETTLE_S: Seconds = 1.0
+_RETRY_S: Seconds = 5.0
+_COMPONENT = "connections to lost tasks"
+
+
+class DeadPeers:
+    """A core that collects the addresses whose connections must be reset."""
+
+    def __init__(self) -> None:
+        self.plane = DataPlane()
+        #: with the network of each
+        self.due: dict[str, NetworkID] = {}
+
+    def take(self, plane: DataPlane) -> None:
+        """Note the leader's newest plane.  An address that has a new holder is left alone."""
+        before = {network.id: network.endpoints for network in self.plane.networks}
+        self.plane = plane
+        for network in plane.networks:
+            gone, come = differing(before.get(network.id, ()), network.endpoints)
+            ended = (one for one in gone if one.task_id)
+            for endpoint in (*ended, *(one for one in come if one.is_abandoned)):
+                self.due.update(dict.fromkeys(endpoint.addresses, network.id))
+            for endpoint in come if self.due else ():
+                for address in () if endpoint.is_abandoned else endpoint.addresses:
+                    self.due.pop(address, None)
+
+
+class ResetLoop:
+    """`settled` waits until a client that connects again is not led to the same task."""
+
+    def __init__(
+        self, kernel: Kernel, repairs: Repairs, settled: Callable[[], Awaitable[None]]
+    ) -> None:
+        self._kernel, self._repairs, self._settled = kernel, repairs, settled
+        self._peers, self._bell = DeadPeers(), Bell()
+        #: None until the agent has looked
+        self._tasks: Sequence[LocalTask] | None = None
+        self._failure = ""
+
+    def follow(self, plane: DataPlane) -> None:
+        """Take the leader's newest plane."""
+        self._peers.take(plane)
+        if self._peers.due:
+            self._bell.ring()
+
+    def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
+        """Take this node's containers."""
+        if self._tasks is None:
+            self._bell.ring()
+        self._tasks = tasks
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        clock = asyncio.get_running_loop().time
+        while True:
+            await self._bell.wait(_RETRY_S if self._failure else None)
+            if self._tasks is None or not (self._peers.due or self._failure):
+                continue
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_SETTLE_S):
+                    await self._settled()
+            began = clock()
+            self._note_result(await self._reset(self._tasks))
+            await asyncio.sleep(min(_REST_FACTOR * (clock() - began), _MAX_REST_S))
+
+    async def _reset(self, tasks: Sequence[LocalTask]) -> str:
+        """Returns why some connections may remain.  Their addresses stay due then."""
+        due, failure = dict(self._peers.due), ""
+        for call in self._list_calls(due, tasks):
+            try:
+                await call()
+            except ProcessLookupError:
+                continue
+            except OSError as error:
+                failure = f"{_COMPONENT} could not be reset: {error}"
+        for address in () if failure else due:
+            self._peers.due.pop(address, None)
+        return failure
+
+    def _list_calls(
+        self, due: Mapping[str, NetworkID], tasks: Sequence[LocalTask]
+    ) -> Iterator[Callable[[], Awaitable[None]]]:
+        """Yield the calls for published ports, for the host, which has the proxy, and for containers."""
+        plane, network_ids = self._peers.plane, set(due.values())
+        networks = {one.id: one for one in plane.networks if one.id in network_ids}
+        ingress_id = plane.ingress.id if plane.ingress else None
+        if backends := ipv4(address for address in due if due[address] == ingress_id):
+            yield partial(self._kernel.reset_clients, backends)
+        reset = self._kernel.reset_connections
+        if own := [a for one in networks.values() for a in one.node_addresses(plane.node_id)]:
+            yield partial(reset, own, due)
+        vips = [
+            vip
+            for service in plane.services
+            for part in service.networks
+            if part.network_id in networks
+            for vip in networks[part.network_id].virtual_ips(part)
+        ]
+        for task in tasks:
+            own = [
+                address
+                for one in networks.values()
+                for address in with_ipv6(task.addresses.get(one.id, ()), one.subnets, one.segments)
+            ]
+            if own:
+                yield partial(reset, own, due, vips, pid=task.pid)
+
+    def _note_result(self, failure: str) -> None:
+        if failure and failure != self._failure:
+            log.warning("clients may wait for a task that is gone", extra={"reason": failure})
+        self._failure = failure
+        self._repairs.ended(_COMPONENT, failure)
