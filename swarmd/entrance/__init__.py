@@ -2,5 +2,6 @@
 
 draining   sends clients to other nodes before planned work
 floating   a node's loop around its VRRP router
+_reach     whether a node reaches the tasks that its clients need
 obstacles  what keeps a node from holding the address
 """

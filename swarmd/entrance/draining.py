@@ -6,6 +6,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
 from functools import partial
 
+from swarmd.entrance._reach import Reach, ReadPlanes
 from swarmd.entrance.floating import CallNode, FloatingLoop
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.faults import Fault
@@ -37,6 +38,7 @@ class Entrance:
         call_node: CallNode,
         node_id: NodeID,
         grants: Collection[str],
+        read_planes: ReadPlanes | None = None,
     ) -> None:
         self._ports, self._proxy = ports, proxy
         program = find_floating_program(grants)
@@ -47,6 +49,7 @@ class Entrance:
         self.handlers: dict[str, Callable[[Peer | None, bytes], Awaitable[bytes]]] = {}
         if floating := self._floating:
             floating.check_config = ports.check_vrrp_config
+            floating.reach = Reach(ports.probe, read_planes) if read_planes else None
             self.handlers[methods.CHECK_FLOATING] = floating.answer_check
             self.handlers[methods.RELAY_FLOATING] = floating.answer_relay
             proxy.holds_address = lambda: floating.is_holder

@@ -10,6 +10,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from swarmd.entrance._reach import Reach
 from swarmd.entrance.obstacles import check_start, check_unused, configure
 from swarmd.errors import PreconditionError, ProgramError, SwarmError
 from swarmd.lib.bell import Bell
@@ -66,6 +67,8 @@ class FloatingLoop:
         self._held: VrrpConfig | None = None
         #: it becomes `DRAINING` only when the hand-over has ended
         self._fitness: Fitness | None = None
+        #: whether that fitness takes a drain into account
+        self._has_drained = False
         self._is_retaining = False
         #: when each peer that the plan no longer has is dropped
         self._former_peers: dict[str, Seconds] = {}
@@ -75,6 +78,8 @@ class FloatingLoop:
         self._restart_at: Seconds = 0.0
         #: for `answer_check` and before a restart; a start checks by itself
         self.check_config: CheckVrrpConfig | None = None
+        #: None takes all tasks for reachable
+        self.reach: Reach | None = None
 
     @property
     def is_needed(self) -> bool:
@@ -90,7 +95,7 @@ class FloatingLoop:
     def may_hand_over(self) -> bool:
         """Whether a drain has yet to take full effect here."""
         is_candidate = self._plan is not None and not self._router_problem
-        return is_candidate and self._fitness in (None, Fitness.READY)
+        return is_candidate and self._fitness is not Fitness.FAILING and not self._has_drained
 
     def follow(self, plan: FloatingPlan | None) -> None:
         """Take the leader's plan; None if this node is no candidate."""
@@ -145,6 +150,8 @@ class FloatingLoop:
         """Supervise the router until cancelled; it goes on afterwards."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._claim_while_holding())
+            if self.reach:
+                group.create_task(self.reach.run(lambda: self.is_needed))
             while True:
                 if is_removed():
                     self._plan, self._knows_plan = None, True
@@ -180,7 +187,7 @@ class FloatingLoop:
         await self._vrrp.end_retention(wanted)  # swarmd may have been killed in a hand-over
         if await self._is_restart_due(wanted):
             await self._restart_router(wanted)
-        fitness = self._judge_fitness()
+        fitness, is_draining = self._judge_fitness(), self._proxy.is_draining
         # The address may arrive just after the drain has begun.
         has_changed = fitness != self._fitness or not was_holder
         if fitness is Fitness.DRAINING and has_changed and self._held and wanted.peers:
@@ -189,7 +196,7 @@ class FloatingLoop:
                 await self._hand_over(wanted, partial(self._vrrp.set_fitness, Fitness.DRAINING))
             except OSError as error:  # the address must move all the same
                 log.warning("could not keep the open connections", extra={"reason": error})
-        self._fitness = fitness
+        self._fitness, self._has_drained = fitness, is_draining
         await self._vrrp.set_fitness(fitness)
 
     async def _can_reload(self, current: VrrpConfig, wanted: VrrpConfig) -> bool:
@@ -261,9 +268,12 @@ class FloatingLoop:
         is_answering = self._proxy.is_answering
         if is_answering is False:
             return Fitness.FAILING
+        shortfall = self.reach.judge(is_holder=self.is_holder) if self.reach else 0
         if self._proxy.is_draining:
-            return Fitness.DRAINING
-        return Fitness.READY if is_answering else None
+            return Fitness.FAILING if shortfall else Fitness.DRAINING
+        return (
+            Fitness(Fitness.READY - shortfall) if is_answering and shortfall is not None else None
+        )
 
     async def _request_relays(self, config: VrrpConfig) -> bool:
         """Returns whether each peer would pass the open connections on to this host."""

@@ -106,9 +106,8 @@ class Node:
         self._liveness = Liveness(self._on_liveness, self._answers)
         self._relocations = Relocations(lambda: self.identity.managers, self.peers, self._learn)
         self.planes = self._new_planes()
-        self.entrance = Entrance(
-            ports, self.planes.proxy, self._call_node, identity.node_id, settings.facts.grants
-        )
+        entry = self.planes.proxy, self._call_node, identity.node_id, settings.facts.grants
+        self.entrance = Entrance(ports, *entry, self.planes.read_planes)
         self.sampler = Sampler(ports, *self.planes.counters, lambda: self.agent.oom_kills.totals)
         self.collector = Collector(own, self.peers, self.sampler)
         self.images = Images(ports, own, self.links, self.peers, self._ask_leader)

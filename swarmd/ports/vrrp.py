@@ -18,6 +18,7 @@ class Fitness(IntEnum):
     """The fittest node holds the address.  Among equals it stays where it is."""
 
     FAILING = 0
+    #: also of a node that reaches most services, but not all
     DRAINING = 1
     READY = 2
 

@@ -226,6 +226,17 @@ def test_it_leaves_a_node_whose_swarmd_stays_away(site):
     site.await_ready(old)
 
 
+def test_it_leaves_a_node_that_is_cut_off_from_the_tasks(site):
+    old = site.await_holder()
+    rules = "tcp dport 2377 drop; tcp sport 2377 drop; udp dport { 7946, 4789 } drop;"
+    site.shell(old, BLOCK_VRRP.replace("ip protocol 112 drop;", rules))
+    try:
+        site.await_holder(unless=old)
+    finally:
+        site.shell(old, "nft delete table ip wall")
+    site.await_ready(old)
+
+
 def test_a_firewall_makes_two_holders_and_status_says_so(site):
     for node in (2, 3):
         site.shell(node, BLOCK_VRRP)

@@ -1,5 +1,7 @@
 """The floating address, the health path and open requests in a simulated swarm."""
 
+import json
+
 import pytest
 from msgspec.structs import replace
 
@@ -283,3 +285,64 @@ def test_a_holder_delays_its_restart_for_a_peer_without_swarmd_but_not_for_ever(
     assert list_outdated(world) == [old.name]
     shop.wait(320)
     assert list_outdated(world) == []
+
+
+def place_web(shop, machine):
+    do(shop, f"service update -d --constraint-add node.hostname=={machine.name} web", wait_s=20)
+
+
+def block_overlays(world, machine, *others):
+    world.fabric.blocked_overlays |= {frozenset((machine.name, other.name)) for other in others}
+
+
+def list_holders_during(shop, seconds):
+    seen = set()
+    for _ in range(seconds):
+        shop.wait(1)
+        seen.add(holder(shop.swarm.world).name)
+    return seen
+
+
+def test_it_leaves_a_holder_that_reaches_no_task_and_does_not_move_back(shop, world):
+    do(shop, f"{SET} {ADDRESS}", wait_s=20)
+    old = holder(world)
+    others = [machine for machine in world.machines if machine is not old]
+    place_web(shop, others[0])
+    block_overlays(world, old, *others)
+    shop.wait(22)
+    new = holder(world)
+    world.fabric.blocked_overlays.clear()
+    assert (new is old, list_holders_during(shop, 40)) == (False, {new.name})
+
+
+def test_it_leaves_a_holder_whose_own_task_reaches_no_database(shop, world):
+    do(shop, f"{SET} {ADDRESS}", "service rm web", wait_s=20)
+    old = holder(world)
+    others = [machine for machine in world.machines if machine is not old]
+    there = {"placement": {"constraints": [f"node.hostname=={others[0].name}"]}}
+    web = {"image": "busybox", "ports": ["8080:80"], "deploy": {"mode": "global"}}
+    file = shop.folder / "stack.yml"
+    file.write_text(json.dumps({"services": {"web": web, "db": {"image": "db", "deploy": there}}}))
+    do(shop, f"stack deploy --detach -c {file} shop", wait_s=30)
+    assert holder(world) is old
+    block_overlays(world, old, *others)
+    shop.wait(30)
+    assert holder(world) is not old
+
+
+@pytest.mark.parametrize("fault", ["overlays", "daemon", "host", "quorum"])
+def test_it_stays_while_all_candidates_miss_a_task_alike(shop, world, fault):
+    *candidates, third = world.machines
+    do(shop, f"node update --label-add swarmd.proxy=no {third.name}", f"{SET} {ADDRESS}", wait_s=20)
+    place_web(shop, third)
+    old = holder(world)
+    (other,) = (machine for machine in candidates if machine is not old)
+    if fault == "overlays":
+        block_overlays(world, third, *candidates)
+    else:
+        world.kill(third, power=fault != "daemon")
+    if fault == "quorum":
+        world.kill(other, power=True)
+    seen = list_holders_during(shop, 60)
+    world.fabric.blocked_overlays.clear()
+    assert seen | list_holders_during(shop, 30) == {old.name}
