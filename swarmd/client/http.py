@@ -55,6 +55,7 @@ _IGNORED_BEFORE = {
 _CONNECT_S = 10.0
 _UNQUOTED = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~")
 _UPLOAD_CHUNK_BYTES = 1 << 20
+_FILE_TYPE = "application/octet-stream"
 
 
 class ApiError(SwarmError):
@@ -249,7 +250,7 @@ class Client:
     ) -> Response:
         """Send one request; the response is not read yet, except an error's.
 
-        The body is JSON, bytes, an open gzip file of any size, or an iterator of a tar archive.
+        The body is JSON, bytes, an open file of any size, or an iterator of a tar archive.
 
         Raises:
             ApiError: any status from 400.
@@ -276,7 +277,7 @@ class Client:
         try:
             if isinstance(body, BufferedReader):
                 size = os.fstat(body.fileno()).st_size
-                connection.sendall(_head(method, path, query, headers, size, "application/gzip"))
+                connection.sendall(_head(method, path, query, headers, size, _FILE_TYPE))
                 _send_file(connection, body, size)
             elif isinstance(body, Iterator):
                 connection.sendall(_head(method, path, query, headers, None, "application/x-tar"))

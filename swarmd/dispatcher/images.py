@@ -13,11 +13,13 @@ from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation
+from swarmd.model.task import Task, TaskState
 from swarmd.store.entry import Change, PutService
 from swarmd.store.view import View
 
 #: Nodes that keep each built image.
 COPIES = 3
+_BEFORE_IMAGE = (TaskState.ASSIGNED, TaskState.ACCEPTED, TaskState.PREPARING)
 
 
 def is_pre_pulling(service: Service) -> bool:
@@ -98,6 +100,19 @@ def needed_builds(view: View) -> list[str]:
     objects = (record for stack in view.stacks() for record in view.stack_objects(stack).values())
     specs = (*view.all_specs(), *(record.service for record in objects if record.service))
     return sorted(filter(built_parts, {stored.spec.image for stored in specs}))
+
+
+def is_fetching(view: View, images: Container[str]) -> bool:
+    """Whether an update or a task waits for a node that may be fetching one of these images."""
+    return any(
+        is_pre_pulling(service) or any(map(_is_preparing, view.tasks_of(service.id).values()))
+        for service in view.services().values()
+        if view.spec(service).image in images
+    )
+
+
+def _is_preparing(task: Task) -> bool:
+    return task.is_wanted and task.state in _BEFORE_IMAGE
 
 
 def needed(view: View, short_names: Container[str]) -> list[str]:

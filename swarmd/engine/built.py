@@ -1,8 +1,8 @@
 """The archives of built images, which lack the layers that their receiver has.  Pure.
 
 A built image is named by the digest of its config, and the config lists the digests of the layers.
-So the name verifies all of it.  Layers travel and are loaded uncompressed, because only then do
-they have the same digests in both of Docker's image stores.
+So the name verifies all of it.  An archive has them uncompressed, because only then do they have
+the same digests in both of Docker's image stores.  It may be compressed as a whole.
 """
 
 import itertools
@@ -16,6 +16,8 @@ from swarmd.engine.archive import Rewriter, digest_of
 from swarmd.errors import WireError
 from swarmd.lib.decoding import UNREADABLE
 
+#: The first bytes of compressed data.
+GZIP_MAGIC, ZSTD_MAGIC = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
 _OCI = "application/vnd.oci.image"
 
 

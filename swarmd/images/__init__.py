@@ -7,6 +7,7 @@ pre_pull  the leader has nodes pull an image before an update
 on_nodes  a client's request to pull an image on a service's nodes
 built     the images that clients have built: loads missing layers, and removes unneeded ones
 arrivals  the archives in which they have lately arrived, to pass on without an export
+_compression  decompresses those archives
 keeping   a manager keeps each of them on several nodes
 renewal   the leader renews the swarm's logins with credential programs
 prune     removes unneeded images when the disk fills

@@ -21,6 +21,7 @@ from swarmd.errors import (
     PreconditionError,
     SwarmError,
 )
+from swarmd.images._compression import decompress
 from swarmd.images.arrivals import MOST_BYTES, Arrivals
 from swarmd.images.copies import Wanted, in_time, load_verified
 from swarmd.images.sources import Source
@@ -43,6 +44,8 @@ _PRUNE_DELAY_S: Seconds = 3.0
 GRACE_S: Seconds = 7200.0
 #: No image may take this much of a disk's last free space, or a tenth of a small disk.
 _RESERVE_BYTES = 2 << 30
+#: A manager keeps large uploads in this part of its host's free memory, up to the limit.
+_UPLOADS_SHARE, _MAX_UPLOADS_BYTES = 8, 512 << 20
 
 
 class BuiltImages:
@@ -99,7 +102,7 @@ class BuiltImages:
         return {chain: sizes[layer] for chain, layer in pairs if layer in sizes}
 
     async def take(self, image: str, chunks: AsyncIterator[bytes]) -> None:
-        """Load a client's archive, unless the image is here.  Raises SwarmError.
+        """Load a client's archive, compressed or not, unless the image is here.  Raises SwarmError.
 
         The uploads of a stack take turns, because each may use half of the free disk space.
         """
@@ -107,7 +110,7 @@ class BuiltImages:
         async with self._turns.setdefault(prefix, asyncio.Lock()):
             self._unneeded_since.pop(image, None)
             if await self._engine.inspect_image(image) is None:
-                await self._load(image, await self.known(prefix), chunks)
+                await self._load(image, await self.known(prefix), chunks, is_upload=True)
 
     async def copy(self, image: str, source: Source) -> None:
         """Get the image from a node that offers it, unless it is here.  Raises SwarmError."""
@@ -115,7 +118,7 @@ class BuiltImages:
             if await self._engine.inspect_image(image):
                 return
             known = await self.known(_parts(image).prefix)
-            wanted = pack(Wanted(image=image, chains=tuple(known)))
+            wanted = pack(Wanted(image=image, chains=tuple(known), can_decompress=True))
             connection = await self._peers.dial(source.address, methods.RPC, node_id=source.node_id)
             async with (
                 RpcConnection(connection) as link,
@@ -140,20 +143,34 @@ class BuiltImages:
                 yield verifier.feed(chunk)
         yield verifier.finish()
 
-    async def _load(self, image: str, known: dict[str, int], chunks: AsyncIterator[bytes]) -> None:
-        parts, archive = _parts(image), bytearray()
+    async def _load(
+        self,
+        image: str,
+        known: dict[str, int],
+        chunks: AsyncIterator[bytes],
+        *,
+        is_upload: bool = False,
+    ) -> None:
+        parts, archive, size, most_bytes = _parts(image), bytearray(), 0, MOST_BYTES
 
         async def recorded() -> AsyncIterator[bytes]:
+            nonlocal size, most_bytes
             async for chunk in chunks:
-                if len(archive) <= MOST_BYTES:
+                if is_upload and size <= MOST_BYTES < size + len(chunk):
+                    most_bytes = await self._measure_memory()
+                size += len(chunk)
+                if size <= most_bytes:
                     archive.extend(chunk)
+                else:
+                    archive.clear()
                 yield chunk
 
         self._loading.append(parts.prefix)
         try:
             # The engine stores the archive before it unpacks the layers.
             verifier = BuiltVerifier(image, parts.digest, known, await self._measure_room() // 2)
-            await load_verified(self._engine, verifier, recorded())
+            async with contextlib.aclosing(decompress(recorded())) as content:
+                await load_verified(self._engine, verifier, content)
         except EngineError:
             # The containerd store names an image before it unpacks it.
             with contextlib.suppress(EngineError):
@@ -162,9 +179,18 @@ class BuiltImages:
         finally:
             self._loading.remove(parts.prefix)
             self._bell.ring()
-        if len(archive) <= MOST_BYTES:
-            self._arrivals.add(image, verifier.known_count, bytes(archive))
+        if archive:
+            self._arrivals.add(image, verifier.known_count, archive, most_bytes)
         log.info("loaded a built image", extra={"image": image, "bytes": verifier.bytes_fed})
+
+    async def _measure_memory(self) -> int:
+        """The bytes that large uploads may take.  The other nodes are about to ask for them."""
+        try:
+            free = (await self._engine.info()).memory_bytes - self._ports.meters.host().memory_bytes
+        except OSError as error:
+            log.warning("could not measure the free memory", extra={"reason": str(error)})
+            return 0
+        return min(free // _UPLOADS_SHARE, _MAX_UPLOADS_BYTES)
 
     async def _measure_room(self) -> int:
         """The bytes of the engine's disk that images may still take."""

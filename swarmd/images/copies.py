@@ -7,7 +7,7 @@ engine, so each node keeps a list of its copies by digest.
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Sequence
 
 import msgspec
 
@@ -21,6 +21,7 @@ from swarmd.errors import (
     UnavailableError,
     WireError,
 )
+from swarmd.images._compression import decompress
 from swarmd.images.arrivals import Arrivals
 from swarmd.model.names import built_parts
 from swarmd.ports import Engine, Peer, Seconds
@@ -53,6 +54,8 @@ class Wanted(msgspec.Struct, frozen=True, kw_only=True):
     image: str
     #: see `engine.built.chains`; a set would be sent in another order by each process
     chains: tuple[str, ...]
+    #: whether it reads gzip and zstd, which a node before 0.5 does not
+    can_decompress: bool = False
 
 
 class _Held(msgspec.Struct, frozen=True, kw_only=True):
@@ -135,8 +138,12 @@ class Copies:
             raise NotFoundError("image", wanted.image)
         known = frozenset(wanted.chains)
         if arrived := self.arrivals.chunks(wanted.image, count_known(image.layers, known)):
-            for chunk in arrived:
-                yield chunk
+            stored = _iterate(arrived)
+            async with contextlib.aclosing(
+                stored if wanted.can_decompress else decompress(stored)
+            ) as chunks:
+                async for chunk in chunks:
+                    yield chunk
             return
         rewriter = without_known(image.layers, known)
         async with contextlib.aclosing(self._engine.save_image(image.id)) as chunks:
@@ -205,6 +212,11 @@ class Copies:
         except (WireError, OSError) as error:
             log.warning("could not read the list of image copies", extra={"reason": str(error)})
             return {}
+
+
+async def _iterate(chunks: Iterable[bytes]) -> AsyncGenerator[bytes, None]:
+    for chunk in chunks:
+        yield chunk
 
 
 async def load_verified(engine: Engine, verifier: Rewriter, chunks: AsyncIterator[bytes]) -> str:

@@ -5,6 +5,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
+from weakref import WeakValueDictionary
 
 import msgspec
 
@@ -72,6 +73,7 @@ class Images:
         self._engine, self._crypto, self._identity = ports.engine, ports.crypto, identity
         self._managers, self._peers, self.copies = managers, peers, Copies(ports)
         self._ask_leader = ask_leader
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         needed = partial(ask_leader, methods.NEEDED_IMAGES)
         self._pruner = Pruner(ports.engine, ports.disk, ports.meters, needed)
         self.built = BuiltImages(ports, peers, needed, self.copies.arrivals)
@@ -99,10 +101,10 @@ class Images:
         """Pull or copy an image.  Raises EngineError with the registry's message."""
         if pull.image.startswith(BUILT):
             problems: list[str] = []
-            if not (
-                await self._from_any_node(pull, problems)
-                or await self._from_backups(pull, problems)
-            ):
+            # A stack's images take turns, so that a layer which they share travels once.
+            async with self._turns.setdefault(pull.image.rpartition("/")[0], asyncio.Lock()):
+                image_id = await self._from_any_node(pull, problems)
+            if not (image_id or await self._from_backups(pull, problems)):
                 raise EngineError(404, "; ".join([_NOT_KEPT, *problems]))
             return Pulled()
         # A digest that a worker reported could name the copy of another service's image.

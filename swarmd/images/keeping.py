@@ -1,4 +1,4 @@
-"""Keeps built images on several nodes: at once after an upload, and in a loop of the leader.
+"""Keeps built images on several nodes: when a client asks for it, and in a loop of the leader.
 
 Nothing is stored.  A manager asks the nodes what they have, and has them copy what they lack.
 """
@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Sequence
 
 import msgspec
 
-from swarmd.dispatcher.images import COPIES, keepers, needed_builds
+from swarmd.dispatcher.images import COPIES, is_fetching, keepers, needed_builds
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.images.built import BuiltImages
 from swarmd.images.copies import Offer
@@ -31,6 +31,8 @@ PERIOD_S: Seconds = 30.0
 _LIST_S: Seconds = 10.0
 _ALL_LISTS_S: Seconds = 60.0
 _COPY_S: Seconds = 3600.0
+#: The first copies of an image wait so long for tasks, with whose own copies they would compete.
+_MAX_DELAY_S: Seconds = 300.0
 _PROBLEM_CHARS = 200
 
 
@@ -63,12 +65,19 @@ class Keeping:
         self._built, self._identity, self._peers, self._offer_on = built, identity, peers, offer_on
 
     async def run(self, store: Store) -> None:
-        """As the leader, replace lost copies of all needed images, until cancelled."""
+        """As the leader, make the missing copies of all needed images, until cancelled."""
         told: dict[str, list[str]] = {}
+        delay_s = 0.0
         while True:
             await asyncio.sleep(PERIOD_S)
             view = store.view()
-            found = await self.spread(view, needed_builds(view))
+            images = needed_builds(view)
+            new = set(images).difference(told)
+            if new and delay_s < _MAX_DELAY_S and is_fetching(view, new):
+                images, delay_s = [image for image in images if image in told], delay_s + PERIOD_S
+            else:
+                delay_s = 0.0
+            found = await self.spread(view, images)
             for image, kept in found.items():
                 if kept.problems and kept.problems != told.get(image):
                     extra = {"image": image, "reason": "; ".join(kept.problems)}
@@ -116,6 +125,8 @@ class Keeping:
         having = [node for node in nodes if image in held.get(node.id, ())]
         if not having:
             return Kept(nodes=[], problems=["no node that answers has it"])
+        # The manager that took the upload has its archive, and need not export the image.
+        having.sort(key=lambda node: node.id != self._identity().node_id)
         problems: list[str] = []
 
         async def bring(node: Node) -> None:

@@ -4,6 +4,7 @@ import asyncio
 import gzip
 import json
 from collections.abc import AsyncIterator, Coroutine, Iterator
+from random import Random
 from typing import Any
 
 import pytest
@@ -12,21 +13,23 @@ from swarmd.api.message import Request, Upload
 from swarmd.deploy.ship.copies import warn_of_missing_copies
 from swarmd.engine.archive import digest_of
 from swarmd.errors import BadRequestError, NotFoundError, NotPermittedError
-from swarmd.images import arrivals, built, keeping
+from swarmd.images import arrivals, built, copies, keeping
+from swarmd.images._compression import zstd
 from swarmd.model.names import NAMESPACE_LABEL, built_name
 from swarmd.model.node import Role
 from swarmd.model.task import Task
-from swarmd.ports import DiskSpace
+from swarmd.ports import DiskSpace, Peer, Reading
 from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.fakes.engine_state import archive_of
 from swarmd.sim.fakes.meters import IdleMeters
 from swarmd.sim.workloads.client import API, Client, answer
 from swarmd.sim.world import Machine
+from swarmd.wire.packed import unpack
 from tests.sim.test_succession import post
 from tests.unit.api.access.parts import caller
 from tests.unit.daemon.swarm import Swarm
 
-BASE = b"base" * 50_000
+BASE = Random(0).randbytes(200_000)
 
 
 class Hosts(Swarm):
@@ -38,10 +41,18 @@ class Hosts(Swarm):
     def ship(self, *layers: bytes, stack: str = "shop") -> str:
         return self.do(Client(self.world).ship(stack, "web", *layers))
 
+    def load(self, service: str, *layers: bytes, known: int = 0) -> str:
+        """Upload an image to the manager alone, as `swarmd up` does."""
+        config = json.dumps({"rootfs": {"diff_ids": list(map(digest_of, layers))}}).encode()
+        name = built_name("shop", service, "amd64", digest_of(config))
+        data = zstd.compress(archive_of(config, *layers[known:]))
+        self.upload("shop", name, data, query={"name": name, "only": "load"})
+        return name
+
     def having(self, image: str) -> list[Machine]:
         return [one for one in self.world.live() if image in one.engine.images]
 
-    def run(self, name: str, image: str, machine: Machine) -> Task:
+    def create(self, name: str, image: str, machine: Machine) -> None:
         template = {
             "ContainerSpec": {"Image": image},
             "Placement": {"Constraints": [f"node.hostname=={machine.name}"]},
@@ -49,6 +60,9 @@ class Hosts(Swarm):
         }
         spec = {"Name": name, "Labels": {NAMESPACE_LABEL: "shop"}, "TaskTemplate": template}
         self.do(post(self.first, "service_create", spec))
+
+    def run(self, name: str, image: str, machine: Machine) -> Task:
+        self.create(name, image, machine)
         self.do(asyncio.sleep(5))
         view = self.first.daemon.view()
         [task] = view.tasks_of(view.service_named(name).id).values()
@@ -97,6 +111,7 @@ def test_a_small_change_is_passed_on_without_an_export_for_a_while(
     save = SimEngine.save_image
     monkeypatch.setattr(SimEngine, "save_image", lambda e, one: exports.append(one) or save(e, one))
     monkeypatch.setattr(built, "MOST_BYTES", len(BASE) // 2)
+    monkeypatch.setattr(built, "_MAX_UPLOADS_BYTES", 0)
     monkeypatch.setattr(built, "PERIOD_S", 20)
 
     def count(image: str, *machines: Machine) -> int:
@@ -126,6 +141,91 @@ def test_the_oldest_archives_make_room_for_a_new_one() -> None:
     assert [b"".join(kept.chunks(image, 1) or ()) for image in "abc"] == [b"", half, half]
 
 
+def test_large_archives_have_room_of_their_own() -> None:
+    kept, large = arrivals.Arrivals(), bytes(arrivals.MOST_BYTES + 1)
+    for image, archive in {"a": b"small", "b": large, "c": large, "d": b"small"}.items():
+        kept.add(image, 1, archive, len(large))
+    assert [kept.chunks(image, 1) is not None for image in "abcd"] == [True, False, True, True]
+
+
+@pytest.mark.parametrize(("used_bytes", "exports"), [(0, 0), ((8 << 30) - len(BASE), 1)])
+def test_a_manager_passes_a_large_upload_on_if_it_has_the_memory(
+    swarm: Hosts, monkeypatch: pytest.MonkeyPatch, used_bytes: int, exports: int
+) -> None:
+    saved: list[str] = []
+    save = SimEngine.save_image
+    monkeypatch.setattr(SimEngine, "save_image", lambda e, one: saved.append(one) or save(e, one))
+    monkeypatch.setattr(IdleMeters, "host", lambda _: Reading(memory_bytes=used_bytes))
+    for module in (built, arrivals):
+        monkeypatch.setattr(module, "MOST_BYTES", len(BASE) // 2)
+    image = swarm.load("web", BASE)
+    assert swarm.run("shop_a", image, swarm.world.machines[1]).is_running
+    assert len(saved) == exports
+    swarm.do(asyncio.sleep(keeping.PERIOD_S))
+    assert len(swarm.having(image)) >= 3
+    assert bool(saved) == bool(exports)
+
+
+def test_a_node_before_0_5_gets_a_plain_archive(
+    swarm: Hosts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    image = swarm.load("web", BASE)
+    monkeypatch.setattr(
+        built, "Wanted", lambda image, chains, **_: {"image": image, "chains": chains}
+    )
+    monkeypatch.setattr(built, "decompress", lambda chunks: chunks)
+    monkeypatch.delattr(SimEngine, "save_image")
+    assert swarm.run("shop_a", image, swarm.world.machines[1]).is_running
+
+
+@pytest.fixture
+def slow_copies(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """Each copy takes 100 s.  For each that has begun, the number of layers that its receiver had."""
+    begun, send = [], copies.Copies.send_layers
+
+    async def send_late(self: copies.Copies, peer: Peer, payload: bytes) -> AsyncIterator[bytes]:
+        begun.append(len(unpack(payload, copies.Wanted).chains))
+        chunks = [chunk async for chunk in send(self, peer, payload)]
+        await asyncio.sleep(100)
+        for chunk in chunks:
+            yield chunk
+
+    monkeypatch.setattr(copies.Copies, "send_layers", send_late)
+    return begun
+
+
+def test_the_leader_makes_no_spare_copy_while_a_task_waits_for_its_own(
+    slow_copies: list[int], swarm: Hosts
+) -> None:
+    image = swarm.load("web", BASE)
+    swarm.create("shop_a", image, swarm.world.machines[1])
+    swarm.do(asyncio.sleep(95))
+    assert len(slow_copies) == 1
+    swarm.do(asyncio.sleep(keeping.PERIOD_S + 110))
+    assert len(swarm.having(image)) >= 3
+
+
+def test_a_task_does_not_hold_the_spare_copies_up_for_ever(
+    slow_copies: list[int], swarm: Hosts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(keeping, "_MAX_DELAY_S", keeping.PERIOD_S)
+    swarm.create("shop_a", swarm.load("web", BASE), swarm.world.machines[1])
+    swarm.do(asyncio.sleep(95))
+    assert len(slow_copies) > 1
+
+
+def test_a_node_fetches_a_new_base_once_for_the_tasks_of_two_images(
+    slow_copies: list[int], swarm: Hosts
+) -> None:
+    node = swarm.world.machines[1]
+    images = swarm.load("web", BASE, b"web"), swarm.load("job", BASE, b"job", known=1)
+    for name, image in zip(("shop_web", "shop_job"), images, strict=True):
+        swarm.create(name, image, node)
+    swarm.do(asyncio.sleep(205))
+    assert slow_copies[:2] == [0, 2]
+    assert [size > len(BASE) for size in node.engine.loaded] == [True, False]
+
+
 def test_any_other_node_gets_it_with_a_task_and_asks_no_registry(swarm: Hosts) -> None:
     image = swarm.ship(BASE, b"1")
     other = next(one for one in swarm.world.machines if one not in swarm.having(image))
@@ -140,6 +240,7 @@ def test_the_leader_replaces_a_lost_copy_and_passes_over_a_wrong_one(
     swarm: Hosts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(built, "MOST_BYTES", 0)  # each copy comes from an engine
+    monkeypatch.setattr(built, "_MAX_UPLOADS_BYTES", 0)
     image = swarm.ship(BASE, b"1")
     swarm.run("shop_a", image, swarm.first)
     manager, lost, _ = swarm.having(image)
@@ -180,7 +281,7 @@ def test_a_caller_ships_only_its_own_content_under_the_names_of_its_stack(swarm:
         (own, gzip.compress(archive_of(config)), "lacks the layer"),  # which only `bank` has
         (own, gzip.compress(archive_of(b"{}", BASE)), "does not match"),
         (own, whole[:100], "truncated"),
-        (own, archive_of(config, BASE), "gzip"),
+        (own, b"no archive" * 100, "damaged"),
     ):
         with pytest.raises(BadRequestError, match=said):
             swarm.upload("shop", name, data, caller=limited)
@@ -199,7 +300,7 @@ def test_a_caller_learns_where_its_own_images_are_and_nothing_of_others(swarm: H
         return json.loads(swarm.do(answer(swarm.first, handler(request))).body)
 
     own, theirs = swarm.ship(b"own"), swarm.ship(b"theirs", stack="bank")
-    assert ask("stack_layers", "shop", "") == {"Chains": [digest_of(b"own")]}
+    assert ask("stack_layers", "shop", "")["Chains"] == [digest_of(b"own")]
     assert ask("stack_image_nodes", "shop", own)["Nodes"] == [one.name for one in swarm.having(own)]
     assert ask("stack_image_nodes", "shop", theirs.replace("/bank/", "/shop/")) == {"Nodes": []}
     for route in ("stack_layers", "stack_image_nodes"):

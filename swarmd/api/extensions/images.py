@@ -1,10 +1,8 @@
 """Takes the images that a client has built and passes them on, and has nodes pull others."""
 
 import asyncio
-import contextlib
 import logging
-import zlib
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec
 
@@ -39,9 +37,6 @@ from swarmd.model.user import Rights
 from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
-
-_CHUNK_BYTES = 256 << 10
-_GZIP = 16 + zlib.MAX_WBITS
 
 
 class ImageHandlers:
@@ -106,13 +101,14 @@ class ImageHandlers:
         return respond.json({"Nodes": [call.result() for call in calls]})
 
     async def layers(self, request: Request) -> Response:
-        """Respond with the layers of the stack's images that this manager has."""
+        """Respond with the layers of the stack's images that this manager has, and what it reads."""
         prefix = self._prefix("stack_layers", request)
         _check_grant(request)  # a client asks this before it builds
-        return respond.json({"Chains": sorted(await self._images().built.known(prefix))})
+        chains = sorted(await self._images().built.known(prefix))
+        return respond.json({"Chains": chains, "Compressions": ["gzip", "zstd"]})
 
     async def upload(self, request: Request) -> Response:
-        """Load the image `name` from a gzipped archive, and respond with the nodes that keep it.
+        """Load the image `name` from an archive, and respond with the nodes that keep it.
 
         `only` selects one of the two steps, so that a client can deploy during the second.
         """
@@ -131,8 +127,7 @@ class ImageHandlers:
             raise BadRequestError("send the image to a manager's own API")
         images = self._images()
         try:
-            async with contextlib.aclosing(_unzipped(request.chunks)) as chunks:
-                await images.built.take(name, chunks)
+            await images.built.take(name, request.chunks)
         except WireError as error:
             raise BadRequestError(str(error)) from error
         log.info("a client shipped an image", extra={"image": name, "by": request.principal})
@@ -190,19 +185,3 @@ def _check_grant(request: Request) -> None:
             "Use a registry, or ask for the grant (`swarmd token update` or `swarmd user update`, "
             f"with --grant-add {BUILD})."
         )
-
-
-async def _unzipped(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
-    """In small pieces, however well they were compressed.  Raises WireError."""
-    stream = zlib.decompressobj(_GZIP)
-    async for chunk in chunks:
-        rest = chunk
-        while not stream.eof:
-            try:
-                piece, rest = stream.decompress(rest, _CHUNK_BYTES), stream.unconsumed_tail
-            except zlib.error as error:
-                raise WireError(f"the archive is not in gzip's format: {error}") from error
-            if not piece:
-                break
-            yield piece
-            await asyncio.sleep(0)  # heartbeats must not wait for a large layer

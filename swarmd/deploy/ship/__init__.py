@@ -7,9 +7,10 @@
     docker     runs the client's `docker`
     tags       the temporary tags of builds
     archives   an image's content, and the archive of its missing layers
+    _streaming  that archive straight from `docker save`
     push       gets single layers out of the client's engine
     receiver   the registry on the loopback to which the engine pushes them
-    copies     further copies of an image, made during its deployment
+    copies     spare copies of an image, made once its tasks have started
 
 `swarmd.images` is the other end.
 """

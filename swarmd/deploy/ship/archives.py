@@ -3,6 +3,7 @@
 import gzip
 import io
 import json
+import os
 import shutil
 import sys
 import tarfile
@@ -13,6 +14,7 @@ from typing import IO, cast
 
 from swarmd.client.http import Json
 from swarmd.engine.archive import layers_of
+from swarmd.engine.built import GZIP_MAGIC, ZSTD_MAGIC
 from swarmd.errors import PreconditionError
 
 if sys.version_info >= (3, 14):
@@ -24,7 +26,9 @@ else:
 _SETTINGS = """
     Cmd Entrypoint Env ExposedPorts Healthcheck Labels OnBuild Shell StopSignal User Volumes WorkingDir
 """.split()  # noqa: SIM905
-_GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+_COPY_BYTES = 1 << 20
+#: Level 1 is smaller than gzip's, in a quarter of the time.
+_ZSTD_LEVEL, _MAX_ZSTD_THREADS = 1, 4
 
 
 def config_of(inspected: Json) -> bytes:
@@ -46,20 +50,44 @@ def config_of(inspected: Json) -> bytes:
     return json.dumps(present, sort_keys=True, separators=(",", ":")).encode()
 
 
-def write_archive(target: IO[bytes], config: bytes, saved: Path | None, known: int) -> None:
-    """Write the config, and the layers of `docker save` but for the lowest `known`, gzipped."""
-    write_layers(target, config, _read_saved(saved, layers_of(config), known) if saved else ())
+def write_archive(
+    target: IO[bytes], config: bytes, saved: Path | None, known: int, *, is_zstd: bool = False
+) -> None:
+    """As `write_layers`, with the layers of `docker save` but for the lowest `known`."""
+    layers = _read_saved(saved, layers_of(config), known) if saved else ()
+    write_layers(target, config, layers, is_zstd=is_zstd)
 
 
-def write_layers(target: IO[bytes], config: bytes, layers: Iterable[IO[bytes]]) -> None:
-    """Write the config and these uncompressed layers, gzipped."""
+def write_layers(
+    target: IO[bytes], config: bytes, layers: Iterable[IO[bytes]], *, is_zstd: bool = False
+) -> None:
+    """Write the config and these uncompressed layers as a tar, compressed by gzip or zstd."""
     with (
-        gzip.GzipFile("", "wb", compresslevel=1, fileobj=target) as zipped,
-        tarfile.open(fileobj=zipped, mode="w", format=tarfile.PAX_FORMAT) as archive,
+        _open_compressor(target, is_zstd=is_zstd) as zipped,
+        tarfile.TarFile(
+            fileobj=zipped, mode="w", format=tarfile.PAX_FORMAT, copybufsize=_COPY_BYTES
+        ) as archive,
     ):
         _add(archive, "config", io.BytesIO(config))
         for number, layer in enumerate(layers):
             _add(archive, str(number), layer)
+
+
+def _open_compressor(target: IO[bytes], *, is_zstd: bool) -> gzip.GzipFile | zstd.ZstdFile:
+    if is_zstd:
+        return zstd.ZstdFile(target, "wb", options=_choose_zstd_options())
+    return gzip.GzipFile("", "wb", compresslevel=1, fileobj=target)
+
+
+def make_zstd_compressor() -> zstd.ZstdCompressor:
+    """A compressor for an archive that is not written to a file."""
+    return zstd.ZstdCompressor(options=_choose_zstd_options())
+
+
+def _choose_zstd_options() -> dict[int, int]:
+    parameter = zstd.CompressionParameter
+    threads = min(os.cpu_count() or 1, _MAX_ZSTD_THREADS, parameter.nb_workers.bounds()[1])
+    return {parameter.compression_level: _ZSTD_LEVEL, parameter.nb_workers: threads}
 
 
 def _add(archive: tarfile.TarFile, name: str, content: IO[bytes]) -> None:
@@ -72,11 +100,11 @@ def _add(archive: tarfile.TarFile, name: str, content: IO[bytes]) -> None:
 def decompress(layer: IO[bytes]) -> IO[bytes]:
     """Open a layer as a plain tar.  Returns the same file if it is not compressed."""
     layer.seek(0)
-    start = layer.read(len(_ZSTD))
+    start = layer.read(len(ZSTD_MAGIC))
     layer.seek(0)
-    if not start.startswith((_GZIP, _ZSTD)):
+    if not start.startswith((GZIP_MAGIC, ZSTD_MAGIC)):
         return layer
-    return cast("IO[bytes]", zstd.open(layer) if start == _ZSTD else gzip.open(layer))
+    return cast("IO[bytes]", zstd.open(layer) if start == ZSTD_MAGIC else gzip.open(layer))
 
 
 def _read_saved(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[IO[bytes]]:

@@ -1,4 +1,4 @@
-"""Has the swarm make the further copies of shipped images while their deployment goes on."""
+"""Has the swarm make the spare copies of shipped images, once their tasks have started."""
 
 import threading
 from collections.abc import Callable
@@ -10,15 +10,12 @@ from swarmd.deploy.messages import Messages
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 
-#: Enough to replace a task that stops and starts quickly.  Copies would compete with that.
-#: They wait no longer, because a rollout may take minutes.
-_HEAD_START_S = 1.5
-
 
 class PendingCopies:
     """The images of a stack that only one manager has so far.
 
-    If the command ends without `wait`, the leader makes the copies in its next round.
+    Copies would compete with the tasks for the manager's link, so they begin when the caller says.
+    If a rollout is long, or the command ends without `wait`, the leader makes them.
     """
 
     def __init__(self, client: Client, stack: str) -> None:
@@ -34,13 +31,18 @@ class PendingCopies:
         self._images[service] = image
 
     def start(self) -> None:
-        """Start the copies after the first task's head start.  Images take turns, to share layers."""
+        """Have the copies follow the tasks' head start.  Images take turns, to share layers."""
         if self._images:
             self._thread.start()
 
     def end_head_start(self) -> None:
         """Make the copies now."""
         self._may_copy.set()
+
+    def leave_to_leader(self) -> None:
+        """Make no copies, and let `wait` return at once.  Call it before the head start ends."""
+        self._images = {}
+        self.end_head_start()
 
     def wait(self, messages: Messages) -> None:
         """Wait for the copies, and say where they are.  Raises PreconditionError if that is unknown."""
@@ -61,7 +63,7 @@ class PendingCopies:
             warn_of_missing_copies(service, answer, messages.warn)
 
     def _copy_all(self) -> None:
-        self._may_copy.wait(_HEAD_START_S)
+        self._may_copy.wait()
         target = path("swarmd", "stacks", self._stack, "images")
         for service, image in self._images.items():
             query = {"name": image, "only": "copy"}

@@ -10,20 +10,23 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
 
 from swarmd.client.http import Client, Json, filters
 from swarmd.deploy.ship.platforms import architecture_of
 from swarmd.deploy.ship.recipes import Recipe
-from swarmd.errors import PreconditionError, SwarmError
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import one_line
 
 _T = TypeVar("_T")
 
 _STDERR = 2
+_CHUNK_BYTES = 256 << 10
 _SOCKET_TIMEOUT_S = 10.0
+#: The time for a byte of a push, against one of `docker save`.
+_PUSH_COST = 3
 #: Lines of the builder without buildx.
 _STEP = re.compile(r"Step \d+/\d+ : ")
 _CACHED = " ---> Using cache"
@@ -120,6 +123,17 @@ class Docker:
             lambda: _output("tag", "--", image_id, name),
         )
 
+    def is_save_faster(self, image: Json, missing: int) -> bool:
+        """Whether `docker save` yields the image's top `missing` layers sooner than a push would.
+
+        Only the classic store compresses during a push, and only a local engine can push.
+        """
+        if not (self.host.startswith("unix://") and has_classic_store(image)):
+            return False
+        history = Client(self.host, _SOCKET_TIMEOUT_S).list(f"/images/{image['Id']}/history")
+        size = _estimate_top_bytes(history, len(image["RootFS"]["Layers"]), missing)
+        return bool(size * _PUSH_COST > image["Size"])
+
     def list_tags(self, pattern: str) -> list[str]:
         """The names that match a pattern.  Some engines add the other names of their images."""
         query, template = filters({"reference": [pattern]}), "--format={{.Repository}}:{{.Tag}}"
@@ -144,14 +158,45 @@ class Docker:
                 raise
 
     def save(self, image_id: str, file: Path) -> None:
-        """Write the image's archive.  By a pipe: Ubuntu's snap of docker has a /tmp of its own."""
-        argv, pipe = ["docker", "save", image_id], subprocess.PIPE
-        with subprocess.Popen(argv, stdout=pipe, stderr=pipe) as saving, file.open("wb") as target:
-            assert saving.stdout is not None
-            shutil.copyfileobj(saving.stdout, target)
-            _, errors = saving.communicate()
-        if saving.returncode:
-            raise _failure("save", errors.decode(errors="replace"))
+        """Write the image's archive."""
+        with file.open("wb") as target:
+            target.writelines(self.read_saved(image_id))
+
+    def read_saved(self, image_id: str) -> Generator[bytes, None, None]:
+        """The image's archive in chunks.  Raises PreconditionError."""
+        # The classic store is silent until it has written the whole archive.
+        try:
+            yield from self._ask(
+                lambda _: Client(self.host).call("GET", f"/images/{image_id}/get").chunks(),
+                lambda: _run_save(image_id),
+            )
+        except (UnavailableError, OSError) as error:
+            raise _failure("save", str(error)) from error
+
+
+def has_classic_store(image: Json) -> bool:
+    """Whether the engine that inspected this image has the classic image store."""
+    return bool((image.get("GraphDriver") or {}).get("Data"))
+
+
+def _run_save(image_id: str) -> Iterator[bytes]:
+    """By a pipe: Ubuntu's snap of docker has a /tmp of its own."""
+    argv, pipe = ["docker", "save", image_id], subprocess.PIPE
+    with subprocess.Popen(argv, stdout=pipe, stderr=pipe) as saving:
+        assert saving.stdout is not None
+        while chunk := saving.stdout.read(_CHUNK_BYTES):
+            yield chunk
+        _, errors = saving.communicate()
+    if saving.returncode:
+        raise _failure("save", errors.decode(errors="replace"))
+
+
+def _estimate_top_bytes(history: Sequence[Json], layer_count: int, top_count: int) -> int:
+    """A lower bound of the top layers' size.  A history does not say which empty steps are layers."""
+    sizes = [step["Size"] for step in history if step["Size"] or "WORKDIR " in step["CreatedBy"]]
+    if len(sizes) != layer_count:
+        sizes = list(filter(None, sizes))
+    return sum(sizes[: max(0, top_count - (layer_count - len(sizes)))])
 
 
 def _skip_cached_steps(lines: Iterable[str]) -> Iterator[str]:

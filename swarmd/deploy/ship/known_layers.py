@@ -20,6 +20,8 @@ class KnownLayers:
     def __init__(self, client: Client, stack: str) -> None:
         self._client, self._target = client, path("swarmd", "stacks", stack, "layers")
         self._chains: set[str] = set()
+        #: a manager before 0.5 reads only gzip
+        self.reads_zstd = False
         self._fetched_at, self._is_outdated = 0.0, False
         self._fetch()
 
@@ -33,11 +35,13 @@ class KnownLayers:
 
     def _fetch(self) -> None:
         try:
-            self._chains = set(self._client.get(self._target)["Chains"])
+            answer = self._client.get(self._target)
         except ApiError as error:
             if error.code is not ErrorCode.UNKNOWN_CALL:
                 raise
             raise PreconditionError(
                 f"the daemon at {self._client.host} takes no built images: upgrade swarmd on all managers"
             ) from error
+        self._chains = set(answer["Chains"])
+        self.reads_zstd = "zstd" in answer.get("Compressions", ())
         self._fetched_at = time.perf_counter()

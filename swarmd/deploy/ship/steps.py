@@ -2,10 +2,11 @@
 
 import contextlib
 import importlib
+import itertools
 import json
 import tempfile
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import IO, Any, cast
@@ -17,9 +18,10 @@ from swarmd.compose import Loaded, api
 from swarmd.compose.model import Model
 from swarmd.compose.relations import in_start_order
 from swarmd.deploy.ship import tags
+from swarmd.deploy.ship._streaming import has_digest_names, stream_archive
 from swarmd.deploy.ship.archives import config_of, write_archive, write_layers
 from swarmd.deploy.ship.copies import PendingCopies, warn_of_missing_copies
-from swarmd.deploy.ship.docker import Docker
+from swarmd.deploy.ship.docker import Docker, has_classic_store
 from swarmd.deploy.ship.known_layers import KnownLayers
 from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import Recipe, recipes
@@ -49,7 +51,7 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
     `folder` is the first file's, absolute.  `say` gets progress, and warnings.  With `is_quiet` the
     builder prints only its errors.  No service changes, and nothing is shipped unless all builds
     succeed.  `on_built` gets each new name, with what `docker image inspect` says.  With `copies`,
-    the caller waits for the further copies of changed images.  The `nodes` are fetched unless they
+    the spare copies are left to it, so that they delay no task.  The `nodes` are fetched unless they
     are given.  Raises SwarmError.
     """
     if not any("build" in service for service in loaded.written["services"].values()):
@@ -188,10 +190,9 @@ class _Shipper:
             known = self._known.count(layers)
             if layers[known:]:
                 self._progress(f"Shipping {service}: {len(layers) - known} of {len(layers)} layers")
-            # A new base is copied at once, or a node would fetch it for each image that has it.
-            if copies and 0 < known < len(layers):
+            if copies:
                 query["only"] = "load"
-            size, kept = self._upload(query, config, image["Id"], known)
+            size, kept = self._upload(query, config, image, known)
         except (SwarmError, OSError) as error:
             raise PreconditionError(
                 f"failed to ship the image of {service}, so nothing was deployed: {error}"
@@ -200,15 +201,14 @@ class _Shipper:
         where = f"kept on {', '.join(kept['Nodes'])}" if kept["Nodes"] else "not copied yet"
         if copies and kept.get("NeedsCopies"):  # a manager before 0.4 has made them
             copies.add(service, name)
-            where = "copies follow"
-        self._progress(
-            one_line(f"Shipped {service}: {sent if layers[known:] else 'no new layer'}, {where}")
-        )
+            where = "copies follow" if layers[known:] else ""
+        told = filter(None, (sent if layers[known:] else "no new layer", where))
+        self._progress(one_line(f"Shipped {service}: {', '.join(told)}"))
         warn_of_missing_copies(service, kept, self._warn)
         return name
 
     def _fetch_layers(
-        self, image_id: str, layers: Sequence[str], known: int, cleanup: contextlib.ExitStack
+        self, image: Json, layers: Sequence[str], known: int, cleanup: contextlib.ExitStack
     ) -> list[IO[bytes]] | None:
         """Return the missing layers; or say why the whole image must be saved, and return None."""
         if not layers[known:]:
@@ -218,54 +218,85 @@ class _Shipper:
             from swarmd.deploy.ship.push import fetch_layers  # noqa: PLC0415 - slow to import
 
             try:
-                files = fetch_layers(
-                    self.docker.host, image_id, layers, known, cleanup, warn=self._warn
-                )
+                if not self.docker.is_save_faster(image, len(layers) - known):
+                    files = fetch_layers(
+                        self.docker.host, image["Id"], layers, known, cleanup, warn=self._warn
+                    )
+                    return [files[digest] for digest in dict.fromkeys(layers[known:])]
+                reason = "much of it is new"
             except (SwarmError, OSError) as error:
                 reason = str(error)
-            else:
-                return [files[digest] for digest in dict.fromkeys(layers[known:])]
         self._progress(one_line(f"  reading the whole image with `docker save`: {reason}"))
         return None
 
-    def _write_archive(
-        self, file: Path, config: bytes, image_id: str, known: int, cleanup: contextlib.ExitStack
-    ) -> None:
-        saved = file.with_name("saved")
-        with file.open("wb") as target:
-            with report_progress(self._progress, "reading the image from your engine"):
-                layers = self._fetch_layers(image_id, layers_of(config), known, cleanup)
-                if layers is None:
-                    self.docker.save(image_id, saved)
-            with report_progress(
-                self._progress, lambda: f"compressing, {_size(file.stat().st_size)} so far"
-            ):
-                if layers is None:
-                    write_archive(target, config, saved, known)
-                else:
-                    write_layers(target, config, layers)
-
     def _upload(
-        self, query: Mapping[str, str], config: bytes, image_id: str, known: int
+        self, query: Mapping[str, str], config: bytes, image: Json, known: int
     ) -> tuple[int, Json]:
         """The bytes that were sent, and the answer."""
+        is_zstd = self._known.reads_zstd
         with (
             tempfile.TemporaryDirectory(prefix="swarmd-") as folder,
             contextlib.ExitStack() as cleanup,
         ):
-            file = Path(folder, "sent")
-            self._write_archive(file, config, image_id, known, cleanup)
-            target_path = path("swarmd", "stacks", self._stack, "images")
+            file, saved, stream = Path(folder, "sent"), Path(folder, "saved"), None
+            with report_progress(self._progress, "reading the image from your engine"):
+                layers = self._fetch_layers(image, layers_of(config), known, cleanup)
+                if layers is None:
+                    stream = self._save(image, saved, cleanup)
+            if stream:
+                return self._send_stream(query, stream_archive(config, stream, known))
+            with (
+                file.open("wb") as target,
+                report_progress(
+                    self._progress, lambda: f"compressing, {_size(file.stat().st_size)} so far"
+                ),
+            ):
+                if layers is None:
+                    write_archive(target, config, saved, known, is_zstd=is_zstd)
+                else:
+                    write_layers(target, config, layers, is_zstd=is_zstd)
             size = file.stat().st_size
             with (
                 file.open("rb") as body,
                 report_progress(self._progress, lambda: _describe_upload(body.tell(), size)),
             ):
-                answer = self._client.call("POST", target_path, query, body=body)
-            return size, json.loads(answer.read())
+                return size, self._post(query, body)
+
+    def _save(
+        self, image: Json, file: Path, cleanup: contextlib.ExitStack
+    ) -> Iterator[bytes] | None:
+        """Return the output of `docker save` if it can be sent as it arrives, or else write it."""
+        chunks = cleanup.enter_context(contextlib.closing(self.docker.read_saved(image["Id"])))
+        start = next(chunks, b"")
+        whole = itertools.chain([start], chunks)
+        if self._known.reads_zstd and has_classic_store(image) and has_digest_names(start):
+            return whole
+        with file.open("wb") as target:
+            target.writelines(whole)
+        return None
+
+    def _send_stream(self, query: Mapping[str, str], chunks: Iterator[bytes]) -> tuple[int, Json]:
+        sent, size = 0, None
+
+        def count() -> Iterator[bytes]:
+            nonlocal sent, size
+            for chunk in chunks:
+                yield chunk
+                sent += len(chunk)
+            size = sent
+
+        with report_progress(self._progress, lambda: _describe_upload(sent, size)):
+            answer = self._post(query, count())
+        return sent, answer
+
+    def _post(self, query: Mapping[str, str], body: object) -> Json:
+        target = path("swarmd", "stacks", self._stack, "images")
+        return dict(json.loads(self._client.call("POST", target, query, body=body).read()))
 
 
-def _describe_upload(sent: int, size: int) -> str:
+def _describe_upload(sent: int, size: int | None) -> str:
+    if size is None:
+        return f"sent {_size(sent)}"
     if sent < size:
         return f"sent {_size(sent)} of {_size(size)}"
     return f"sent {_size(size)}; the nodes are loading it"

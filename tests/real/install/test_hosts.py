@@ -207,7 +207,8 @@ def test_bare_hosts_run_the_shop_and_lose_no_order_in_an_upgrade_or_a_reboot(
         add_hosts(outside)
         written.result()
     said = swarmd("up", "--pull", "never")
-    assert "Shipped web: no new layer, kept on h1, h2, h3" in said
+    assert "Shipped web: no new layer\n" in said
+    assert "The image of web is kept on h1, h2, h3" in said
     assert "https://shop.localhost" in said
 
     asked = {number: f"{link}.2" for number, link in enumerate(LINKS, 1)}

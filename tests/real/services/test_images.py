@@ -293,14 +293,11 @@ def test_a_built_image_travels_by_layers_and_outlives_its_node(
     with _containerd_store(swarm, swarm.host(3)):
         swarm.eventually("all are ready", lambda: set(swarm.node_states(1).values()) == {"Ready"})
         hosts = ", ".join(map(swarm.host, swarm.numbers))
-        assert re.search(
-            f"Shipped web: 3 of 3 layers, .* MB, kept on {hosts}\n", said := deploy("one")
-        ), said
+        kept = f"copies follow\n(.*\n)+The image of web is kept on {hosts}\n"
+        assert re.search(f"Shipped web: 3 of 3 layers, .* MB, {kept}", said := deploy("one")), said
         assert shown()[1] == f"hello one {_LARGE}\n"
 
-        assert re.search(
-            f"Shipped web: 1 of 3 layers, 0.. kB, kept on {hosts}\n", said := deploy("two")
-        ), said
+        assert re.search(f"Shipped web: 1 of 3 layers, 0.. kB, {kept}", said := deploy("two")), said
         assert shown()[1] == f"hello two {_LARGE}\n"
         assert all(last_load(number) < _LARGE / 20 for number in swarm.numbers)
 

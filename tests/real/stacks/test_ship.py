@@ -48,12 +48,12 @@ def test_only_the_changed_layers_leave_the_engine(
     (tmp_path / "docker").chmod(0o700)
     variables["PATH"] = f"{tmp_path}:{variables['PATH']}"
 
-    def up(page: str, *, buildkit: str = "0", on: int = 3) -> str:
+    def call(page: str, *argv: str, buildkit: str = "0", on: int = 3) -> str:
         (tmp_path / "page").write_text(page)
         enter = ["nsenter", f"--net=/run/netns/{swarm.host(on)}"]
         swarmd = [sys.executable, "-m", "swarmd", "--host", swarm.daemons[1].url]
         done = subprocess.run(
-            [*enter, *swarmd, "up", "--detach", "-p", store],
+            [*enter, *swarmd, "-p", store, *argv],
             cwd=tmp_path,
             env=variables | {"DOCKER_BUILDKIT": buildkit},
             capture_output=True,
@@ -61,11 +61,17 @@ def test_only_the_changed_layers_leave_the_engine(
             check=False,
         )
         assert done.returncode == 0, done.stdout + done.stderr
-        assert f"kept on {', '.join(map(swarm.host, swarm.numbers))}\n" in done.stdout
+        assert "copies follow" in done.stdout + done.stderr
+        assert "is kept on" not in done.stderr  # where `run` reports
+        return done.stdout
+
+    def up(page: str, *, buildkit: str = "0", on: int = 3) -> str:
+        said = call(page, "up", "--detach", buildkit=buildkit, on=on)
+        assert f"kept on {', '.join(map(swarm.host, swarm.numbers))}\n" in said
         (task,) = swarm.settled(f"{store}_web", 1)
         files = swarm.engine_docker(task.place, "exec", task.container_id, "cat", "/page", "/again")
         assert files == page * 2
-        return done.stdout
+        return said
 
     with contextlib.ExitStack() as stack:
         if store == "containerd":
@@ -83,8 +89,12 @@ def test_only_the_changed_layers_leave_the_engine(
             said = up(f"builder {buildkit}", buildkit=buildkit)
             assert "docker save" not in said, said
             assert "Shipped web: 2 of 3 layers" in said
-            assert "copies follow" in said
         assert "`docker save`: your engine does not reach" in up("from afar", on=1)
+        (tmp_path / "Dockerfile").write_text(f"{DOCKERFILE}COPY large /large\n")
+        (tmp_path / "large").write_bytes(os.urandom(20 << 20))
+        assert ("`docker save`: much of it is new" in up("large")) == (store == "classic")
+        (tmp_path / "Dockerfile").write_text(DOCKERFILE)
+        assert call("once", "run", "--build", "--rm", "-T", "web", "cat", "/page") == "once"
 
         # Once the engine has pushed a layer, it offers it by its compressed digest, like a pulled one.
         (image,) = json.loads(swarm.engine_docker(3, "image", "inspect", f"{store}-web"))

@@ -208,7 +208,9 @@ def _create(target: Target, name: str, args: Sequence[str], flags: Mapping[str, 
         return ""
     messages = Messages(progress=click.echo, warn=warn)
     is_quiet = flags["quiet"] or flags["quiet_build"]
-    sent = plan.apply((), messages, is_build_quiet=is_quiet, wait=lambda _sent, _copies: None)
+    sent = plan.apply(
+        (), messages, is_build_quiet=is_quiet, wait=lambda _sent, copies: copies.leave_to_leader()
+    )
     (service_id,) = sent.service_ids
     return service_id
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -30,6 +30,9 @@ from swarmd.deploy.messages import Messages, record_warnings
 from swarmd.deploy.revision import DeploymentClient, apply_plan, has_progress, terms_of
 from swarmd.deploy.steps import Options, deploy_stack, prepare, rehearse, send
 from swarmd.errors import InvalidArgumentError, PreconditionError
+
+if TYPE_CHECKING:
+    from swarmd.deploy.ship.copies import PendingCopies
 
 _WITH_A_PLAN = {"plan", "detach", "quiet", "atomic", "timeout", "message"}
 
@@ -85,8 +88,13 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
             "--atomic, --timeout and --message need a current swarmd on all managers: upgrade them"
         )
     client, warnings = session.client, list[str]()
+    copies = None
     if loaded is not None:
-        loaded = _build(client, stack, loaded, flags, PRINTED)
+        if flags["build"]:
+            from swarmd.deploy.ship.copies import PendingCopies  # noqa: PLC0415 - slow to import
+
+            copies = PendingCopies(client, stack)
+        loaded = _build(client, stack, loaded, flags, PRINTED, copies=copies)
         messages = record_warnings(PRINTED, warnings.append)
         specs, options = _prepare(client, stack, loaded, flags, messages)
         commit = Commit(host=client.host, stack=stack, terms=terms, files=files, warnings=warnings)
@@ -98,6 +106,8 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
         sent = apply_plan(DeploymentClient(client.host, terms), stack, flags["plan"], PRINTED)
     if flags["detach"] is False:
         wait_for(session.client, sent, is_quiet=flags["quiet"], timeout=timeout)
+        if copies:  # a detached command leaves them to the leader
+            copies.wait(PRINTED)
 
 
 @command("plan", "STACK", count=(1, 1))
@@ -136,14 +146,22 @@ def _load(session: Session, flags: Mapping[str, Any]) -> tuple[compose.Loaded, l
 
 
 def _build(
-    client: Client, stack: str, loaded: compose.Loaded, flags: Mapping[str, Any], messages: Messages
+    client: Client,
+    stack: str,
+    loaded: compose.Loaded,
+    flags: Mapping[str, Any],
+    messages: Messages,
+    *,
+    copies: "PendingCopies | None" = None,
 ) -> compose.Loaded:
     """With --build, the stack with its shipped images."""
     if flags["build"]:
         from swarmd.deploy.ship import build_and_ship  # noqa: PLC0415 - slow to import
 
         folder, is_quiet = folder_of(flags["compose_file"]), flags.get("quiet", False)
-        loaded = build_and_ship(client, stack, loaded, folder, messages, is_quiet=is_quiet)
+        loaded = build_and_ship(
+            client, stack, loaded, folder, messages, is_quiet=is_quiet, copies=copies
+        )
     return loaded
 
 

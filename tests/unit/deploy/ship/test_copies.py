@@ -40,8 +40,7 @@ def test_the_command_fails_if_the_copies_are_not_confirmed() -> None:
         start(refuse).wait(SILENT)
 
 
-def test_the_first_task_has_a_head_start_which_delays_no_command(monkeypatch) -> None:
-    monkeypatch.setattr("swarmd.deploy.ship.copies._HEAD_START_S", 3600)
+def test_the_first_task_has_a_head_start_which_delays_no_command() -> None:
     is_asked = threading.Event()
     copies = start(lambda *_: is_asked.set() or {"Nodes": ["a"], "Problems": []})
     assert not is_asked.wait(0.05)
@@ -49,14 +48,15 @@ def test_the_first_task_has_a_head_start_which_delays_no_command(monkeypatch) ->
     assert is_asked.is_set()
 
 
-def test_the_head_start_can_end_before_anybody_waits(monkeypatch) -> None:
-    monkeypatch.setattr("swarmd.deploy.ship.copies._HEAD_START_S", 3600)
+def test_the_head_start_can_end_before_anybody_waits() -> None:
     is_asked = threading.Event()
     start(lambda *_: is_asked.set() or {}).end_head_start()
     assert is_asked.wait(60)
 
 
-def test_the_copies_do_not_wait_for_the_end_of_a_rollout() -> None:
-    is_asked = threading.Event()
-    start(lambda *_: is_asked.set() or {})
-    assert is_asked.wait(60)
+def test_copies_that_are_left_to_the_leader_are_neither_made_nor_awaited() -> None:
+    asked, lines = [], []
+    copies = start(lambda *request: asked.append(request))
+    copies.leave_to_leader()
+    copies.wait(Messages(lines.append, lines.append))
+    assert (asked, lines) == ([], [])

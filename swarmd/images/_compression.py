@@ -1,0 +1,75 @@
+"""Decompresses the archives of built images, whose senders are not trusted."""
+
+import asyncio
+import sys
+import zlib
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+
+from swarmd.engine.built import GZIP_MAGIC, ZSTD_MAGIC
+from swarmd.errors import WireError
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
+_PIECE_BYTES = 256 << 10
+#: A zstd frame chooses how much memory its reader needs.  Levels up to 19 need these 8 MiB.
+_MAX_WINDOW_LOG = 23
+#: Receivers limit the content, so input that yields none needs its own limit.
+_MAX_OVERHEAD_BYTES = 1 << 20
+
+#: The content of the next chunk, in pieces.
+_Decoder = Callable[[bytes], Iterator[bytes]]
+
+
+async def decompress(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+    """The content of gzip or zstd in small pieces; other data as it is.  Raises WireError."""
+    start, decode = b"", None
+    read_bytes = content_bytes = 0
+    async for chunk in chunks:
+        read_bytes += len(chunk)
+        data, start = start + chunk, b""
+        if decode is None and len(data) < len(ZSTD_MAGIC):
+            start = data
+            continue
+        decode = decode or _choose_decoder(data)
+        try:
+            for piece in decode(data):
+                content_bytes += len(piece)
+                yield piece
+                await asyncio.sleep(0)  # heartbeats must not wait for a large layer
+        except (zlib.error, zstd.ZstdError) as error:
+            raise WireError(f"the archive cannot be decompressed: {error}") from error
+        if read_bytes > 2 * content_bytes + _MAX_OVERHEAD_BYTES:
+            raise WireError("the archive is much larger than its content")
+
+
+def _choose_decoder(start: bytes) -> _Decoder:
+    if start.startswith(ZSTD_MAGIC):
+        return _make_zstd_decoder()
+    return _make_gzip_decoder() if start.startswith(GZIP_MAGIC) else lambda data: iter([data])
+
+
+def _make_gzip_decoder() -> _Decoder:
+    stream = zlib.decompressobj(16 + zlib.MAX_WBITS)
+
+    def decode(data: bytes) -> Iterator[bytes]:
+        while not stream.eof and (piece := stream.decompress(data, _PIECE_BYTES)):
+            data = stream.unconsumed_tail
+            yield piece
+
+    return decode
+
+
+def _make_zstd_decoder() -> _Decoder:
+    stream = zstd.ZstdDecompressor(
+        options={zstd.DecompressionParameter.window_log_max: _MAX_WINDOW_LOG}
+    )
+
+    def decode(data: bytes) -> Iterator[bytes]:
+        while not stream.eof and (piece := stream.decompress(data, _PIECE_BYTES)):
+            data = b""  # the stream keeps the rest
+            yield piece
+
+    return decode
