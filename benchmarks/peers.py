@@ -117,6 +117,17 @@ def processor_s(member: Member) -> float:
     return sum(map(int, times)) / os.sysconf("SC_CLK_TCK")
 
 
+def sum_processor_s(lab: Lab, names: Sequence[str]) -> float:
+    """The CPU time of all processes in these hosts, and of the commands that have ended."""
+    ticks = 0
+    for name in names:
+        for stat in Path(f"/proc/{lab.init_pid(name)}/root/proc").glob("[0-9]*/stat"):
+            with contextlib.suppress(OSError):
+                ticks += sum(map(int, stat.read_text().rsplit(")", 1)[1].split()[11:15]))
+    own = os.times()
+    return ticks / os.sysconf("SC_CLK_TCK") + own.children_user + own.children_system
+
+
 def swarmd_on(lab: Lab, number: int, binary: Path | None = None) -> Member:
     """A running swarmd on a host, in no swarm."""
     host = f"{PREFIX}{number}"

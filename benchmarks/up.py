@@ -31,6 +31,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from benchmarks.peers import (
+    Member,
     arguments,
     dockerd,
     engine_on,
@@ -151,6 +152,24 @@ def build_large_base(dockerfile: str, megabytes: int, variables: Mapping[str, st
     return f"FROM large\n{steps}"
 
 
+def make_variables(home: str, builder: Member, manager: Member) -> dict[str, str]:
+    """The environment of the commands."""
+    return {
+        "PATH": f"{Path(dockerd()).parent}:{os.environ['PATH']}",
+        "HOME": home,
+        "DOCKER_HOST": f"unix://{builder.process.socket_path}",
+        "DOCKER_BUILDKIT": "0",
+        "COMPOSE_BAKE": "false",
+        "SWARMD_HOST": f"unix://{manager.process.socket_path}",
+    }
+
+
+def load_python_base(variables: Mapping[str, str]) -> None:
+    """Give the building engine the image `base`."""
+    base = oci.archive(bases.python(), "base:latest")
+    subprocess.run(["docker", "load"], input=base, env=variables, capture_output=True, check=True)
+
+
 def main() -> None:
     """Run and print."""
     options = arguments(__doc__, rounds=7, nodes=3, python=1, large=1000)
@@ -158,19 +177,9 @@ def main() -> None:
         nodes = [swarmd_on(lab, number + 1) for number in range(options.nodes)]
         form(nodes, managers=options.nodes)
         own = engine_on(lab, options.nodes + 1)
-        variables = {
-            "PATH": f"{Path(dockerd()).parent}:{os.environ['PATH']}",
-            "HOME": folder,
-            "DOCKER_HOST": f"unix://{own.process.socket_path}",
-            "DOCKER_BUILDKIT": "0",
-            "COMPOSE_BAKE": "false",
-            "SWARMD_HOST": f"unix://{nodes[0].process.socket_path}",
-        }
+        variables = make_variables(folder, own, nodes[0])
         if options.python:
-            base = oci.archive(bases.python(), "base:latest")
-            subprocess.run(
-                ["docker", "load"], input=base, env=variables, capture_output=True, check=True
-            )
+            load_python_base(variables)
         up = (sys.executable, "-m", "swarmd", "up")
         kinds = {
             BASE: (("docker-compose", "up", "--build", "--detach"), own),

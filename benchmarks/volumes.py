@@ -15,7 +15,6 @@ Needs `sshd` (`make .sshd/fetched`), which runs only in the lab's hosts, and thr
 size on the disk.
 """
 
-import contextlib
 import os
 import shutil
 import statistics
@@ -31,7 +30,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.memory import mebibytes
-from benchmarks.peers import Member, arguments, form, hosts, swarmd_on, until
+from benchmarks.peers import Member, arguments, form, hosts, sum_processor_s, swarmd_on, until
 from swarmd.linux import programs
 from swarmd.volumes.volume_files import OPTIONS
 from tests.real.sshd import find_sshd_command
@@ -203,14 +202,7 @@ class Slot:
         return all(one["Phase"] in ("done", "failed") for one in listed["Operations"])
 
     def _processor_s(self) -> float:
-        """Of all processes in both hosts, and of the commands that have ended."""
-        ticks = 0
-        for one in self.members:
-            for stat in Path(f"/proc/{self._lab.init_pid(one.host)}/root/proc").glob("[0-9]*/stat"):
-                with contextlib.suppress(OSError):
-                    ticks += sum(map(int, stat.read_text().rsplit(")", 1)[1].split()[11:15]))
-        own = os.times()
-        return ticks / os.sysconf("SC_CLK_TCK") + own.children_user + own.children_system
+        return sum_processor_s(self._lab, [one.host for one in self.members])
 
     def _data(self, member: Member) -> Path:
         return self._lab.host_folder(member.host) / "docker" / "volumes" / VOLUME / "_data"

@@ -21,6 +21,7 @@ RUNS = {
     "take_over": ("--mebibytes=1 --files=4", "away # s of # s"),
     "traffic": ("--rounds=1", "encrypted # # (# to #) x overlay"),
     "up": ("--rounds=1 --nodes=1 --python=0 --large=1", "the build's check # # #"),
+    "up_layer": ("--rounds=1 --mebibytes=1", "CPU time by hand # swarmd up --detach # x #"),
     "volumes": (
         "--mebibytes=1 --files=4 --rounds=1 --changes=0",
         "volume backup / restic backup, CPU # #",
