@@ -63,8 +63,9 @@ HEADERS = ("content-type", "user-agent", "x-registry-auth", DEPLOYMENT_HEADER)
 #: A client that retries may name its request itself: the same name is the same request.
 REQUEST_ID_HEADER = "x-swarmd-request-id"
 
-#: Answered locally if there is no leader: locked managers need the unlock key to elect one.
-ALONE = frozenset({"swarm_unlock_key"})
+#: Answered locally if there is no leader: locked managers need the unlock key to elect one, and
+#: the lost quorum is a problem.
+ALONE = frozenset({"swarm_unlock_key", "problem_list"})
 
 #: Before anything is read: this manager may lead no more, and another have answered clients.
 _READ = Write(request_id=RequestID(""), principal="", decide=nothing)

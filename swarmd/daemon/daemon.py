@@ -290,9 +290,10 @@ class Daemon:
 
     async def problems(self) -> Found:
         """See `Cluster`."""
-        survey = self._leading().survey
-        await survey.measure()
-        return survey.found()
+        if (leading := self._manager().leading) is None:
+            return await self._manager().quorum.find_problems()
+        await leading.survey.measure()
+        return leading.survey.found()
 
     def _leading(self) -> LeaderLoops:
         if (leading := self._manager().leading) is None:

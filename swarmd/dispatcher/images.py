@@ -89,10 +89,13 @@ def short_name(reference: str) -> str:
 
 
 def keepers(view: View) -> list[Node]:
-    """The nodes that can keep built images.  The first `COPIES` do: managers, since they get uploads."""
+    """The nodes that can keep built images.  The first `COPIES` do: managers, since they get uploads.
+
+    Witnesses come last.  They get no copy, but may have an upload.
+    """
     ready = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
     capable = (node for node in ready if node.feature_level >= BUILT_IMAGES_LEVEL)
-    return sorted(capable, key=lambda node: (node.member is None, node.id))
+    return sorted(capable, key=lambda node: (node.is_witness, node.member is None, node.id))
 
 
 def needed_builds(view: View) -> list[str]:

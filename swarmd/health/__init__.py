@@ -3,6 +3,7 @@
 problem      what a problem is
 find         the whole list, and which problem follows from which
 hosts        nodes, managers and disks
+quorum       what a manager without a leader knows to be wrong
 clocks       wrong clocks, and a wrong time of the swarm
 node_faults  what nodes report: proxies, networks, crashing loops, OOM kills, take-overs
 paths        blocked paths of the overlay networks

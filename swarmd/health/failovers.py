@@ -15,11 +15,14 @@ from swarmd.model.settings import home_label
 from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
+from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 from swarmd.volumes.failover import find_fence, find_restore, forecast, list_failover_slots
 from swarmd.volumes.lookups import name_of
 from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
+
+_SAFE_MANAGERS = 3
 
 
 def find_failover_problems(view: View, now: Timestamp) -> Iterator[Problem]:
@@ -70,12 +73,24 @@ def _describe_risk(
 ) -> Problem | None:
     outlook = forecast(view, service, slot, home, now)
     if not outlook.obstacle and find_fence(view, service, slot, home):
-        return None
+        return _describe_few_managers(view, service, slot)
     obstacle = outlook.obstacle or f"{name_of(home)} has not set its fence yet: see that node's log"
     problem = _make_problem(service, slot, f"could not fail over if {name_of(home)} died", obstacle)
     down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
     causes = (node_key(node.id) for node in down if not node.status.has_left)
     return replace(problem, grace=PLANNED, follows=next(causes, "") if outlook.lacks_nodes else "")
+
+
+def _describe_few_managers(view: View, service: Service, slot: int) -> Problem | None:
+    """A slot on a worker can fail over under one manager, but its lease needs that manager."""
+    members = (node.member for node in view.nodes_marked(MANAGING))
+    if sum(member is not None and not member.is_learner for member in members) >= _SAFE_MANAGERS:
+        return None
+    cause = (
+        "with fewer than three managers, the loss of one ends the quorum, and so the slot's lease. "
+        "Run three managers; a small host can be the third: `swarmd node add --witness USER@HOST`"
+    )
+    return replace(_make_problem(service, slot, "stops if a manager fails", cause), grace=PLANNED)
 
 
 def _describe_progress(

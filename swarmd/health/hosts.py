@@ -45,7 +45,8 @@ def _name(node: Node) -> str:
 
 
 def _is_drained(node: Node) -> bool:
-    return node.spec.availability is Availability.DRAIN
+    """Whether it is drained for planned work.  A witness is needed although it is drained."""
+    return node.spec.availability is Availability.DRAIN and not node.is_witness
 
 
 def _is_away(node: Node, facts: Facts) -> bool:

@@ -128,6 +128,7 @@ class Keeping:
         # The manager that took the upload has its archive, and need not export the image.
         having.sort(key=lambda node: node.id != self._identity().node_id)
         problems: list[str] = []
+        nodes = [node for node in nodes if not node.is_witness]
 
         async def bring(node: Node) -> None:
             problem = "it does not answer"

@@ -9,13 +9,16 @@
     autolock      applies autolock changes to the disk
     secret_keys   destroys the keys of removed secrets
     timekeeper    compares the managers' clocks, so that one cannot move cluster time
+    _quorum_watch  tells the receivers that there is no leader, and that there is one again
     export        its state for a backup, also without a leader
+    _unapplied    that state, with the entries that it has not applied yet
     recovery      the effect of a recovery or restore on nodes
 
 Only on the leader:
 
     leader_loops        lists and runs them all, also those of other packages
     raft_membership     keeps Raft's members in sync with the node records
+    witness             hands the lead over if this manager is a witness
     root_rotation       completes a rotation of the root certificate
     gossip_keys         rotates the gossip key twice a day, and all keys after a removal
     recovered_records   the first changes after a recovery or restore

@@ -22,6 +22,7 @@ from swarmd.manager.raft_membership import Membership
 from swarmd.manager.release_verdicts import ReleaseVerdicts
 from swarmd.manager.root_rotation import RootRotation
 from swarmd.manager.stack_cleanup import clean_up
+from swarmd.manager.witness import give_lead_away
 from swarmd.ports.bundle import Ports
 from swarmd.raft.member import RaftDriver
 from swarmd.routes.feed import RouteFeed
@@ -56,7 +57,7 @@ class LeaderLoops:
         self.dispatcher.on_heard = self._control.heard
         self._deployments = AtomicDeployments(store, self.dispatcher.is_silent)
         self._usage, self._keep_built = node.usage, node.keep_built
-        self._store = store
+        self._store, self._raft = store, raft
         self._membership = Membership(store, raft)
         self._gossip_keys = GossipKeys(store, ports.random)
         self._rotating = RootRotation(store, ports.random, ports.crypto)
@@ -111,6 +112,7 @@ class LeaderLoops:
                 ("usage for placement", lambda: self._control.measure(self._usage)),
                 ("dispatcher", self.dispatcher.run),
                 ("membership", self._membership.run),
+                ("witness", lambda: give_lead_away(self._store, self._raft)),
                 ("gossip keys", self._gossip_keys.run),
                 ("root rotation", self._rotating.run),
                 ("stack cleanup", lambda: clean_up(self._store)),

@@ -16,6 +16,7 @@ from swarmd.dispatcher.server import Dispatcher
 from swarmd.errors import NoLeaderError, NotFoundError, NotPermittedError, SwarmError
 from swarmd.images.pre_pull import planned_nodes
 from swarmd.images.sources import Search, answer_needed, find_source, send_image
+from swarmd.manager._quorum_watch import QuorumWatch
 from swarmd.manager.ca_server import Authority
 from swarmd.manager.hooks import ManagerHooks
 from swarmd.manager.leader_loops import LeaderLoops
@@ -25,6 +26,7 @@ from swarmd.manager.recovered_records import first_changes
 from swarmd.manager.secret_keys import SecretKeys
 from swarmd.manager.signer import Signer
 from swarmd.manager.timekeeper import Timekeeper
+from swarmd.manager.witness import choose_successor
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import Role
@@ -109,6 +111,7 @@ class Manager:
         )
         self.timekeeper = Timekeeper(self.store, self.raft, ports.clock, links)
         self.store.time_source = self.timekeeper
+        self.quorum = QuorumWatch(self.store, self.raft, ports, links)
         self.issuing = Signer(ports, hooks.credentials)
         self.authority = Authority(
             self.store, ports.crypto, self.issuing, self.call_leader, self.is_leader
@@ -139,6 +142,7 @@ class Manager:
             group.create_task(self._ports.supervise("secret keys", keys.run))
             group.create_task(self._ports.supervise("leading", self._lead))
             group.create_task(self._ports.supervise("clocks", self.timekeeper.run))
+            group.create_task(self._ports.supervise("quorum", self.quorum.run))
 
     async def _lead(self) -> None:
         while True:
@@ -256,6 +260,10 @@ class Manager:
             )
         return statuses
 
+    def choose_successor(self) -> RaftID | None:
+        """The manager to hand over to, other than a witness; None leaves the choice to Raft."""
+        return choose_successor(self.store.glance(), self.raft.status())
+
     def leader_address(self) -> str:
         """Where the leader listens.  Raises NoLeaderError."""
         leader = self.raft.leader
@@ -313,6 +321,7 @@ class Manager:
             methods.LOCK: self.authority.lock,
             methods.MANAGERS: self._managers,
             methods.CLOCK: self.timekeeper.answer,
+            methods.QUORUM: self.quorum.answer,
             methods.ENLIST: self._enlist,
             methods.RETIRE: self._retire,
             methods.POST_MAILBOX: mailboxes.post,

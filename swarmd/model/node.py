@@ -7,6 +7,7 @@ from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.features import FIRST_LEVEL
 from swarmd.model.ids import NetworkID, NodeID, TaskID
 from swarmd.model.meta import Meta
+from swarmd.model.settings import WITNESS
 from swarmd.model.spec import GenericResource, Platform
 from swarmd.model.storage.homes import NO_CHANGES, HomeChanges
 from swarmd.ports import CertificateFacts, Timestamp
@@ -223,6 +224,12 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
     def is_invalid(self) -> bool:
         """Whether the node is down or draining, so its tasks must move (swarmkit's InvalidNode)."""
         return self.status.state is NodeState.DOWN or self.spec.availability is Availability.DRAIN
+
+    @property
+    def is_witness(self) -> bool:
+        """Whether it is there only to vote.  Its drain keeps tasks off, also under an older leader."""
+        is_drained = self.spec.availability is Availability.DRAIN
+        return is_drained and self.spec.labels.get(WITNESS) == "yes"
 
     @property
     def may_serve(self) -> bool:

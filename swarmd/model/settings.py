@@ -360,6 +360,13 @@ STANDBY = _row(
     of="node",
     has_flag=False,
 )
+WITNESS = _row(
+    "swarmd.witness",
+    YES_NO,
+    "While it is drained, this manager keeps no built images, does not lead, and is missed at once",
+    of="node",
+    has_flag=False,
+)
 TAINTS = _row(
     "swarmd.taints",
     COMMA_LIST,

@@ -77,6 +77,7 @@ SUMMON = "node.summon"
 ENLIST = "raft.enlist"
 RETIRE = "raft.retire"
 CLOCK = "manager.clock"
+QUORUM = "manager.quorum"
 FORWARD = "api.forward"
 DISCOVER = "api.discover"
 #: not a call: the permission to open a Raft connection
@@ -158,6 +159,7 @@ RULES: Mapping[str, Access] = {
     ENLIST: Access.MANAGERS,
     RETIRE: Access.NODES,
     CLOCK: Access.MANAGERS,
+    QUORUM: Access.MANAGERS,
     FORWARD: Access.MANAGERS,
     DISCOVER: Access.NODES,
     STEP: Access.MANAGERS,

@@ -89,9 +89,9 @@ IO = {
         "_resets arp exec_guard overlay_sockets peer_socket pool pool_setup sandbox socket_tables tar task_probes"
     ),
     "manager": (
-        "announce_leader atomic_deployments autolock ca_server canary_verdicts export gossip_keys "
+        "announce_leader atomic_deployments autolock ca_server canary_verdicts gossip_keys "
         "branch_following leader_loops manager raft_membership role_watcher secret_keys "
-        "stack_cleanup stack_expiry timekeeper"
+        "stack_cleanup stack_expiry timekeeper _quorum_watch _unapplied witness"
     ),
     "manager.following": "loop pulls",
     "net": "caller contexts datagrams https serve streams tls",

@@ -16,6 +16,7 @@ from swarmd.lib.printable import one_line
 
 _INCIDENTS, _EFFECTS, _CHANGES = 8, 4, 6
 _MAX_UNSAVED = 5
+_NO_QUORUM = "quorum"
 _COLOURS = {"critical": "red", "warning": "yellow"}
 
 
@@ -36,10 +37,11 @@ def status(
     problems = client.list("/swarmd/problems")
     if json:
         click.echo(json_text(problems, indent=4))
+    elif any(one["Key"] == _NO_QUORUM for one in problems):  # only a leader knows the rest
+        _print_problems(problems, is_whole=True)
     else:
         click.echo(_counts(client.list("/nodes"), client.list("/services", {"status": "true"})))
-        lines = problem_lines(problems, utc_now(), is_whole=everything)
-        click.echo("\n".join(lines), color=sys.stdout.isatty() and not os.environ.get("NO_COLOR"))
+        _print_problems(problems, is_whole=everything)
         if hint := describe_missing_backups(client):
             click.echo(f"\n{hint}")
         query = {"kind": "service,node,swarm", "limit": str(_CHANGES)}
@@ -47,6 +49,11 @@ def status(
             click.echo(f"\nLast changes (more: swarmd history)\n{events_table(events)}")
     if any(one["Severity"] == "critical" for one in problems):
         raise click.exceptions.Exit(1)
+
+
+def _print_problems(problems: Sequence[Json], *, is_whole: bool) -> None:
+    lines = problem_lines(problems, utc_now(), is_whole=is_whole)
+    click.echo("\n".join(lines), color=sys.stdout.isatty() and not os.environ.get("NO_COLOR"))
 
 
 def describe_missing_backups(client: Client, stack: str = "") -> str:

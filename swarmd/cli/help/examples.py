@@ -55,7 +55,10 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
         "swarmd swarm update --backup-to /mnt/backups --backup-secret backup",
     ),
     "swarm ca": ("swarmd swarm ca > root.pem",),
-    "node add": ("swarmd node add root@192.0.2.11 root@192.0.2.12 root@192.0.2.13",),
+    "node add": (
+        "swarmd node add root@192.0.2.11 root@192.0.2.12 root@192.0.2.13",
+        "swarmd node add --witness root@192.0.2.14",
+    ),
     "node ls": ("swarmd node ls --filter role=manager",),
     "node ps": ("swarmd node ps node2",),
     "node logs": ("swarmd node logs --since 1h node2",),

@@ -48,7 +48,7 @@ async def hand_over(runner: NodeRunner, to: NodeID | None = None) -> NodeID:
     if to is not None and target is None:
         raise ConflictError("it is not a manager")
     try:
-        await manager.raft.transfer(target)
+        await manager.raft.transfer(target or manager.choose_successor())
     except NotLeaderError as error:
         raise NoLeaderError from error
     except NotFoundError as error:

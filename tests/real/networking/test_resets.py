@@ -132,14 +132,16 @@ def test_a_dead_hosts_peers_are_reset_once_its_task_is_replaced(
     peers.eventually(
         "the proxy listens", lambda: ":443 " in peers.lab.run(peers.host(1), ["ss", "-ltn"])
     )
-    request = clients.start(OUTSIDE, *curl, "-w", "%{http_code}", "https://kept.test/")
+    request = clients.start(
+        OUTSIDE, *curl, "-d", "order", "-w", "%{http_code}", "https://kept.test/"
+    )
     time.sleep(2)
     assert request.poll() is None
 
     peers.lab.poweroff(peers.host(3))
     check_resets(await_replacement(peers, "web", old_web.task_id), *of_web)
     assert request.poll() is not None
-    assert request.communicate()[0].endswith(("502", "503"))
+    assert request.communicate()[0].endswith("502")
 
     returned_at = time.perf_counter()
     peers.lab.poweron(peers.host(3))

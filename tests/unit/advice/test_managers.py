@@ -1,11 +1,15 @@
 """Advice about leaving, demoting and recovering keeps the quorum and the swarm's state."""
 
+import json
 import re
+from types import SimpleNamespace
 
 import pytest
 
-from swarmd.cli.commands.hosts import joining
+from swarmd.cli.commands.hosts import add, joining
 from swarmd.cli.commands.hosts.facts import Facts
+from swarmd.client.http import Client, Json
+from swarmd.errors import PreconditionError
 from swarmd.health.doctor import swarm_findings
 from swarmd.health.doctor.facts import Answered
 from tests.advice import find_commands
@@ -83,6 +87,62 @@ def test_a_swarm_without_a_leader_is_recovered(site: Site) -> None:
     assert "pass --yes" in site.user.refused(second, recover)
     site.user.follow(second, site.user.ok(second, f"{recover} --yes"), NODE="h3")
     site.check(second, managers=2)
+
+
+def test_a_lone_manager_says_what_has_stopped_and_is_recovered(site: Site) -> None:
+    first, second, _ = site.form(managers=2, flags="--sticky --move-after 1m")
+    site.user.ok(first, "swarmd notify add ops json://hooks.test/ops")
+    site.stop(first, power=True)
+    site.user.wait(70)
+    ran = site.user.run(second, "swarmd status")
+    assert (ran.code, site.find_hosts()) == (1, [])
+    assert "h2 has lost the quorum: it reaches 1 of 2 managers" in ran.out
+    assert "because of it: db.1 on h2 has stopped" in ran.out
+    site.user.ok(second, f"{find_commands(ran.out)[0]} --yes")
+    site.check(second, managers=1)
+    site.user.wait(70)
+    received = site.world.notifier.received["json://hooks.test/ops"]
+    assert [one.kind for _, one in received if "quorum" in one.title] == ["failure", "success"]
+
+
+def test_a_worker_becomes_a_witness(site: Site) -> None:
+    first, _, third = site.form(managers=1)
+
+    def refuse(named: list[str], new: int) -> str:
+        nodes = json.loads(site.user.ok(first, "swarmd node inspect h1 h2 h3"))
+        with pytest.raises(PreconditionError) as refusal:
+            joining.promoted_with_witnesses(nodes, named, new, None)
+        return str(refusal.value)
+
+    site.user.follow(first, refuse([], 1), NODE="h2")
+    site.user.follow(first, refuse([third.node_id], 0))
+    add._settle(Client("unix:///unused"), {third.node_id: "h3"}, None, is_witness=True)
+    site.check(first, managers=3)
+    assert first.daemon.view().node(third.node_id).is_witness
+
+
+def test_a_witness_joins_drained_and_makes_three_managers_of_two_hosts(site: Site) -> None:
+    first, second, third = site.world.machines
+    client, host = Client("unix:///unused"), Facts("h3", "debian 12")
+
+    def list_nodes() -> list[Json]:
+        site.user.ok(first, "swarmd node ls")  # the client talks to that host from now on
+        return client.list("/nodes")
+
+    for nodes in ([], list_nodes()):
+        with pytest.raises(PreconditionError, match="first, without --witness"):
+            add._announce_witnesses(nodes, [host], 1, None)
+    site.join(second, first, "worker")
+    site.user.wait(3)
+    nodes, described = list_nodes(), client.get("/swarm")
+    add._announce_witnesses(nodes, [host], 1, None)
+    site.user.run(third, "swarmd node ls")
+    swarm = SimpleNamespace(get=lambda _: described, list=lambda _: nodes)
+    add._enter("h3", third.host.address, swarm, is_witness=True)
+    assert {node["Spec"]["Availability"] for node in list_nodes()} == {"active", "drain"}
+    add._settle(client, {third.node_id: "h3"}, None, is_witness=True)
+    assert [node["Spec"]["Role"] for node in list_nodes()] == ["manager"] * 3
+    assert first.daemon.view().node(third.node_id).is_witness
 
 
 def test_one_manager_has_an_expired_certificate(site: Site) -> None:

@@ -71,8 +71,10 @@ class Story:
         assert reason in self.read_problems()
 
     def read_problems(self) -> str:
+        """All but the standing warning that these swarms have one manager."""
         problems = json.loads(self.run("swarmd status --json"))
         problems = problems["Problems"] if isinstance(problems, dict) else problems
+        problems = [one for one in problems if "stops if a manager fails" not in one["Title"]]
         return "\n".join(f"{problem['Title']}: {problem['Cause']}" for problem in problems)
 
     @staticmethod

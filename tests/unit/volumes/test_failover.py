@@ -123,6 +123,15 @@ def test_no_slot_is_fenced_that_could_not_fail_over(
     assert (story.scene.hosts(), story.has_fence(story.home)) == ([story.home], False)
 
 
+def test_a_lease_under_fewer_than_three_managers_is_a_warning(story: Story) -> None:
+    assert "db.1 stops if a manager fails" in story.run("swarmd status")
+    story.run(f"{UPDATE} --constraint-rm node.role==worker db")
+    story.run("swarmd node promote h2 h3")
+    story.user.wait(30)
+    assert "Nothing is wrong" in story.run("swarmd status")
+    assert story.has_fence(story.home)
+
+
 def test_no_fence_is_trusted_under_a_runtime_with_its_own_network_stack(story: Story) -> None:
     story.run(f"{UPDATE} --container-label-add swarmd.runtime=runsc db")
     story.user.wait(30)

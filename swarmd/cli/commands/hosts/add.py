@@ -22,6 +22,9 @@ from swarmd.client.manager_choice import Record, format_record
 from swarmd.client.nodes import update_node
 from swarmd.defaults import API_HOST, LISTEN_ADDRESS
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
+from swarmd.lib.printable import one_line
+from swarmd.model.routes import PROXY
+from swarmd.model.settings import WITNESS
 
 _DOCTOR = "/swarmd/doctor"
 _PUBLIC_NOTE = (
@@ -48,6 +51,7 @@ def _subnet(text: str) -> IPv4Network | IPv6Network:
     help="Number of managers that the swarm should have (default 3, or 1 with fewer hosts)",
 )
 @click.option("--new-swarm", metavar="NAME", help="Form a further swarm, and give it this name")
+@switch("--witness", text="Make managers of the hosts that only vote, and run no task")
 @switch("--dry-run", text="Check the hosts, without changing them")
 def add(session: Session, args: list[str], /, **flags: Any) -> int:
     """Install swarmd on hosts by ssh, and form a swarm of them or join them to this one.
@@ -61,7 +65,10 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     new = [host for host in hosts if host.node_id not in members]
     first = next((host for host in hosts if host.members), hosts[0])
     swarm = manager or Client(remote.url(first.name))
-    chosen = _addresses(hosts, new, swarm.list("/nodes") if members else [], flags["subnet"])
+    nodes, is_witness = swarm.list("/nodes") if members else [], flags.get("witness", False)
+    if is_witness:
+        _announce_witnesses(nodes, hosts, len(new), flags["managers"])
+    chosen = _addresses(hosts, new, nodes, flags["subnet"])
     through = resolve_host(swarm.host)
     for host in hosts:
         goal = "forms a new swarm" if host == first and not members else f"joins {through}"
@@ -75,13 +82,34 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     for host in hosts:
         _prepare(host, package_for(host, packages[host.name]) if host in new else None)
     for host in new:
-        _enter(host.name, chosen[host.name], None if host == first and not members else swarm)
+        joined = None if host == first and not members else swarm
+        _enter(host.name, chosen[host.name], joined, is_witness=is_witness)
     ids = {Client(remote.url(name)).get("/info")["Swarm"]["NodeID"]: name for name in names}
     remembered.keep("logins", remembered.read("logins") | ids)
-    _settle(swarm, ids, flags["managers"])
+    _settle(swarm, ids, flags["managers"], is_witness=is_witness)
     if manager is None or _has_lost_first_host(swarm):
         _remember(swarm, flags.get("new_swarm") or session.swarm or named_swarms.DEFAULT)
     return _examine(swarm, ids, _SETTLING_S if new else 0)
+
+
+def _announce_witnesses(
+    nodes: Sequence[Json], hosts: Sequence[Facts], new: int, wanted: int | None
+) -> None:
+    """Say which other nodes are promoted.  Raises PreconditionError."""
+    named = [host.node_id for host in hosts]
+    if all(node["ID"] in named for node in nodes):
+        raise PreconditionError(
+            "a witness needs a swarm: add its other hosts first, without --witness"
+        )
+    promoted = joining.promoted_with_witnesses(nodes, named, new, wanted)
+    for node in nodes:
+        if node["ID"] in promoted and node["ID"] not in named:
+            remote.say(f"{_get_hostname(node)}: becomes a manager too")
+    remote.say("A witness holds all the swarm's secrets, as every manager does.")
+
+
+def _get_hostname(node: Json) -> str:
+    return one_line(node.get("Description", {}).get("Hostname") or node["ID"])
 
 
 def _examine(swarm: Client, node_ids: Collection[str], patience_s: float) -> int:
@@ -189,11 +217,13 @@ def _prepare(host: Facts, package: Package | None) -> None:
     remote.wait(lambda: "" if client.get("/info") else silent, _PATIENCE_S)
 
 
-def _enter(name: str, address: str, swarm: Client | None) -> None:
+def _enter(name: str, address: str, swarm: Client | None, *, is_witness: bool = False) -> None:
     """Form a swarm, or join as a worker: a host that fails half way then costs no quorum."""
     client = Client(remote.url(name))
     listen = LISTEN_ADDRESS.replace("0.0.0.0", "[::]") if ":" in address else LISTEN_ADDRESS  # noqa: S104
     request = {"ListenAddr": listen, "AdvertiseAddr": address}
+    if is_witness:
+        request["Availability"] = "drain"
     try:
         if swarm is None:
             client.post("/swarm/init", request)
@@ -209,25 +239,42 @@ def _enter(name: str, address: str, swarm: Client | None) -> None:
     remote.say(f"{name}: is in the swarm")
 
 
-def _settle(swarm: Client, ids: Mapping[str, str], wanted: int | None) -> None:
+def _settle(
+    swarm: Client, ids: Mapping[str, str], wanted: int | None, *, is_witness: bool = False
+) -> None:
     """Wait for the nodes, and promote some, one at a time."""
-    through = resolve_host(swarm.host)
+    through, names = resolve_host(swarm.host), dict(ids)
 
     def trouble() -> str:
         well = {node["ID"] for node in swarm.list("/nodes") if turns.is_well(node)}
-        ill = [name for node_id, name in ids.items() if node_id not in well]
+        ill = [name for node_id, name in names.items() if node_id not in well]
         return f"{ill[0]} is not ready: see `swarmd -H {through} doctor`" if ill else ""
 
     remote.wait(trouble, _PATIENCE_S)
-    for node_id in joining.promoted(swarm.list("/nodes"), list(ids), wanted):
+    nodes = swarm.list("/nodes")
+    if is_witness:
+        promoted = joining.promoted_with_witnesses(nodes, list(ids), 0, wanted)
+        names = {
+            node["ID"]: _get_hostname(node) for node in nodes if node["ID"] in promoted
+        } | names
+        for node_id in ids:
+            update_node(swarm, node_id, _label_as_witness)
+    else:
+        promoted = joining.promoted(nodes, list(ids), wanted)
+    for node_id in promoted:
         update_node(swarm, node_id, lambda node: node["Spec"] | {"Role": "manager"})
         remote.wait(trouble, _PATIENCE_S)
-        remote.say(f"{ids[node_id]}: is a manager")
+        remote.say(f"{names[node_id]}: is a manager")
     nodes = swarm.list("/nodes")
     managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
     remote.say(f"Nodes: {len(nodes)}. Managers among them: {managers}.")
     if managers < (wanted or (3 if len(nodes) >= 3 else 1)):
         remote.say("For more managers, name more hosts, or use `swarmd node promote NODE`.")
+
+
+def _label_as_witness(node: Json) -> Json:
+    labels = (node["Spec"].get("Labels") or {}) | {WITNESS: "yes", PROXY: "no"}
+    return {**node["Spec"], "Labels": labels}
 
 
 def _has_lost_first_host(swarm: Client) -> bool:

@@ -6,6 +6,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface
 from swarmd.cli.commands.hosts.facts import ARCHITECTURES, Facts, Package, package_for
 from swarmd.client.http import Json
 from swarmd.errors import PreconditionError
+from swarmd.lib.printable import quote_word
 from swarmd.wire.errors import LEAVE_SWARM_MODE
 
 
@@ -144,3 +145,34 @@ def promoted(nodes: Sequence[Json], named: Sequence[str], wanted: int | None) ->
     workers = [one for one in named if one not in managers]
     missing = max(0, (wanted or 3) - len(managers))
     return workers[:missing] if len(workers) >= missing else []
+
+
+def promoted_with_witnesses(
+    nodes: Sequence[Json], named: Sequence[str], new: int, wanted: int | None
+) -> list[str]:
+    """The ids of the nodes that become managers, where `named` ones and `new` hosts are witnesses.
+
+    The swarm's other workers are promoted if all of them are needed.  Raises PreconditionError.
+    """
+    for node in nodes:
+        if node["ID"] in named and node["Spec"]["Availability"] != "drain":
+            name = quote_word(node.get("Description", {}).get("Hostname") or node["ID"])
+            raise PreconditionError(
+                f"{name} may have tasks or data: run `swarmd node drain {name}` first, then this again"
+            )
+    workers = [node for node in nodes if node["Spec"]["Role"] != "manager"]
+    own = [node["ID"] for node in workers if node["ID"] in named]
+    others = [n["ID"] for n in workers if n["ID"] not in named and n["Status"]["State"] == "ready"]
+    missing = (wanted or 3) - (len(nodes) - len(workers) + len(own) + new)
+    if missing <= 0:
+        return own
+    if len(others) > missing:
+        raise PreconditionError(
+            f"a witness is no use among fewer than {wanted or 3} managers: choose {missing} more with "
+            "`swarmd node promote NODE`, then run this again"
+        )
+    if len(others) < missing:
+        raise PreconditionError(
+            "a witness needs a swarm of two other hosts that are up: add those first, without --witness"
+        )
+    return [*others, *own]

@@ -1,0 +1,84 @@
+"""What a manager without a leader knows to be wrong, and what it tells the receivers.  Pure.
+
+It cannot tell whether the other managers are down, or only cut off from it.  The words allow for both.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.control.homes import leases_on
+from swarmd.dispatcher.scheduler.stateful import label_of
+from swarmd.health.find import Found
+from swarmd.health.notify.incidents import Watch
+from swarmd.health.problem import IMMEDIATE, Problem, Topic, called, of_service
+from swarmd.lib.golang import duration_text
+from swarmd.model.receiver import Receiver, Severity
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+
+KEY = "quorum"
+_ADVICE = (
+    "Unless the others still have a majority among themselves, nothing is changed or replaced, and "
+    "tasks without a lease run on. Start the managers that are off, and check the network to them. "
+    "Only if they are lost for good, `swarmd recover` lets one manager continue alone"
+)
+_MAX_NAMES = 4
+
+
+def find_lost_quorum(
+    view: View, own_id: str, reached: Collection[str], since: Timestamp, now: Timestamp
+) -> Found:
+    """`reached` are the Raft members to which this manager has a connection, and itself."""
+    members = ((node, node.member) for node in view.nodes().values() if node.member)
+    voters = [(node, member) for node, member in members if not member.is_learner]
+    away = sorted(node.hostname or node.id for node, one in voters if one.raft_id not in reached)
+    own, left = view.node(own_id), len(voters) - len(away)
+    lack = "has no leader" if 2 * left > len(voters) else "has lost the quorum"
+    names = ", ".join(away[:_MAX_NAMES]) + (" and others" if away[_MAX_NAMES:] else "")
+    root = Problem(
+        key=KEY,
+        topic=Topic.MANAGERS,
+        severity=Severity.CRITICAL,
+        title=f"{own.hostname if own else own_id} {lack}: it reaches {left} of {len(voters)} managers",
+        cause=f"it does not reach {names}. {_ADVICE}"
+        if away
+        else "the managers cannot elect one, perhaps because a disk is full or hangs",
+        command="swarmd doctor",
+        since=since,
+        grace=IMMEDIATE,
+    )
+    effects = sorted(_list_stopped_slots(view, since, now), key=lambda problem: problem.title)
+    problems = {problem.key: problem for problem in (root, *effects)}
+    return Found(problems, frozenset(problems))
+
+
+def _list_stopped_slots(view: View, since: Timestamp, now: Timestamp) -> Iterator[Problem]:
+    """Only a leader renews leases."""
+    for node in view.nodes().values():
+        leases = leases_on(view, node)
+        for task in view.tasks_on(node.id).values() if leases else ():
+            service = view.service(task.service_id) if task.is_wanted else None
+            if service and (lease := leases.get(label_of(view, service, task.slot))):
+                verb = "has stopped" if now - since >= lease.stop_after else "is about to stop"
+                problem = Problem(
+                    key=f"{KEY}/{task.id}",
+                    topic=Topic.REPLICAS,
+                    severity=Severity.CRITICAL,
+                    title=f"{called(view, task)} {verb}, unless its node reaches a leader",
+                    cause=f"its lease ends after {duration_text(lease.stop_after)} without a leader. "
+                    "It starts again by itself when the managers are back",
+                    command="swarmd status",
+                    since=since,
+                    grace=IMMEDIATE,
+                    follows=KEY,
+                )
+                yield of_service(view, service, problem)
+
+
+def list_alarms(view: View, found: Found, now: Timestamp) -> Sequence[Receiver]:
+    """The receivers that want to know, with only these incidents and their notices."""
+    watch = Watch(now)
+    watch.look(found, now)
+    blank = (replace(one, incidents={}, outbox=()) for one in view.receivers().values())
+    return [told for one in blank if (told := watch.advanced(view, one)).outbox]
