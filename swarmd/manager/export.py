@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 import swarmd
 from swarmd.errors import NoLeaderError
-from swarmd.manager._unapplied import encode_slices, read_latest
 from swarmd.ports import Clock
 from swarmd.wire.backup_state import State
 
@@ -21,10 +20,12 @@ if TYPE_CHECKING:
 
 async def export(manager: Manager, clock: Clock) -> State:
     """The manager's state.  Raises NoLeaderError if it has none, StateError if it is unreadable."""
-    view = await read_latest(manager.store, manager.raft, clock)
+    from swarmd.manager import _unapplied  # noqa: PLC0415 - a worker does without it
+
+    view = await _unapplied.read_latest(manager.store, manager.raft, clock)
     if view.cluster is None:
         raise NoLeaderError
-    slices = await encode_slices(view)
+    slices = await _unapplied.encode_slices(view)
     return State(
         release=swarmd.__version__,
         index=view.index,
