@@ -11,6 +11,7 @@ Act: `loop` (the `Agent`), `wiring` (what it is given), `executor` (orders → e
 the node makes by itself), `files` (secrets and configs → memory), `observe` (engine → worker),
 `session` and `dispatcher` (the leader), `logs`, `state` (disk), `homes` (whose data is here),
 `leases` (how long a slot may run without the leader), `fences` (the same, in the kernel),
+`_renewals` (renews leases outside the session),
 `prober` (runs probes),
 `folders` (a project's files → their volumes),
 `port_wait` (the ports that a task without a check waits for), `waiting`.

@@ -48,6 +48,7 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     other_addresses: tuple[str, ...] = ()
     swarmd_version: str = ""
     pool: PoolState = PoolState.NONE
+    pool_failure: int = 0
 
 
 def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
@@ -67,6 +68,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
             other_addresses=facts.other_addresses,
             swarmd_version=facts.swarmd_version,
             pool=facts.pool,
+            pool_failure=facts.pool_failure,
         )
     plugins = {Plugin(type=kind, name=name) for kind, name in info.plugins} | {_OVERLAY}
     return NodeDescription(
@@ -93,6 +95,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
         other_addresses=facts.other_addresses,
         swarmd_version=facts.swarmd_version,
         pool=facts.pool,
+        pool_failure=facts.pool_failure,
     )
 
 

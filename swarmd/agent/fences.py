@@ -107,6 +107,12 @@ class FenceKeeper:
         self._kernel, self._leases = kernel, leases
         self._fences, self._bell = Fences(), Bell()
         leases.on_change = self._bell.ring
+        #: the renewal that the last complete round has written
+        self._written_at: Timestamp = 0
+
+    def is_renewed(self, renewed_at: Timestamp) -> bool:
+        """Whether all fences have had their chance to get this renewal."""
+        return not (self._kernel and self._leases.has_fences) or self._written_at >= renewed_at
 
     def follow(self, containers: Iterable[LocalContainer]) -> None:
         """Update the tracked containers, and schedule a check of their fences."""
@@ -121,7 +127,7 @@ class FenceKeeper:
             await self._bell.wait()
             if self._fences.containers is None:
                 continue
-            fence_ids = self._leases.list_saved_fences()
+            fence_ids, renewed_at = self._leases.list_saved_fences(), self._leases.renewed_at
             for task_id, container in self._fences.containers.items():
                 lease = self._leases.find(container.spec, container.task.slot)
                 if lease and lease.fence_id:
@@ -129,12 +135,13 @@ class FenceKeeper:
                         fence_ids.discard(lease.fence_id)
                 elif self._fences.needs_removal(task_id, worker.tasks):
                     await self._remove(container)
+            self._written_at = renewed_at
             if self._leases.confirm(tuple(sorted(fence_ids))):
                 on_change()
 
     async def _renew(self, container: LocalContainer, lease: Lease, now: Timestamp) -> bool:
         """Rewrite the container's fence, and return whether it has one for this lease."""
-        closes_at = self._leases.renewed_at + lease.kill_after
+        closes_at = self._leases.find_end(lease)
         is_done = await self._write(container, build_fence(closes_at - now))
         self._fences.note_write(container.task.id, lease.fence_id, closes_at, is_done=is_done)
         return is_done or self._fences.has_fence(container, lease.fence_id, now)

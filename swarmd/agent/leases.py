@@ -1,7 +1,8 @@
 """Stops the tasks of slots that may move elsewhere, once the node has lost the leader for too long.
 
 Each heartbeat that the leader answers renews all leases, from the moment at which it was sent.  The
-leases and that moment are on the disk too, so a restart of swarmd extends none.
+leases and that moment are on the disk too, so a restart of swarmd extends none.  Before a planned
+stop, the leader grants a moment in the future.
 """
 
 import logging
@@ -9,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 
 from swarmd.agent.records import ClockOrigin
-from swarmd.agent.state import load_fence_ids, load_leases, write_leases
+from swarmd.agent.state import has_leases_of_boot, load_fence_ids, load_leases, write_leases
 from swarmd.agent.task import fenced
 from swarmd.agent.worker import Worker
 from swarmd.lib.bell import Bell
@@ -23,7 +24,7 @@ from swarmd.ports import Disk, Timestamp
 log = logging.getLogger(__name__)
 
 #: Renewals are saved about this many times within the shortest lease.
-_SAVES_PER_LEASE = 4
+_SAVES_PER_LEASE = 5
 
 
 class LeaseKeeper:
@@ -33,7 +34,7 @@ class LeaseKeeper:
         self._disk, self._cluster_id = disk, cluster_id
         self._leases = NO_LEASES
         self.renewed_at: Timestamp = 0
-        self._saved_at: Timestamp = 0
+        self.saved_at: Timestamp = 0
         self._saved_leases = NO_LEASES
         self._origin: ClockOrigin | None = None
         self._save_bell = Bell()
@@ -48,9 +49,9 @@ class LeaseKeeper:
         """Read the file.  Blocks; raises OSError."""
         self._leases, renewed_at = load_leases(self._disk, self._cluster_id, origin)
         self._origin = origin
-        if renewed_at > now and self.has_fences:  # the clock was set back, across a reboot
-            renewed_at = 0
-        self.renewed_at = self._saved_at = min(renewed_at, now)
+        if renewed_at > now and not has_leases_of_boot(self._disk, self._cluster_id, origin):
+            renewed_at = 0 if self.has_fences else now  # the clock was set back, across a reboot
+        self.renewed_at = self.saved_at = renewed_at
         self._saved_leases = self._leases
         # The fences of the last process stand, and close by themselves unless this one renews them.
         self.fence_ids = load_fence_ids(self._disk, self._cluster_id)
@@ -84,30 +85,44 @@ class LeaseKeeper:
         saved = self._saved_leases.values()
         return {lease.fence_id for lease in self._leases.values() if lease in saved} - {""}
 
-    def renew(self, sent_at: Timestamp) -> None:
+    def renew(self, sent_at: Timestamp, extension: int = 0) -> None:
         """Renew all leases from `sent_at`, the send time of a message that the leader answered."""
         for label, lease in self._leases.items():
             if lease.fence_id and sent_at - self.renewed_at >= lease.stop_after:
                 self._missed.add(label)
-        self.renewed_at = max(self.renewed_at, sent_at)
-        if (
-            self._leases
-            and sent_at - self._saved_at > self._find_shortest_lease() // _SAVES_PER_LEASE
-        ):
-            self._save_bell.ring()
+        self.renewed_at = max(self.renewed_at, sent_at + extension)
+        if self._leases and sent_at - self.saved_at > self.find_shortest() // _SAVES_PER_LEASE:
+            self.save()
         if self.has_fences:
             self.on_change()
 
-    def _find_shortest_lease(self) -> int:
-        return min(lease.stop_after for lease in self._leases.values())
+    def save(self) -> None:
+        """Have the last renewal written to the disk."""
+        self._save_bell.ring()
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        """The home labels of the leases."""
+        return tuple(self._leases)
+
+    def find_shortest(self) -> int:
+        """How long the shortest lease lasts, of those that are not revoked; 0 without any."""
+        return min((lease.stop_after for lease in self._list_valid()), default=0)
+
+    def _list_valid(self) -> list[Lease]:
+        return [lease for lease in self._leases.values() if not lease.is_revoked]
+
+    def find_end(self, lease: Lease) -> Timestamp:
+        """When the lease's tasks must be dead or cut off."""
+        return 0 if lease.is_revoked else self.renewed_at + lease.kill_after
 
     def enforce(self, worker: Worker, now: Timestamp) -> Timestamp | None:
         """End the tasks whose lease has expired.  Returns when the next one can expire."""
         age = now - self.renewed_at
         kill_times = dict.fromkeys(self._missed, now) | {
-            label: self.renewed_at + lease.kill_after
+            label: self.find_end(lease) or now
             for label, lease in self._leases.items()
-            if age >= lease.stop_after
+            if age >= lease.stop_after or lease.is_revoked
         }
         self._missed.clear()
         for task in worker.assigned() if kill_times else ():
@@ -115,11 +130,11 @@ class LeaseKeeper:
             if spec and (kill_at := kill_times.get(_get_home_label(spec, task.slot))) is not None:
                 worker.change(task.id, partial(fenced, now=now, kill_at=kill_at), now)
         # After a renewal, an expired lease runs again.
-        remaining = (
+        remaining = [
             lease.stop_after - (age if age < lease.stop_after else 0)
-            for lease in self._leases.values()
-        )
-        return now + min(remaining) if self._leases else None
+            for lease in self._list_valid()
+        ]
+        return now + min(remaining) if remaining else None
 
     async def run(self) -> None:
         """Keep the file up to date, until cancelled.  An outdated file only ends a lease sooner."""
@@ -137,7 +152,7 @@ class LeaseKeeper:
                     extra={"reason": str(error)},
                 )
             else:
-                self._saved_at, self._saved_leases = renewed_at, leases
+                self.saved_at, self._saved_leases = renewed_at, leases
                 self.on_change()
 
 

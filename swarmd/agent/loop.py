@@ -13,6 +13,7 @@ from functools import partial
 
 import msgspec
 
+from swarmd.agent._renewals import LeaseRenewer
 from swarmd.agent.actions import Lost, Remove, Start
 from swarmd.agent.description import describe
 from swarmd.agent.executor import Executor
@@ -93,6 +94,8 @@ class Agent:
         self._fences = FenceKeeper(ports.kernel, self._leases)
         #: rung when the worker has new input
         self._bell = Bell()
+        wake = self._bell.ring
+        self._renewer = LeaseRenewer(self._leases, hooks.renew_leases, self._accepts_tasks, wake)
         #: rung when there is state to save
         self._save_bell = Bell()
         #: rung when tasks may have left files
@@ -144,6 +147,7 @@ class Agent:
                 group.create_task(self._sweep_loop(worker, files))
                 group.create_task(self._homes.run())
                 group.create_task(self._leases.run())
+                group.create_task(self._renewer.run(clock))
                 group.create_task(self._fences.run(worker, clock.now, self.describe_anew))
                 pulls = Pulls(self._hooks.fetch_image, config, group)
                 folders = None
@@ -189,6 +193,16 @@ class Agent:
         """Notify the session that an unreachable manager is reachable again."""
         if self._session is not None:
             self._session.manager_heard()
+
+    @property
+    def is_leased(self) -> bool:
+        """Whether a hang of this process would soon stop a slot that may fail over."""
+        return self._leases.has_fences and self._renewer.has_renewed
+
+    async def extend_leases(self) -> None:
+        """Obtain time for a restart of swarmd, if the leader grants it."""
+        if self._running:
+            await self._renewer.extend(self._running[2], self._fences)
 
     async def goodbye(self) -> None:
         """Try to announce a graceful stop, so that the leader gives the node time to return."""
@@ -368,24 +382,13 @@ class Agent:
         node = NodeView(
             describe=self._describe,
             is_engine_reachable=self._accepts_tasks,
-            on_answer=self._renew_leases,
+            on_answer=self._renewer.on_answer,
             check_health=self._check_health,
             is_stopping=self._is_stopping_fenced_task,
-            on_stays_up=self._extend_leases,
+            on_stays_up=self._renewer.renew,
         )
         logs = LogServer(self._ports.engine, self._ports.clock, self._config, find_container)
         return SessionLoop(worker, self._hooks.connect, node, logs, self._config)
-
-    def _renew_leases(self, sent_at: Timestamp) -> None:
-        # A node without its engine counts as down, so its slots may fail over.
-        if not self._leases.has_fences:
-            self._leases.renew(sent_at)
-        elif self._accepts_tasks():
-            self._extend_leases(sent_at)
-
-    def _extend_leases(self, sent_at: Timestamp) -> None:
-        self._leases.renew(sent_at)
-        self._bell.ring()
 
     def _is_stopping_fenced_task(self) -> bool:
         if not (self.is_stop_pending() and self._watch.is_reachable):
@@ -406,6 +409,7 @@ class Agent:
             self._rotates_logs = message.rotates_logs
             self._homes.learn(message.homes)
             if self._leases.learn(message.leases):
+                self._renewer.learned.ring()
                 self._bell.ring()
 
     def _on_engine_change(self) -> None:

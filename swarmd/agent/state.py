@@ -69,6 +69,12 @@ def load_leases(
     return saved.leases, saved.renewed_at
 
 
+def has_leases_of_boot(disk: Disk, cluster_id: ClusterID, origin: ClockOrigin | None) -> bool:
+    """Whether the leases were saved since the host's last boot.  Blocks; raises OSError."""
+    saved = _read(disk, LEASES_FILE, SavedLeases, cluster_id)
+    return bool(origin and saved and saved.origin and origin.boot == saved.origin.boot)
+
+
 def load_fence_ids(disk: Disk, cluster_id: ClusterID) -> tuple[str, ...]:
     """Read which fences were confirmed.  Blocks; raises OSError."""
     saved = _read(disk, LEASES_FILE, SavedLeases, cluster_id)

@@ -65,7 +65,10 @@ FOREIGN_GRACE = 300 * SECOND
 
 DESTROYED = "dockerexec: container destroyed"
 REBOOTED = "the host rebooted or lost power, which stopped the task"
-FENCED = "swarmd stopped the task because its node lost the managers, which may move the slot"
+FENCED = (
+    "swarmd stopped the task because its node lost the managers, which may move the slot, or because "
+    "its pool has failed"
+)
 
 _TAG_FALLBACK = "runs this node's image of the tag, because {:.19} is not available"
 _IN_HOOKS = TaskStatus(state=TaskState.STARTING, message="running post_start hooks")

@@ -5,6 +5,7 @@ from contextlib import nullcontext
 
 import msgspec
 
+from swarmd.agent._renewals import AskRenewal
 from swarmd.agent.description import NodeFacts
 from swarmd.agent.executor import Admit, GuardStart, NodeNetworks
 from swarmd.agent.folders.downloads import RestoreFolder
@@ -65,3 +66,4 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     guard_start: GuardStart = nullcontext
     restore_folder: RestoreFolder | None = None
     admit: Admit | None = None
+    renew_leases: AskRenewal | None = None

@@ -195,6 +195,10 @@ class Daemon:
         """Whether this is a running manager that would need the unlock key after a restart."""
         return self.node is not None and bool(self.node.identity.lock.key)
 
+    def needs_quick_restart(self) -> bool:
+        """Whether a hang would cost a slot its lease, and a restart could prevent that."""
+        return self.node is not None and self.node.agent.is_leased and not self.would_restart_lock()
+
     async def goodbye(self) -> None:
         """Prepare a graceful stop: transfer leadership and notify the other nodes."""
         if self.node is not None:
@@ -202,7 +206,9 @@ class Daemon:
             await self.node.goodbye()
 
     async def prepare_stop(self) -> None:
-        """Keep the swarm's names resolving on this node, and say goodbye if that is quick."""
+        """Keep this node's slots running and its names resolving, and say goodbye if that is quick."""
+        if self.node is not None:
+            await self.node.agent.extend_leases()
         try:
             async with asyncio.timeout(_STANDBY_TIMEOUT_S):
                 if self.node is not None:

@@ -101,6 +101,8 @@ class _Stop(asyncio.Event):
         super().__init__()
         self.is_restart = False
         self.would_lock: Callable[[], bool] = lambda: False
+        #: see `systemd.feed_watchdog`
+        self.is_urgent: Callable[[], bool] = lambda: False
         self._has_warned = False
 
     def request_restart(self, reason: SwarmError) -> None:
@@ -182,7 +184,7 @@ async def run(
             loop.is_closed() or loop.call_soon_threadsafe(stop.request_restart, error)
         )
     async with asyncio.TaskGroup() as group:
-        feeding = group.create_task(systemd.feed_watchdog())
+        feeding = group.create_task(systemd.feed_watchdog(lambda: stop.is_urgent()))  # noqa: PLW0108
         trimming = group.create_task(footprint.trim_heap_when_idle())
         # The disk comes first: its lock keeps a second daemon from the log.
         disk = FileDisk(Path(config.state_dir))
@@ -255,7 +257,7 @@ async def _run(
             daemon = Daemon(
                 ports, settings, default_advertise_address=config.swarm_default_advertise_addr
             )
-            stop.would_lock = daemon.would_restart_lock
+            stop.would_lock, stop.is_urgent = daemon.would_restart_lock, daemon.needs_quick_restart
             if await _has_started(daemon, stop):
                 await upstream.refresh(_FIRST_LOOK_S)
                 await _serve(config, daemon, upstream, stop, held, follower=follower)

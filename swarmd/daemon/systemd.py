@@ -3,6 +3,11 @@
 import asyncio
 import os
 import socket
+from collections.abc import Callable
+
+#: The shortest lease lasts 20 s, of which 5 may have passed.  A restart takes about 6.
+_URGENT_TIMEOUT_US = 7_000_000
+_PINGS_PER_TIMEOUT = 7
 
 
 def tell(state: str) -> None:
@@ -13,11 +18,17 @@ def tell(state: str) -> None:
             notice.sendto(state.encode(), f"\0{address[1:]}" if address[0] == "@" else address)
 
 
-async def feed_watchdog() -> None:
-    """Ping systemd's watchdog until cancelled, so that systemd restarts a daemon that hangs."""
+async def feed_watchdog(is_urgent: Callable[[], bool] = lambda: False) -> None:
+    """Ping systemd's watchdog until cancelled, so that systemd restarts a daemon that hangs.
+
+    While `is_urgent`, the unit's time-out is shortened.
+    """
     asked = os.environ.get("WATCHDOG_USEC", "")
     if not asked.isdecimal() or os.environ.get("WATCHDOG_PID", "") != str(os.getpid()):
         return
+    timeout_us = int(asked)
     while True:
-        tell("WATCHDOG=1")
-        await asyncio.sleep(int(asked) / 1e6 / 3)
+        wanted_us = min(int(asked), _URGENT_TIMEOUT_US) if is_urgent() else int(asked)
+        tell("WATCHDOG=1" if wanted_us == timeout_us else f"WATCHDOG_USEC={wanted_us}\nWATCHDOG=1")
+        timeout_us = wanted_us
+        await asyncio.sleep(timeout_us / 1e6 / _PINGS_PER_TIMEOUT)

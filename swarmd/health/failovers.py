@@ -9,9 +9,11 @@ from swarmd.health.hosts import node_key
 from swarmd.health.problem import CERTAIN, PLANNED, Problem, Topic, of_service
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import quote_word
+from swarmd.model.faults import FaultKind, fault_key
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label
+from swarmd.model.spec import SECOND
 from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
@@ -23,6 +25,8 @@ from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
 
 _SAFE_MANAGERS = 3
+#: Longer than the time between two renewals of a short lease.
+_RELAY_INTERVAL = 15 * SECOND
 
 
 def find_failover_problems(view: View, now: Timestamp) -> Iterator[Problem]:
@@ -31,7 +35,10 @@ def find_failover_problems(view: View, now: Timestamp) -> Iterator[Problem]:
         return
     for service, slot, home in list_failover_slots(view):
         is_down = home.status.state is NodeState.DOWN
+        record = view.failovers().get(home_label(service.name, slot))
         describe = _describe_progress if is_down else _describe_risk
+        if record and record.pool_failed_at and not is_down:
+            describe = _describe_failed_pool
         if problem := describe(view, service, slot, home, now):
             yield of_service(view, service, problem)
     for record in view.failovers().values():
@@ -50,6 +57,8 @@ def describe_failovers(view: View, service: Service, now: Timestamp) -> Iterator
     for record in view.failovers().values():
         home = view.node(record.node_id)
         if record.service == owner and record.lease and home and home.is_ready:
+            if record.is_revoked:
+                continue
             delay = duration_text(record.lease.kill_after + LEASE_MARGIN)
             yield f"{record.subject} fails over once {name_of(home)} has been down for {delay}"
 
@@ -106,21 +115,49 @@ def _describe_progress(
         title, cause = "has not failed over, and is tried again", restore.failure
     elif restore:
         title, cause = "is failing over", status_text(restore)
+    elif 0 <= now - home.status.renewed_at < _RELAY_INTERVAL:
+        title = f"keeps running on {name_of(home)}"
+        cause = (
+            "that node does not reach the leader, and another manager relays its lease. Its tasks "
+            "take no updates until you mend the network between the two"
+        )
     else:
         title = f"fails over at {_format_time(home.status.since + outlook.delay)}"
         cause = (
-            f"once {name_of(home)} has been down for {duration_text(outlook.delay)}, the "
+            f"once {name_of(home)} has been down for {duration_text(outlook.delay // SECOND * SECOND)}, the "
             f"{outlook.backup.kind} of {_format_time(outlook.backup.at)} is restored on another node"
         )
         if outlook.is_rebooting:
             cause += ". It has stopped its tasks in order, so it may only be rebooting"
+        elif home.status.renewed_at > home.status.since:
+            cause += ". Its lease was extended since, as for a restart of swarmd"
+        elif view.failovers()[home_label(service.name, slot)].cold_start_at:
+            cause += ". All managers were off, so it may only be late"
     problem = _make_problem(service, slot, title, cause)
     return replace(problem, since=home.status.since, follows=node_key(home.id))
+
+
+def _describe_failed_pool(
+    view: View, service: Service, slot: int, home: Node, now: Timestamp
+) -> Problem:
+    obstacle = forecast(view, service, slot, home, now).obstacle
+    restore = find_restore(view, service, slot, home)
+    title, cause = "is failing over", f"the pool of {name_of(home)} has failed"
+    if obstacle := obstacle or (restore.failure if restore else ""):
+        title = "does not fail over"
+        cause += (
+            f", but {obstacle}. To go on from its mirror and give the newer writes up, run "
+            f"`swarmd volume restore --mirror {service.name}.{slot}`"
+        )
+    problem = _make_problem(service, slot, title, cause)
+    return replace(problem, follows=fault_key(FaultKind.POOL, home.id))
 
 
 def _describe_lost_writes(record: Failover, writes: LostWrites, node: Node) -> Problem:
     host, volumes = name_of(node), ", ".join(writes.volumes)
     state = "is down" if node.status.state is NodeState.DOWN else "is back"
+    if node.description and node.description.pool_failure:
+        state = "has a failed pool"
     rescue = "The list of volumes marks the copy, and an export with --node saves it"
     if node.status.has_left:
         state = "has left the swarm"

@@ -8,6 +8,7 @@
     signer        signs certificates with the swarm's key or an external CA
     autolock      applies autolock changes to the disk
     secret_keys   destroys the keys of removed secrets
+    _lease_relay  passes requests for leases on to the leader
     timekeeper    compares the managers' clocks, so that one cannot move cluster time
     _quorum_watch  tells the receivers that there is no leader, and that there is one again
     export        its state for a backup, also without a leader

@@ -67,7 +67,7 @@ class LeaderLoops:
         self._renewal = Renewal(store, ports)
         contact = Contact(store.now(), self.dispatcher.is_silent)
         self._lazy = make_lazy_loops(store, ports, contact, node.volumes, node)
-        self.operations = Operations(store, ports.crypto)
+        self.operations = Operations(store, ports.crypto, contact)
         #: rung when a loop that has not started may have work
         self._need = Bell()
         self.routes = RouteFeed(store, ports.crypto, self._need.ring)

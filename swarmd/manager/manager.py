@@ -17,6 +17,7 @@ from swarmd.errors import NoLeaderError, NotFoundError, NotPermittedError, Swarm
 from swarmd.images.pre_pull import planned_nodes
 from swarmd.images.sources import Search, answer_needed, find_source, send_image
 from swarmd.manager._quorum_watch import QuorumWatch
+from swarmd.manager._lease_relay import LeaseRelay
 from swarmd.manager.ca_server import Authority
 from swarmd.manager.hooks import ManagerHooks
 from swarmd.manager.leader_loops import LeaderLoops
@@ -314,7 +315,9 @@ class Manager:
 
     def _handlers(self) -> Mapping[str, Handler]:
         mailboxes = Mailboxes()
+        relay = LeaseRelay(self._links, self.is_leader, self.leader_address, self._renew_leases)
         return {
+            **relay.handlers(),
             methods.ROOT: self.authority.root,
             methods.JOIN: self.authority.join,
             methods.RENEW: self.authority.renew,
@@ -415,6 +418,9 @@ class Manager:
 
     async def _report_stamps(self, peer: Peer, payload: bytes) -> bytes:
         return await self._loops().operations.report_stamps(peer, payload)
+
+    async def _renew_leases(self, node_id: NodeID, payload: bytes) -> bytes:
+        return await self._loops().operations.renew_leases(node_id, payload)
 
     async def _depart(self, peer: Peer, payload: bytes) -> bytes:
         return await self._loops().operations.depart(peer, payload)

@@ -80,8 +80,9 @@ class Timekeeper:
             if self._is_time_known() or len(self._readings) == len(peers):
                 break
         if not self._store.time.is_synchronized:
-            times = self._list_cluster_times() or self._list_walls()
-            self._adopt(choose_start(times, self._store.glance().time))
+            kept = self._list_cluster_times()
+            self._adopt(choose_start(kept or self._list_walls(), self._store.glance().time))
+            self._store.time.cold_start_at = 0 if kept else self._store.now()
 
     def read_reference(self) -> Timestamp:
         """As `TimeSource.read_reference`."""

@@ -190,3 +190,5 @@ MANIFESTS_LEVEL = 10
 PROJECTS_LEVEL = 10
 #: The leader finishes a drain with data.
 DRAINS_LEVEL = 10
+#: Leases that are renewed outside a session, or revoked for a failed pool, and a cold start's delay.
+RENEWALS_LEVEL = 10

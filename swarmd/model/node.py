@@ -132,6 +132,8 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     fence_ids: tuple[str, ...] = ()
     #: from `MIRROR_LEVEL` on
     pool: PoolState = PoolState.NONE
+    #: 0, or the nanoseconds that it took to find that the pool takes no writes; from `RENEWALS_LEVEL` on
+    pool_failure: int = 0
 
 
 class NodeStatus(Record, frozen=True, kw_only=True):
@@ -149,6 +151,13 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     has_left: bool = False
     #: it is DOWN, but its host has answered ever since; from `SPARED_LEVEL` on
     is_host_up: bool = False
+    #: its leases run from this time, if that is after `since`; from `RENEWALS_LEVEL` on
+    renewed_at: Timestamp = 0
+
+    @property
+    def leased_at(self) -> Timestamp:
+        """Of a node that is down: the latest time from which its leases may run."""
+        return max(self.since, self.renewed_at)
 
 
 class Member(Record, frozen=True, kw_only=True):

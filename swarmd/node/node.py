@@ -169,6 +169,7 @@ class Node:
                 guard_start=TaskStarts(self._ports, self._mirrors, self._tasks).guard,
                 restore_folder=self._artifacts.restore_folder,
                 admit=self.stamps.admit,
+                renew_leases=self.manager_picker.renew_leases,
             ),
             self._settings.agent,
             node_id=self.identity.node_id,
@@ -283,7 +284,7 @@ class Node:
 
     def _facts(self) -> NodeFacts:
         written, crypto = self._writer.written, self._ports.crypto
-        fixed = msgspec.structs.replace(self._settings.facts, pool=self._mirrors.pool_state)
+        fixed = self._mirrors.add_facts(self._settings.facts)
         return current_facts(fixed, self.identity, written, self.planes, crypto)
 
     def keep(self, identity: Identity) -> None:

@@ -9,6 +9,8 @@ A follower knows the leader and the other managers.  The agent asks it for them 
 another address, because all managers may have changed while this node was offline.
 """
 
+import asyncio
+import contextlib
 import logging
 from collections.abc import Callable, Sequence
 from typing import Protocol
@@ -18,12 +20,13 @@ import msgspec
 from swarmd.errors import NoLeaderError, SwarmError
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.ids import NodeID
+from swarmd.model.storage.homes import LeaseRenewal
 from swarmd.peers import methods
 from swarmd.peers.dispatcher_client import RpcDispatcher
 from swarmd.peers.identity import Identity
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Seconds
-from swarmd.wire.packed import unpack
+from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
@@ -31,6 +34,7 @@ log = logging.getLogger(__name__)
 ROUNDS_OF_LIVING = 3
 #: Timeout for asking a manager who leads; it answers from memory.
 DIRECTORY_CALL_S: Seconds = 2.0
+_RENEWAL_CALL_S: Seconds = 3.0
 
 
 class Directory(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,6 +85,26 @@ class ManagerPicker:
         self.leader = self._leader() or await self._told() or self._next()
         self._client = RpcDispatcher(self._links, self.leader)
         return self._client
+
+    async def renew_leases(self, request: LeaseRenewal) -> int:
+        """Ask all managers at once, and return the first extension.  Raises SwarmError."""
+        own, answers = self._identity(), list[int]()
+        addresses = [own.own_door if m.node_id == own.node_id else m.address for m in own.managers]
+
+        async def ask(address: str) -> None:
+            with contextlib.suppress(SwarmError, TimeoutError):
+                async with asyncio.timeout(_RENEWAL_CALL_S):
+                    call = self._links.call(address, methods.RENEW_LEASES, payload, timeout_s=None)
+                    answers.append(unpack(await call, int))
+                for task in tasks:
+                    task.cancel()
+
+        payload = pack(request)
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(ask(address)) for address in addresses]
+        if not answers:
+            raise NoLeaderError
+        return answers[0]
 
     def on_liveness(self, node_id: NodeID, *, is_alive: bool) -> bool:
         """Handle gossip's report on a node.  True if a manager thought dead is alive again."""

@@ -50,6 +50,9 @@ REPORT_ROUND = "volumes.round"
 REPORT_STAMPS = "volumes.stamps"
 #: The id of a forced leave, or nothing for a forecast → Departure.
 DEPART = "volumes.depart"
+#: LeaseRenewal → the nanoseconds of an extension.  Any manager passes it on to the leader.
+RENEW_LEASES = "leases.renew"
+RELAY_RENEWAL = "leases.relay"
 ROUTES = "routes.table"
 PROXY = "node.proxy"
 SAMPLES = "node.proxy_samples"
@@ -100,6 +103,8 @@ RULES: Mapping[str, Access] = {
     SESSION: Access.NODES,
     HEARTBEAT: Access.NODES,
     GOODBYE: Access.NODES,
+    RENEW_LEASES: Access.NODES,
+    RELAY_RENEWAL: Access.MANAGERS,
     DESCRIBE: Access.NODES,
     ASSIGNMENTS: Access.NODES,
     PAYLOAD: Access.NODES,

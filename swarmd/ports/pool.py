@@ -37,6 +37,10 @@ class Pool(Protocol):
         """The pool of the engine with this data directory; None if it has none."""
         ...
 
+    async def probe(self, path: str) -> str:
+        """Why the pool takes no writes, if that is its disk's fault; else empty.  It may never return."""
+        ...
+
     async def mount(self, path: str) -> None:
         """Mount the pool as the host does at a boot."""
         ...

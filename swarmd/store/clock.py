@@ -26,6 +26,8 @@ class ClusterTime:
         self._offset = 0
         #: whether the time rests on more than this host's wall clock
         self.is_synchronized = False
+        #: when this process began cluster time anew, since no manager had kept it; 0 if it has not
+        self.cold_start_at: Timestamp = 0
 
     def set(self, time: Timestamp, monotonic: Seconds) -> None:
         """Step to `time`, also backwards."""

@@ -22,7 +22,7 @@ from swarmd.model.payload import Config, Secret
 from swarmd.model.receiver import Incident, Receiver
 from swarmd.model.service import AnswerCheck, Following, JobStatus, StoredSpec, Trial, UpdateStatus
 from swarmd.model.stack import Atomic, Expiry, SavedPlan, StackRevision
-from swarmd.model.storage.failover import LostWrites
+from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.mirror import MirrorCopy
 from swarmd.model.storage.operation import Backup, Operation
 from swarmd.model.task import Task, TaskStatus
@@ -37,7 +37,7 @@ from swarmd.store.view import View
 #: When something happened, in cluster time.  A reset keeps their order.
 _EVENTS: Mapping[type, str] = {
     Meta: "created_at updated_at",
-    NodeStatus: "since",
+    NodeStatus: "since renewed_at",
     Task: "observed_at running_at created_at restarts tried_since",
     StoredSpec: "proven_at",
     AnswerCheck: "failed_at",
@@ -51,6 +51,7 @@ _EVENTS: Mapping[type, str] = {
     Atomic: "failed_at",
     Expiry: "counted_at",
     Operation: "queued_at since owed_since",
+    Failover: "cold_start_at pool_failed_at",
     LostWrites: "copied_at down_at fenced_at",
     MirrorCopy: "at",
     Certificate: "issued_at unused_since",

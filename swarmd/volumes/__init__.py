@@ -10,6 +10,8 @@ Decide (no I/O):
     schedule    queues the backups, prunes and trial restores that are due
     passwords   saves generated secrets before the data that depends on them
     failover    grants leases, and queues the restore of a slot whose host has died
+    _outages    since when such a host cannot serve, and until when it has taken writes
+    renewals    renews leases outside a session
     departure   what becomes of the slots of a node that leaves the swarm
     phases      takes each operation through its phases
     scratch     the service into which a dump is loaded

@@ -6,7 +6,8 @@
                                    the mirror or the last backup is restored, as by `volume restore --lost`
 
 A record's lease changes only while its home is up, and each has an id.  So a slot leaves no node
-that might not know of its lease.
+that might not know of its lease.  If the home is up and its pool has failed, the lease is revoked,
+and the mirror is restored when the home has named that one.
 """
 
 from collections.abc import Iterator
@@ -16,13 +17,15 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarmd.dispatcher.control.homes import LEASE_MARGIN, make_lease
+from swarmd.dispatcher.control.restart import may_run
+from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.step import Step, Wake, earliest, stop_grace
 from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import duration_text
 from swarmd.model.container_options import options_of
-from swarmd.model.features import FAILOVER_LEVEL
-from swarmd.model.ids import NO_NODE, id_from
+from swarmd.model.features import FAILOVER_LEVEL, RENEWALS_LEVEL
+from swarmd.model.ids import id_from
 from swarmd.model.node import Availability, Node, NodeState, PoolState
 from swarmd.model.service import Service
 from swarmd.model.settings import (
@@ -38,13 +41,14 @@ from swarmd.model.storage.coverage import describe_unmirrored_mounts, describe_u
 from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.homes import Lease
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase, operation_id
-from swarmd.model.task import VACATED
+from swarmd.model.task import UNREACHABLE, VACATED, Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Delete, Kind, PutFailover, PutOperation, level_of
+from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutFailover, PutOperation, level_of
 from swarmd.store.homes import homes_of, is_down_since_restore
 from swarmd.store.losses import find_last_backup, find_mirror_copy
 from swarmd.store.marks import MANAGING
-from swarmd.store.view import View
+from swarmd.store.view import Contact, View
+from swarmd.volumes._outages import find_last_write, find_outage_start, track_pool
 from swarmd.volumes.lookups import absence, name_of, sharers
 from swarmd.volumes.repository import last_good
 from swarmd.volumes.requests import queued
@@ -66,10 +70,13 @@ _DEFAULT_DELAY = 5 * _MINUTE
 _MAX_MIRROR_GRACE = 5 * SECOND
 #: The delay for a host that has stopped its tasks in order, as before a reboot.
 _REBOOT_DELAY = 30 * _MINUTE
+#: After a power cut a host may boot late, or check its disks.  From a backup, the delay is a reboot's.
+_COLD_START_DELAY = 5 * _MINUTE
 _RETRY_DELAY = _MINUTE
+#: Between two looks at a home that the leader has not heard.
+_SILENCE_INTERVAL = 2 * SECOND
 #: Longer than the leader takes to mark a dead node down.
 _DETECTION_TIME = _MINUTE
-_USUAL_DETECTION_TIME = 20 * SECOND
 #: Other runtimes, such as gVisor and Kata, may bring a network stack of their own.
 _FENCED_RUNTIMES = ("", "runc", "io.containerd.runc.v2", "crun", "nvidia")
 
@@ -81,12 +88,15 @@ class Forecast(NamedTuple):
     obstacle: str = ""
     #: the copy from which it is restored: see `find_mirror_copy`
     backup: Backup | None = None
-    #: nanoseconds from the moment at which the home is marked down
+    #: nanoseconds from the moment at which the home is marked down, or its pool has failed
     delay: int = 0
     #: the obstacle is that too few other nodes or managers are left
     lacks_nodes: bool = False
     #: the delay is longer because the home has stopped its tasks in order
     is_rebooting: bool = False
+
+
+_FULL_CONTACT = Contact()
 
 
 def list_failover_slots(view: View) -> Iterator[tuple[Service, int, Node]]:
@@ -98,8 +108,13 @@ def list_failover_slots(view: View) -> Iterator[tuple[Service, int, Node]]:
                 yield service, slot, home
 
 
-def plan_failovers(view: View, now: Timestamp) -> Step:
-    """Grant and withdraw leases, and queue the restores that are due."""
+def plan_failovers(
+    view: View, now: Timestamp, contact: Contact = _FULL_CONTACT, cold_start_at: Timestamp = 0
+) -> Step:
+    """Grant and withdraw leases, and queue the restores that are due.
+
+    `cold_start_at` is for the first call after all managers were off.
+    """
     if level_of(view.cluster) < FAILOVER_LEVEL:
         return Step()
     changes: list[Change] = []
@@ -110,23 +125,32 @@ def plan_failovers(view: View, now: Timestamp) -> Step:
         record = view.failovers().get(label) or Failover(service=service.name, slot=slot)
         if home.status.state is NodeState.DOWN:
             step = _plan_restore(view, service, slot, home, now)
-            changes += step.changes
-            wake_at = earliest(wake_at, step.wake_at)
+        elif record.lease and record.node_id == home.id and contact.is_silent(home.id):
+            # Its copy ages, but it may have been off for as long.
+            if cold_start_at and level_of(view.cluster) >= RENEWALS_LEVEL:
+                record = replace(record, cold_start_at=cold_start_at)
+            step = Step(wake_at=now + _SILENCE_INTERVAL)
         else:
-            record = _renew_lease(view, service, record, home, now)
+            record, step = _plan_live_home(view, service, record, home, now)
+        changes += step.changes
+        wake_at = earliest(wake_at, step.wake_at)
         records[label] = record
+    return Step(changes=(*changes, *_store_records(view, records)), wake_at=wake_at)
+
+
+def _store_records(view: View, records: dict[str, Failover]) -> Iterator[Change]:
+    """Yield the changes that store the records of the slots that ask for a fail-over."""
     for label, record in view.failovers().items():
         if label not in records and _is_home_down(view, record):
             records[label] = record  # it may be scaled up or activated again
         elif label not in records and record.lost_writes:
-            records[label] = replace(record, node_id=NO_NODE, lease=None)
+            records[label] = record.without_home()
         elif label not in records:
-            changes.append(Delete(kind=Kind.FAILOVER, id=label))
+            yield Delete(kind=Kind.FAILOVER, id=label)
     for label, record in records.items():
         kept = tuple(writes for writes in record.lost_writes if view.node(writes.node_id))
         if (current := replace(record, lost_writes=kept)) != view.failovers().get(label):
-            changes.append(PutFailover(record=current))
-    return Step(changes=tuple(changes), wake_at=wake_at)
+            yield PutFailover(record=current)
 
 
 def _is_home_down(view: View, record: Failover) -> bool:
@@ -139,19 +163,34 @@ def _has_just_lost_node(view: View, now: Timestamp) -> bool:
     return any(s.state is NodeState.DOWN and now - s.since < _DETECTION_TIME for s in statuses)
 
 
-def _renew_lease(
+def _plan_live_home(
     view: View, service: Service, record: Failover, home: Node, now: Timestamp
-) -> Failover:
+) -> tuple[Failover, Step]:
     """Return the record with its lease granted, kept or withdrawn, as the forecast allows."""
+    restore = find_restore(view, service, record.slot, home)
+    if record.is_revoked and restore and not restore.has_ended:
+        return record, Step()
+    tracked = replace(track_pool(view, record, home, now), cold_start_at=0)
+    if tracked.pool_failed_at != record.pool_failed_at:
+        return tracked, Step()  # the forecast reads it from the store
     prediction = forecast(view, service, record.slot, home, now)
-    if prediction.obstacle:
+    if prediction.backup is None:
         # The home may have died together with the others, and is only yet to be marked down.
         if prediction.lacks_nodes and record.node_id == home.id and _has_just_lost_node(view, now):
-            return record
-        return replace(record, node_id=home.id, lease=None)
-    assert prediction.backup is not None
-    lease = _compute_lease(view, service, record.slot, prediction.backup)
-    record = replace(record, is_for_mirror=prediction.backup.is_mirror)
+            return tracked, Step()
+        return replace(tracked, node_id=home.id, lease=None), Step()
+    copy, limit = prediction.backup, failover_max_loss(view.spec(service).labels) or 0
+    max_loss = limit if level_of(view.cluster) >= RENEWALS_LEVEL else 0
+    tracked = replace(tracked, is_for_mirror=copy.is_mirror, max_loss=max_loss)
+    if record.pool_failed_at:
+        step = _plan_evacuation(view, service, record, home, now)
+        return _give_lease(tracked, home, Lease(stop_after=0, kill_after=0), now), step
+    too_old_at = now + copy.at + limit - find_last_write(record, home, copy, now) + 1
+    lease = _compute_lease(view, service, record.slot, copy)
+    return _give_lease(tracked, home, lease, now), Step(wake_at=too_old_at)
+
+
+def _give_lease(record: Failover, home: Node, lease: Lease, now: Timestamp) -> Failover:
     if record.lease and record.node_id == home.id and replace(record.lease, fence_id="") == lease:
         return record
     fence_id = id_from("fence", record.id, now)
@@ -159,6 +198,31 @@ def _renew_lease(
         former = replace(former, kill_after=max(former.kill_after, lease.kill_after))
     lease = replace(lease, fence_id=fence_id)
     return replace(record, node_id=home.id, lease=lease, former_lease=former)
+
+
+def _plan_evacuation(
+    view: View, service: Service, record: Failover, home: Node, now: Timestamp
+) -> Step:
+    """Restore a slot whose pool has failed, once its fences are closed.  Its tasks may never end."""
+    if not (record.is_revoked and record.find_enforced_lease(home) == record.lease):
+        return Step()
+    step = _plan_restore(view, service, record.slot, home, now)
+    if not step.changes:
+        return step
+    ends = (
+        PatchTask(id=task.id, status=_describe_cut_off(task, now))
+        for member, number in slots_at_home(view, service, record.slot)
+        for task in tasks_in(view, member, number)
+        if task.node_id == home.id and may_run(view, task)
+    )
+    return Step(changes=(*ends, *step.changes))
+
+
+def _describe_cut_off(task: Task, now: Timestamp) -> TaskStatus:
+    error = "was cut off, because the pool of its node has failed"
+    return replace(
+        task.status, state=TaskState.FAILED, timestamp=now, err=error, is_interrupted=True
+    )
 
 
 def _compute_lease(view: View, service: Service, slot: int, copy: Backup) -> Lease:
@@ -170,11 +234,11 @@ def _compute_lease(view: View, service: Service, slot: int, copy: Backup) -> Lea
 
 
 def _plan_restore(view: View, service: Service, slot: int, home: Node, now: Timestamp) -> Step:
-    """Queue the restore of a slot whose home is down, or return when it is due."""
+    """Queue the restore of a slot whose home cannot serve, or return when it is due."""
     prediction = forecast(view, service, slot, home, now)
     if prediction.obstacle:
         return Step()
-    due_at = home.status.since + prediction.delay
+    due_at = home.status.since + prediction.delay if home.status.state is NodeState.DOWN else now
     if earlier := find_restore(view, service, slot, home):
         if not earlier.has_ended:
             return Step()
@@ -190,13 +254,23 @@ def _plan_restore(view: View, service: Service, slot: int, home: Node, now: Time
         is_failover=True,
         uses_snapshots=prediction.backup is not None and prediction.backup.is_mirror,
     )
-    return Step(changes=(PutOperation(record=restore),))
+    return Step(changes=(*_stop_spared(view, service, slot, home), PutOperation(record=restore)))
+
+
+def _stop_spared(view: View, service: Service, slot: int, home: Node) -> Iterator[Change]:
+    """Take the traffic from the tasks that have stayed on a host which answers: they are fenced."""
+    for member, number in slots_at_home(view, service, slot):
+        for task in tasks_in(view, member, number):
+            if task.node_id == home.id and is_serving_unattended(view, task):
+                status = replace(task.status, is_unready=True, err=UNREACHABLE)
+                yield PatchTask(id=task.id, status=status)
 
 
 def find_restore(view: View, service: Service, slot: int, home: Node) -> Operation | None:
-    """The slot's restore that is open, or was queued since its home went down."""
+    """The slot's restore that is open, or was queued since its home went down or its pool failed."""
     restore = view.operations().get(operation_id(service.name, slot, Action.RESTORE))
-    is_current = restore and (not restore.has_ended or restore.queued_at >= home.status.since)
+    since = find_outage_start(view.failovers().get(home_label(service.name, slot)), home)
+    is_current = restore and (not restore.has_ended or restore.queued_at >= since)
     return restore if is_current else None
 
 
@@ -212,6 +286,9 @@ def forecast(view: View, service: Service, slot: int, home: Node, now: Timestamp
         from_backup = Forecast(f"it has no backup{_advise_backup(service, slot, home)}")
     if not has_mirror:
         return from_backup
+    record = view.failovers().get(home_label(service.name, slot))
+    if record and record.pool_failed_at and home.status.state is not NodeState.DOWN:
+        from_backup = Forecast("only its mirror replaces a failed pool")
     copy = find_mirror_copy(view, (service.name, slot))
     if mirror is None or copy is None:
         from_mirror = Forecast("its mirror has no copy")
@@ -234,27 +311,42 @@ def _forecast_copy(
 ) -> Forecast:
     """Predict the fail-over from one backup or mirror copy."""
     is_down, slot = home.status.state is NodeState.DOWN, copy.slot
-    # A mirror's limit is so short that the time to notice a death counts.
-    age = (home.status.since if is_down else now + _USUAL_DETECTION_TIME * copy.is_mirror) - copy.at
+    record = view.failovers().get(home_label(service.name, slot))
+    age = find_last_write(record, home, copy, now) - copy.at
     if obstacle := next(_check_data(view, service, slot, copy, age), ""):
         return Forecast(obstacle)
     if gap := _find_gap(view, service, slot, home, copy):
         return Forecast(gap if copy.is_mirror else gap + _advise_backup(service, slot, home))
     if home.feature_level < FAILOVER_LEVEL:
         return Forecast(f"{name_of(home)} runs an older swarmd: upgrade it")
-    check = _check_dead_home if is_down else _check_other_nodes
+    has_failed_pool = bool(record and record.pool_failed_at)
+    check = (
+        _check_dead_home if is_down else _check_orders if has_failed_pool else _check_other_nodes
+    )
     obstacles = chain(check(view, service, slot, home), _check_mirror_node(view, service, copy))
     if obstacle := next(obstacles, ""):
-        return Forecast(obstacle, lacks_nodes=not is_down)
-    lease = _compute_lease(view, service, slot, copy)
-    if is_down and (enforced := find_fence(view, service, slot, home)):
-        record = view.failovers()[home_label(service.name, slot)]
+        return Forecast(obstacle, lacks_nodes=not (is_down or has_failed_pool))
+    if not (is_down and record):
+        lease = _compute_lease(view, service, slot, copy)
+        return Forecast(backup=copy, delay=lease.kill_after + LEASE_MARGIN)
+    return _forecast_delay(view, service, record, home, copy)
+
+
+def _forecast_delay(
+    view: View, service: Service, record: Failover, home: Node, copy: Backup
+) -> Forecast:
+    """Predict when the slot leaves a home that is down."""
+    slot, lease = record.slot, _compute_lease(view, service, record.slot, copy)
+    if enforced := record.find_enforced_lease(home):
         has_lost_mirror = record.is_for_mirror and not copy.is_mirror
         if not (has_lost_mirror and lease.kill_after > enforced.kill_after):
             lease = enforced
-    delay = lease.kill_after + LEASE_MARGIN
-    if is_down and delay < _REBOOT_DELAY and _has_vacated(view, service, slot, home):
+    delay = home.status.leased_at - home.status.since + lease.kill_after + LEASE_MARGIN
+    if delay < _REBOOT_DELAY and _has_vacated(view, service, slot, home):
         return Forecast(backup=copy, delay=_REBOOT_DELAY, is_rebooting=True)
+    if record.cold_start_at:
+        patience = _COLD_START_DELAY if copy.is_mirror else _REBOOT_DELAY
+        delay = max(delay, record.cold_start_at + patience - home.status.since)
     return Forecast(backup=copy, delay=delay)
 
 
@@ -335,6 +427,11 @@ def _check_dead_home(view: View, service: Service, slot: int, home: Node) -> Ite
         yield f"the swarm was restored or recovered, so {name_of(home)} may still run it"
     if find_fence(view, service, slot, home) is None:
         yield f"{name_of(home)} had no fence for it, and may still run it"
+    yield from _check_orders(view, service, slot, home)
+
+
+def _check_orders(view: View, service: Service, slot: int, home: Node) -> Iterator[str]:
+    """Yield what a user has done that holds a fail-over back."""
     if (restore := find_restore(view, service, slot, home)) and not restore.is_failover:
         yield "a user has asked for a restore, or cancelled the fail-over"
     if all(member.is_stopped for member in sharers(view, service, slot)):
@@ -365,21 +462,29 @@ def record_lost_writes(view: View, restore: Operation) -> Iterator[Change]:
     if source.id == restore.node_id or not (is_down or restore.is_for_lost_home):
         return
     record = view.failovers().get(home_label(*slot)) or Failover(service=slot[0], slot=slot[1])
+    if restore.has_last_round:
+        yield PutFailover(record=record.without_home())
+        return
     # A user names a backup only by its id.
     last = find_last_backup(view, slot)
     copied_at = last.at if last and last.id == restore.backup.id else restore.backup.at
-    if lease := record.find_enforced_lease(source):
-        fenced_at = source.status.since + lease.kill_after
+    if record.pool_failed_at:
+        down_at = fenced_at = record.pool_failed_at
+    elif lease := record.find_enforced_lease(source):
+        copy = replace(restore.backup, at=copied_at)
+        down_at = find_last_write(record, source, copy, restore.queued_at)
+        fenced_at = down_at + lease.kill_after
     else:
+        down_at = source.status.since
         fenced_at = restore.queued_at if restore.is_failover else 0
     writes = LostWrites(
         node_id=source.id,
         volumes=tuple(volume.name for volume in restore.volumes),
         copied_at=copied_at,
         # A node that was cut off only from the leader may have been mirrored until later.
-        down_at=max(source.status.since, copied_at),
+        down_at=max(down_at, copied_at),
         fenced_at=fenced_at and max(fenced_at, copied_at),
         is_manual=not restore.is_failover,
     )
     lost_writes = (*record.lost_writes, writes)
-    yield PutFailover(record=replace(record, node_id=NO_NODE, lease=None, lost_writes=lost_writes))
+    yield PutFailover(record=replace(record.without_home(), lost_writes=lost_writes))

@@ -33,3 +33,9 @@ def absence(node: Node) -> str:
     if node.feature_level < OPERATIONS_LEVEL:
         return "runs an older swarmd: upgrade it"
     return "" if node.status.engine_reachable else "cannot reach its engine"
+
+
+def is_lost(view: View, home: Node, service: str, slot: int) -> bool:
+    """Whether the slot's home cannot work, or has had its lease revoked."""
+    record = view.failovers().get(home_label(service, slot))
+    return bool(absence(home) or (record and record.is_revoked))

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from swarmd.errors import NotFoundError, SwarmError
 from swarmd.lib.bell import Bell
@@ -11,19 +12,21 @@ from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.service import Service
 from swarmd.model.settings import failover_max_loss, home_service, mirror_interval
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.homes import LeaseRenewal
 from swarmd.model.storage.stamps import StampReport
 from swarmd.ports import Crypto, Peer, Seconds, Timestamp
 from swarmd.store.apply import Touched, touches
 from swarmd.store.entry import Change, Kind
 from swarmd.store.sequencer import Write, nothing
 from swarmd.store.store import Store
-from swarmd.store.view import View
+from swarmd.store.view import Contact, View
 from swarmd.volumes.departure import plan_departure
 from swarmd.volumes.failover import plan_failovers
 from swarmd.volumes.messages import Departure, Report, Round
 from swarmd.volumes.mirrors.plan import accept_round, plan_mirrors
 from swarmd.volumes.orders import accepted, make_mirror_order, order_for
 from swarmd.volumes.phases import advance
+from swarmd.volumes.renewals import grant_renewal
 from swarmd.volumes.schedule import due
 from swarmd.volumes.stamps.reports import accept_stamps
 from swarmd.wire.packed import pack, unpack
@@ -35,13 +38,14 @@ _MINUTE = 60 * SECOND
 #: The minimum pause between passes, however much changes, and the pause after a failed commit.
 _MIN_PASS_INTERVAL_S: Seconds = 0.05
 _RETRY_INTERVAL_S: Seconds = 0.5
+_FULL_CONTACT = Contact()
 
 
 class Operations:
     """Drives volume operations during one leadership term.  The operations outlast it."""
 
-    def __init__(self, store: Store, crypto: Crypto) -> None:
-        self._store, self._crypto = store, crypto
+    def __init__(self, store: Store, crypto: Crypto, contact: Contact = _FULL_CONTACT) -> None:
+        self._store, self._crypto, self._contact = store, crypto, contact
         self._bell = Bell()
         #: when the schedules are checked next
         self._due_at: Timestamp = 0
@@ -91,11 +95,19 @@ class Operations:
             await self._fail_over(now)
 
     async def _fail_over(self, now: Timestamp) -> None:
-        step = plan_failovers(self._store.view(), now)
+        time = self._store.time
+        is_cold = now - time.cold_start_at < _MINUTE  # else a later term of the same process
+        plan = partial(
+            plan_failovers,
+            contact=self._contact,
+            cold_start_at=time.cold_start_at if is_cold else 0,
+        )
+        step = plan(self._store.view(), now)
         self._due_at = min(self._due_at, step.wake_at or self._due_at)
         if step.changes:
             self._due_at = 0
-            await self._commit(lambda view, now: plan_failovers(view, now).changes)
+            await self._commit(lambda view, now: plan(view, now).changes)
+        time.cold_start_at = 0
 
     def _advance(self, view: View, now: Timestamp) -> Sequence[Change]:
         return advance(view, now, NodeID(self._store.node_id))
@@ -138,6 +150,18 @@ class Operations:
         report, node_id = unpack(payload, StampReport), NodeID(peer.node_id)
         await self._commit(lambda view, now: accept_stamps(view, node_id, report, now))
         return b""
+
+    async def renew_leases(self, node_id: NodeID, payload: bytes) -> bytes:
+        """Commit a node's `LeaseRenewal`, and answer with the extension.  Raises SwarmError."""
+        request, extension = unpack(payload, LeaseRenewal), 0
+
+        def decide(view: View, now: Timestamp) -> Sequence[Change]:
+            nonlocal extension
+            extension, changes = grant_renewal(view, view.node(node_id), request, now)
+            return changes
+
+        await self._commit(decide)
+        return pack(extension)
 
     async def depart(self, peer: Peer, payload: bytes) -> bytes:
         """Answer a node that wants to leave with a `Departure`.  The payload is its `run`."""

@@ -57,6 +57,8 @@ class Report(Record, frozen=True, kw_only=True):
     is_interrupted: bool = False
     #: what the backup of the state lacks
     unsaved: str = ""
+    #: see `Operation.has_last_round`
+    has_last_round: bool = False
 
 
 class Round(Record, frozen=True, kw_only=True):

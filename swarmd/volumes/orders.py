@@ -140,6 +140,8 @@ def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequen
     if report.warnings and level_of(view.cluster) >= DUMP_FILES_LEVEL:
         texts = (one_line(text)[:_MAX_PROBLEM_CHARS] for text in report.warnings[:_MAX_WARNINGS])
         changed = msgspec.structs.replace(changed, warnings=tuple(texts))
+    if report.has_last_round and operation.is_failover and operation.reads_mirror:
+        changed = msgspec.structs.replace(changed, has_last_round=True)
     saved = report.backup
     if saved and operation.mode and report.is_done and SNAPSHOT_ID.fullmatch(saved.id):
         empty = tuple(

@@ -52,7 +52,7 @@ from swarmd.volumes import scratch
 from swarmd.volumes.archive_requests import check_unmounted
 from swarmd.volumes.drains import continue_drain
 from swarmd.volumes.failover import record_lost_writes
-from swarmd.volumes.lookups import absence, homes_of, name_of, sharers
+from swarmd.volumes.lookups import absence, homes_of, is_lost, name_of, sharers
 from swarmd.volumes.mirrors.plan import restart_mirror
 from swarmd.volumes.passwords import check_passwords_saved
 from swarmd.volumes.requests import (
@@ -260,12 +260,13 @@ def _check_preconditions(view: View, operation: Operation, now: Timestamp) -> No
 
 def _check_home(view: View, operation: Operation) -> None:
     """Raise if the slot's home has changed, or a lost home is back."""
-    homes = homes_of(view, operation.service, operation.slot)
+    slot = operation.service, operation.slot
+    homes = homes_of(view, *slot)
     may_lack_home = operation.action is Action.RESTORE or operation.has_archive
     is_source_gone = may_lack_home and view.node(operation.source) is None
     if [node.id for node in homes] != ([] if is_source_gone else [operation.source]):
         raise _InterruptedError(f"the home of {operation.subject} changed meanwhile")
-    if operation.is_for_lost_home and homes and not absence(homes[0]):
+    if operation.is_for_lost_home and homes and not is_lost(view, homes[0], *slot):
         raise PreconditionError(f"{name_of(homes[0])} is back with the data of {operation.subject}")
 
 

@@ -37,7 +37,7 @@ from swarmd.store.homes import is_down_since_restore
 from swarmd.store.losses import find_mirror_copy, find_mirror_node
 from swarmd.store.view import View
 from swarmd.volumes import archive_requests, scratch
-from swarmd.volumes.lookups import absence, homes_of, name_of, sharers
+from swarmd.volumes.lookups import absence, homes_of, is_lost, name_of, sharers
 from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
 from swarmd.volumes.slots import (
     best_node,
@@ -333,7 +333,7 @@ def _find_home(view: View, operation: Operation, service: Service) -> Node | Non
 def _check_lost(view: View, restore: Operation, service: Service, home: Node) -> None:
     """Raise if the home that the restore takes for lost is back, or still serves traffic."""
     name, subject = name_of(home), restore.subject
-    if not absence(home):
+    if not is_lost(view, home, restore.service, restore.slot):
         raise PreconditionError(f"{name} is back with the data of {subject}")
     # In a rebuilt swarm, a new host may answer at the old one's address.
     if is_home_serving(view, service, restore.slot) and not is_down_since_restore(view, home):

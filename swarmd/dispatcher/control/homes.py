@@ -213,7 +213,7 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
             ):
                 continue
             # A backup does not know whether the node has returned since.
-            if (release_at := max(node.status.since, restored_at) + move_delay) > now:
+            if (release_at := max(node.status.leased_at, restored_at) + move_delay) > now:
                 wake = earliest(wake, release_at)
             else:
                 label = home_label(service.name, task.slot)

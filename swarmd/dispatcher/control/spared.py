@@ -23,7 +23,7 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.settings import home_label, is_one_off, is_sticky, move_after
+from swarmd.model.settings import home_label, is_one_off, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.volumes import home_slot
 from swarmd.model.task import EXITED, UNREACHABLE, Task, TaskState
@@ -46,7 +46,7 @@ def is_spared(view: View, service: Service, wanted: Sequence[Task], task: Task) 
         return False
     if spec.mode.kind.is_per_node:
         return node.status.is_host_up and _is_only_node(view, spec, node)
-    return not is_sticky(spec.labels) or _is_home_without_lease(view, service, task, node)
+    return not is_sticky(spec.labels) or _is_home(view, service, task, node)
 
 
 def _may_return(node: Node) -> bool:
@@ -63,15 +63,10 @@ def _is_only_node(view: View, spec: ServiceSpec, node: Node) -> bool:
     )
 
 
-def _is_home_without_lease(view: View, service: Service, task: Task, node: Node) -> bool:
-    """Whether the node is the slot's home, and the slot has no lease.
-
-    A slot with a lease is about to move, which would lose the writes that it accepts now.
-    """
+def _is_home(view: View, service: Service, task: Task, node: Node) -> bool:
+    """Whether the node is the slot's home.  If the slot has a lease, that ends the task in time."""
     labels = view.spec(service).labels
-    label = home_label(*home_slot(labels, service.name, task.slot))
-    failover = view.failovers().get(label)
-    return label in node.spec.labels and not (move_after(labels) or (failover and failover.lease))
+    return home_label(*home_slot(labels, service.name, task.slot)) in node.spec.labels
 
 
 def find_successor(wanted: Sequence[Task], task: Task) -> Task | None:

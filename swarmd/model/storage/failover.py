@@ -1,5 +1,7 @@
 """The record of a sticky slot that fails over to a copy when its host dies."""
 
+from msgspec.structs import replace
+
 from swarmd.model.base import Record
 from swarmd.model.ids import NO_NODE, NodeID
 from swarmd.model.node import Node
@@ -34,6 +36,21 @@ class Failover(SlotRecord, frozen=True, kw_only=True):
     is_for_mirror: bool = False
     #: oldest first; they stay until a user accepts their loss, or removes their node
     lost_writes: tuple[LostWrites, ...] = ()
+    #: the limit that the lease was granted under.  This and the rest are from `RENEWALS_LEVEL` on
+    max_loss: int = 0
+    #: when the managers came back from a full stop, if the home has not been heard since
+    cold_start_at: Timestamp = 0
+    #: since when the home's pool has taken no write
+    pool_failed_at: Timestamp = 0
+
+    @property
+    def is_revoked(self) -> bool:
+        """Whether the home is told to cut the slot's tasks off at once."""
+        return self.lease is not None and self.lease.is_revoked
+
+    def without_home(self) -> "Failover":
+        """The record of a slot that has left its home, or no longer fails over."""
+        return replace(self, node_id=NO_NODE, lease=None, cold_start_at=0, pool_failed_at=0)
 
     def find_enforced_lease(self, node: Node) -> Lease | None:
         """The longest that the node may enforce, if it is the home and has confirmed a fence."""

@@ -85,6 +85,20 @@ class Lease(Record, frozen=True, kw_only=True):
     #: if set, the kernel cuts the tasks off after `kill_after`; from `FAILOVER_LEVEL` on
     fence_id: str = ""
 
+    @property
+    def is_revoked(self) -> bool:
+        """Whether it has ended, whatever renews the node's others."""
+        return self.kill_after == 0
+
+
+class LeaseRenewal(Record, frozen=True, kw_only=True):
+    """A node's request to renew its leases outside its session."""
+
+    #: the home labels of those leases
+    labels: tuple[str, ...] = ()
+    #: its swarmd is about to stop, and needs time to return
+    is_stopping: bool = False
+
 
 #: By the slot's home label.
 Leases: TypeAlias = Mapping[str, Lease]

@@ -168,6 +168,8 @@ class Operation(Record, frozen=True, kw_only=True):
     retries: int = 0
     #: a restore: the leader has queued it, since the home is down; from `features.FAILOVER_LEVEL` on
     is_failover: bool = False
+    #: the fenced home has sent a last snapshot, so the fail-over loses nothing
+    has_last_round: bool = False
     #: the new volumes are made in the node's pool, if it has one; from `features.MIRROR_LEVEL` on
     is_pooled: bool = False
     #: a move sends snapshots, a backup reads one, and a restore takes the mirror's; likewise

@@ -1,5 +1,6 @@
 """The simulated Pool port.  Trees and snapshots are prefixes of the engine's `directories`."""
 
+import asyncio
 from collections.abc import Sequence
 
 import msgspec
@@ -28,6 +29,22 @@ class SimPool(Programs):
         used = _TOTAL_BYTES if self._state.is_full else 0
         return PoolInfo(path=POOL_PATH, space=DiskSpace(used_bytes=used, total_bytes=_TOTAL_BYTES))
 
+    async def probe(self, path: str) -> str:
+        """See `Pool`."""
+        del path
+        await asyncio.sleep(self._state.pool_delay_s)
+        try:
+            await self._check_writable()
+        except ProgramError as error:
+            return str(error)
+        return ""
+
+    async def _check_writable(self) -> None:
+        while self._state.pool_fault == "frozen":  # noqa: ASYNC110 - nothing announces a thaw
+            await asyncio.sleep(1)
+        if self._state.pool_fault:
+            raise ProgramError("Read-only file system")
+
     def _read(self, directory: str) -> _Files:
         """What lies below it, by the rest of the path."""
         prefix, items = f"{directory}/", self._state.directories.items()
@@ -37,6 +54,7 @@ class SimPool(Programs):
 
     async def _write(self, directory: str, files: _Files) -> None:
         """A crash may leave a part, under another name."""
+        await self._check_writable()
         (await self._work())[f"{directory}{PARTIAL_SUFFIX}/part"] = ()
         directories = await self._work(0.2)
         directories.pop(f"{directory}{PARTIAL_SUFFIX}/part", None)

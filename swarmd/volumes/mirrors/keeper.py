@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from msgspec.structs import replace
 
+from swarmd.agent.description import NodeFacts
 from swarmd.errors import PreconditionError, ProgramError, SwarmError
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.golang import size_text
@@ -31,9 +32,16 @@ from swarmd.ports.volumes import Progress
 from swarmd.volumes.images import PrePull, StandbyImages
 from swarmd.volumes.local import SPARE_BYTES, LocalVolumes
 from swarmd.volumes.messages import Order, Round
+from swarmd.volumes.mirrors._pool_health import PoolHealth
 from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError
 from swarmd.volumes.mirrors.retention import Retention
-from swarmd.volumes.mirrors.streams import RefusedError, SnapshotSender, Source, fetch_snapshot
+from swarmd.volumes.mirrors.streams import (
+    RefusedError,
+    SnapshotAnswer,
+    SnapshotSender,
+    Source,
+    fetch_snapshot,
+)
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
@@ -45,6 +53,8 @@ _POOL_FAULT_PERCENT = 85
 #: While a move's copy takes longer than this, another one follows before the slot stops.
 _SHORT_COPY_S: Seconds = 5.0
 _MAX_COPIES = 3
+#: The longest that a fail-over waits for the last writes of a home that sends them.
+_LAST_ROUND_S: Seconds = 30.0
 #: After this many consecutive streams that could not be applied, a full one is requested.
 _MAX_FAILURES = 10
 #: After rounds have failed for this long, which includes a full stream, another node is asked for.
@@ -71,6 +81,7 @@ class MirrorKeeper:
         self._mirrors: Sequence[Mirror] | None = None
         self._operations: Sequence[Operation] = ()
         self._info: PoolInfo | None = None
+        self._health = PoolHealth(ports, self._find_used_pool)
         self._sender = SnapshotSender(ports, lambda: (*(self._mirrors or ()), *self._operations))
         self._bell, self._cleanup_bell = Bell(), Bell()
         self._session_changed = Broadcast()
@@ -104,9 +115,17 @@ class MirrorKeeper:
         if self._info is None:
             return PoolState.NONE
         free = self._info.space.total_bytes - self._info.space.used_bytes
-        if self._info.problem:
+        if self._info.problem or self._health.problem:
             return PoolState.UNUSABLE
         return PoolState.FULL if free < SPARE_BYTES else PoolState.READY
+
+    def add_facts(self, facts: NodeFacts) -> NodeFacts:
+        """The node's facts with those of its pool."""
+        return replace(facts, pool=self.pool_state, pool_failure=self._health.failure)
+
+    def _find_used_pool(self) -> str:
+        is_source = any(m.source == self._node_id and m.copy for m in self._mirrors or ())
+        return self._info.path if self._info and is_source else ""
 
     def list_faults(self) -> Iterator[Fault]:
         """Yield the pool's faults.  The leader itself watches the engine's disk."""
@@ -114,8 +133,8 @@ class MirrorKeeper:
             return
         used, total = info.space.used_bytes, info.space.total_bytes
         is_filling = 100 * used >= _POOL_FAULT_PERCENT * total or total - used < SPARE_BYTES
-        if info.problem:
-            yield Fault(kind=FaultKind.POOL, detail=info.problem)
+        if problem := info.problem or self._health.problem:
+            yield Fault(kind=FaultKind.POOL, detail=problem)
         elif info.is_separate and is_filling:
             detail = f"{size_text(total - used)} are free"
             yield Fault(
@@ -124,13 +143,17 @@ class MirrorKeeper:
 
     async def serve(self, connection: Connection) -> None:
         """Send a snapshot to the node that has opened this connection."""
-        await self._sender.serve(connection, self._node_id)
+        if self._health.problem:  # a frozen pool would keep the receiver waiting
+            connection.send(pack(SnapshotAnswer(error=self._health.problem)))
+        else:
+            await self._sender.serve(connection, self._node_id)
 
     async def run(self, on_pool_change: Callable[[], None]) -> None:
         """Run the mirrors until cancelled.  Calls `on_pool_change` when `pool_state` changes."""
         rounds: dict[tuple[str, str], asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch_pool(on_pool_change))
+            group.create_task(self._health.run(on_pool_change))
             while True:
                 wanted = {(mirror.id, mirror.run) for mirror in self._list_incoming_mirrors()}
                 for key in [key for key in rounds if key not in wanted or rounds[key].done()]:
@@ -268,6 +291,26 @@ class MirrorKeeper:
         )
 
     # ---- operations
+
+    async def fetch_last_round(self, failover: Operation) -> bool:
+        """Try to fetch a snapshot from a home that is fenced by now; return whether it has sent one."""
+        mirrors = (mirror for mirror in self._mirrors or () if mirror.subject == failover.subject)
+        mirror = next((mirror for mirror in mirrors if mirror.target == self._node_id), None)
+        if mirror is None:
+            return False
+        source = Source(
+            mirror.subject, mirror.run, mirror.source, mirror.source_address, mirror.volumes
+        )
+        try:
+            async with asyncio.timeout(_LAST_ROUND_S), self._receiving[mirror.subject]:
+                await fetch_snapshot(
+                    self._ports, self._peers, source, lambda _: None, is_urgent=True
+                )
+        except (SwarmError, OSError) as error:
+            extra = {"slot": mirror.subject, "reason": str(error) or "it took too long"}
+            log.info("the former home has sent no last snapshot", extra=extra)
+            return False
+        return True
 
     async def fill_volumes(self, operation: Operation, address: str, progress: Progress) -> None:
         """Do one phase of a move by snapshots, or of a restore of the mirror's copy.

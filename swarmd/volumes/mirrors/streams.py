@@ -8,6 +8,7 @@ import asyncio
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
@@ -41,6 +42,8 @@ _SESSION_TIMEOUT_S: Seconds = 20.0
 _POLL_INTERVAL_S: Seconds = 0.1
 #: The longest silence of a home that measures its volumes, or compares two snapshots.
 _SILENCE_TIMEOUT_S: Seconds = 600.0
+#: While a fail-over waits.  Usually the home is dead, and the first of these is added to the outage.
+_URGENT_DIAL_S, _URGENT_SILENCE_S = 1.5, 8.0
 #: No receiver may use up the digits of a name.
 _MAX_SNAPSHOT_NUMBER = 10**11
 
@@ -178,6 +181,10 @@ class SnapshotSender:
         kept = {old for node, snapshots in needed.items() if node in receivers for old in snapshots}
         path = pool.locate_snapshot(work.subject, snapshot)
         await pool.port.take_snapshot(pool.locate_tree(tree), path)
+        if not self._find_work(work.run, work.source, receiver):
+            # A frozen pool has held it up.  This node may be receiving the slot's newer data by now.
+            await pool.port.delete(path)
+            raise PreconditionError("the slot has left this node meanwhile")
         # After a restart, it is not known which snapshot another receiver has.
         kept |= set(() if parent else local[-1:])
         await Retention(self._ports, pool, work.subject).prune(kept)
@@ -198,17 +205,26 @@ def _find_receiver(work: Mirror | Operation) -> str:
 
 
 async def fetch_snapshot(
-    ports: Ports, peers: ConnectionPool, source: Source, progress: Progress
+    ports: Ports,
+    peers: ConnectionPool,
+    source: Source,
+    progress: Progress,
+    *,
+    is_urgent: bool = False,
 ) -> Received:
-    """Fetch a new snapshot from the home, replacing the last.  Raises SwarmError or OSError."""
+    """Fetch a new snapshot from the home, replacing the last.  Raises SwarmError or OSError.
+
+    With `is_urgent` it gives a silent home up within seconds.
+    """
+    fetch = partial(_fetch, ports, peers, progress=progress, is_urgent=is_urgent)
     try:
-        return await _fetch(ports, peers, source, progress)
+        return await fetch(source)
     except MissingParentError:
-        return await _fetch(ports, peers, source._replace(is_whole=True), progress)
+        return await fetch(source._replace(is_whole=True))
 
 
 async def _fetch(
-    ports: Ports, peers: ConnectionPool, source: Source, progress: Progress
+    ports: Ports, peers: ConnectionPool, source: Source, *, progress: Progress, is_urgent: bool
 ) -> Received:
     pool = await LocalPool.open(ports)
     known, retention = (
@@ -221,14 +237,16 @@ async def _fetch(
         is_final=source.is_final,
         is_whole=source.is_whole,
     )
-    connection = await peers.dial(source.address, methods.SNAPSHOT, node_id=source.node_id)
+    async with asyncio.timeout(_URGENT_DIAL_S if is_urgent else None):
+        connection = await peers.dial(source.address, methods.SNAPSHOT, node_id=source.node_id)
+    silence_s = _URGENT_SILENCE_S if is_urgent else _SILENCE_TIMEOUT_S
     loop = asyncio.get_running_loop()
     try:
-        async with asyncio.timeout(_SILENCE_TIMEOUT_S) as idle_timeout:
+        async with asyncio.timeout(silence_s) as idle_timeout:
 
             def on_progress(done_bytes: int) -> None:
                 if not idle_timeout.expired():
-                    idle_timeout.reschedule(loop.time() + _SILENCE_TIMEOUT_S)
+                    idle_timeout.reschedule(loop.time() + silence_s)
                 progress(done_bytes)
 
             connection.send(pack(request))

@@ -1,0 +1,48 @@
+"""Passes a node's request for its leases on to the leader, which it cannot reach itself."""
+
+from collections.abc import Awaitable, Callable, Mapping
+
+from swarmd.model.base import Record
+from swarmd.model.ids import NodeID
+from swarmd.peers import methods
+from swarmd.peers.pool import ConnectionPool
+from swarmd.ports import Peer
+from swarmd.wire.packed import pack, unpack
+
+_CALL_TIMEOUT_S = 2.0
+
+
+class _Relayed(Record, frozen=True, kw_only=True):
+    node_id: NodeID
+    payload: bytes
+
+
+class LeaseRelay:
+    """`renew` is the leader's own answer.  It and `find_leader` raise NoLeaderError."""
+
+    def __init__(
+        self,
+        links: ConnectionPool,
+        is_leader: Callable[[], bool],
+        find_leader: Callable[[], str],
+        renew: Callable[[NodeID, bytes], Awaitable[bytes]],
+    ) -> None:
+        self._links, self._renew = links, renew
+        self._is_leader, self._find_leader = is_leader, find_leader
+
+    def handlers(self) -> Mapping[str, Callable[[Peer, bytes], Awaitable[bytes]]]:
+        """The handlers by method."""
+        return {methods.RENEW_LEASES: self._relay, methods.RELAY_RENEWAL: self._answer}
+
+    async def _relay(self, peer: Peer, payload: bytes) -> bytes:
+        node_id = NodeID(peer.node_id)
+        if self._is_leader():
+            return await self._renew(node_id, payload)
+        relayed = pack(_Relayed(node_id=node_id, payload=payload))
+        return await self._links.call(
+            self._find_leader(), methods.RELAY_RENEWAL, relayed, timeout_s=_CALL_TIMEOUT_S
+        )
+
+    async def _answer(self, _peer: Peer, payload: bytes) -> bytes:
+        relayed = unpack(payload, _Relayed)
+        return await self._renew(relayed.node_id, relayed.payload)

@@ -1,0 +1,69 @@
+"""Finds out whether the pool of a node that is a mirror's source still takes writes."""
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from swarmd.errors import SwarmError
+from swarmd.model.spec import SECOND
+from swarmd.ports import Seconds
+from swarmd.ports.bundle import Ports
+
+log = logging.getLogger(__name__)
+
+_PROBE_INTERVAL_S: Seconds = 5.0
+#: A disk that answers within this time is only slow.
+_MAX_SILENCE_S: Seconds = 30.0
+#: Errors must last this long: after a boot, the pool is mounted a little later.
+_MAX_FAILING_S: Seconds = 10.0
+
+
+class PoolHealth:
+    """`find_path` returns the pool's path; empty if there is none, or no slot relies on it."""
+
+    def __init__(self, ports: Ports, find_path: Callable[[], str]) -> None:
+        self._ports, self._find_path = ports, find_path
+        #: why the pool counts as failed; empty if it does not
+        self.problem = ""
+        #: see `NodeDescription.pool_failure`
+        self.failure = 0
+        self._failing_since: Seconds | None = None
+
+    async def run(self, on_change: Callable[[], None]) -> None:
+        """Probe until cancelled.  A pool that has failed is probed until it works again."""
+        path = last_error = ""
+        while pool := self._ports.pool:
+            path = self._find_path() or (path if self.problem else "")
+            started_at, error = self._ports.clock.monotonic(), ""
+            if path:
+                timer = asyncio.get_running_loop().call_later(
+                    _MAX_SILENCE_S, self._fail, "does not answer", started_at, on_change
+                )
+                try:
+                    error = await pool.probe(path)
+                except (SwarmError, OSError) as other:  # such as a full pool, which is not dead
+                    if str(other) != last_error:
+                        log.warning("could not probe the pool", extra={"reason": str(other)})
+                    last_error = str(other)
+                finally:
+                    timer.cancel()
+            self._note(error, started_at, on_change)
+            await asyncio.sleep(_PROBE_INTERVAL_S)
+
+    def _note(self, error: str, started_at: Seconds, on_change: Callable[[], None]) -> None:
+        if not error:
+            had_failed, self._failing_since = bool(self.problem), None
+            self.problem, self.failure = "", 0
+            if had_failed:
+                on_change()
+        elif self._failing_since is None:
+            self._failing_since = started_at
+        elif started_at - self._failing_since >= _MAX_FAILING_S:
+            self._fail(f"takes no writes ({error})", self._failing_since, on_change)
+
+    def _fail(self, reason: str, since: Seconds, on_change: Callable[[], None]) -> None:
+        if not self.problem:
+            log.error("the pool has failed", extra={"reason": reason})
+            self.problem = f"its pool {reason}: check that disk, and the kernel's log"
+            self.failure = int((self._ports.clock.monotonic() - since) * SECOND)
+            on_change()

@@ -1,0 +1,271 @@
+"""Hosts that stutter, hang, lose a disk or lose power together: a fail-over makes it no worse."""
+
+import re
+
+import pytest
+
+from swarmd.model.node import NodeState
+from swarmd.model.settings import home_label
+from swarmd.model.spec import SECOND
+from swarmd.sim.workloads.client import answer
+from tests.unit.volumes.story import UPDATE
+from tests.unit.volumes.test_mirrors import MirrorStory, given, story
+
+__all__ = ["story"]
+
+pytestmark = pytest.mark.slow
+
+
+def settle(story: MirrorStory) -> set[str]:
+    """Wait for a copy and a fence, and return the ids of the running containers."""
+    for machine in story.world.machines:
+        machine.engine.missed_events = 0
+    story.await_copy(story.other)
+    story.user.wait(6)
+    assert story.has_fence(story.home)
+    return list_containers(story)
+
+
+def list_containers(story: MirrorStory) -> set[str]:
+    containers = (c for host in story.world.machines for c in host.engine.containers.values())
+    return {container.id for container in containers if container.status == "running"}
+
+
+def is_served(story: MirrorStory) -> bool:
+    return any(task.is_wanted and task.is_ready for task in story.scene.view.tasks())
+
+
+def find_leader(story: MirrorStory):
+    return next(host for host in story.world.live() if host.manager and host.manager.is_leader())
+
+
+def cut(story: MirrorStory, host, *, is_one_way: bool = False) -> None:
+    """Break the link between that host and the home."""
+    way = (host.name, story.home.name)
+    story.world.fabric.cut = {way} if is_one_way else {way, way[::-1]}
+    story.home.undisturbed_since = float("inf")
+
+
+def measure(story: MirrorStory, holds, within_s: float = 120) -> float:
+    began = story.world.loop.now
+    story.user.wait_until(holds, within_s)
+    return story.world.loop.now - began
+
+
+def await_failover(story: MirrorStory, within_s: float = 120) -> float:
+    return measure(story, lambda: story.other in story.scene.hosts(), within_s)
+
+
+@pytest.mark.parametrize("cut_s", [3, 8, 12])
+def test_a_cut_within_the_lease_keeps_the_container(story: MirrorStory, cut_s: int) -> None:
+    before = settle(story)
+    story.scene.cut_off(story.home)
+    story.user.wait(cut_s)
+    story.world.fabric.cut = set()
+    assert measure(story, lambda: is_served(story)) <= 3
+    story.user.wait(60)
+    assert list_containers(story) == before
+    assert story.read_problems() == ""
+
+
+@given(managers=3)
+@pytest.mark.parametrize("is_one_way", [False, True])
+def test_a_manager_relays_the_renewals(story: MirrorStory, is_one_way: bool) -> None:
+    before, node_id = settle(story), story.home.node_id
+    cut(story, find_leader(story), is_one_way=is_one_way)
+    for _ in range(30):
+        story.user.wait(5)
+        assert (list_containers(story), is_served(story)) == (before, True)
+    assert story.scene.view.node(node_id).status.state is NodeState.DOWN
+    assert "another manager relays its lease" in story.read_problems()
+
+    story.write("while relayed")
+    story.await_copy(story.other)
+    story.world.kill(story.home, power=True)
+    assert await_failover(story) < 45
+    story.check_runs_on(story.other)
+
+
+@given(managers=3)
+def test_a_manager_grants_no_renewal_itself(story: MirrorStory) -> None:
+    settle(story)
+    leader = find_leader(story)
+    others = [host for host in story.scene.managers if host is not leader]
+    for host in (leader, others[0]):
+        story.world.kill(host, power=True)
+    assert measure(story, lambda: not list_containers(story)) < 26
+
+
+@given(managers=3)
+def test_a_new_leader_waits_for_what_the_former_has_relayed(story: MirrorStory) -> None:
+    settle(story)
+    leader = find_leader(story)
+    cut(story, leader)
+    story.user.wait(90)
+    story.scene.cut_off(story.home)
+    story.world.kill(leader)
+    assert await_failover(story) > 20  # the story notes a start beside the old task
+
+
+@pytest.mark.parametrize(("limit", "away_s"), [("1m", 35), ("5m", 70)])
+def test_a_planned_stop_extends_the_lease(story: MirrorStory, limit: str, away_s: int) -> None:
+    story.run(f"{UPDATE} --failover-max-loss {limit} db")
+    before = settle(story)
+    stop(story)
+    story.user.wait(away_s)
+    story.revive(story.home)
+    story.user.wait(60)
+    assert (list_containers(story), is_served(story)) == (before, True)
+
+
+def stop(story: MirrorStory) -> None:
+    story.complete(answer(story.home, story.home.daemon.prepare_stop()))
+    story.world.kill(story.home)
+
+
+def test_a_stop_for_good_loses_no_more_than_the_limit(story: MirrorStory) -> None:
+    settle(story)
+    stop(story)
+    assert 45 < await_failover(story) < 75
+    (writes,) = story.scene.view.failovers()[home_label("db", 1)].lost_writes
+    assert writes.fenced_at - writes.copied_at <= 65 * SECOND
+
+
+def test_a_crash_within_the_lease_keeps_the_container(story: MirrorStory) -> None:
+    before = settle(story)
+    assert story.home.daemon.needs_quick_restart()
+    assert not story.other.daemon.needs_quick_restart()
+    for _ in range(3):
+        story.world.kill(story.home)
+        story.user.wait(13)
+        story.revive(story.home)
+    assert (list_containers(story), is_served(story)) == (before, True)
+
+
+@given(labels={"swarmd.mirror": "5m", "swarmd.failover-max-loss": "15m"})
+def test_a_home_that_can_still_send_loses_no_write(story: MirrorStory) -> None:
+    story.user.wait(30)
+    cut(story, story.scene.managers[0])
+    story.user.wait(10)
+    story.write("after the cut")
+    await_failover(story)
+    assert "after the cut" in story.scene.writes(story.other)
+    assert "lacks its writes" not in story.read_problems()
+
+
+def test_a_silent_death_costs_less_than_45_seconds(story: MirrorStory) -> None:
+    settle(story)
+    story.scene.cut_off(story.home)
+    assert await_failover(story) < 40
+
+
+@pytest.mark.parametrize("fault", ["read-only", "frozen"])
+def test_a_failed_pool_fails_over(story: MirrorStory, fault: str) -> None:
+    settle(story)
+    story.home.engine.pool_fault = fault
+    assert await_failover(story) < 45
+    story.user.wait(20)
+    story.check_runs_on(story.other)
+    problems = story.read_problems()
+    assert re.search("its pool (takes no writes|does not answer)", problems)
+    assert "h2 has a failed pool" in problems
+    story.home.engine.pool_fault = ""
+    story.await_copy(story.home)
+    story.user.wait(6)
+    story.lose(story.other)
+    story.check_runs_on(story.home)
+
+
+def test_a_task_that_a_frozen_pool_holds_is_cut_off(story: MirrorStory, monkeypatch) -> None:
+    async def ignore(*_args) -> None:
+        """A process that waits for the disk takes no signal."""
+
+    before = settle(story)
+    for method in ("kill_container", "remove_container"):
+        monkeypatch.setattr(story.home.daemon._ports.engine, method, ignore)
+    story.world.on_act = lambda *_: None
+    story.scene.checks._check_lease = lambda _: None
+    story.home.engine.pool_fault = "frozen"
+    await_failover(story)
+    story.user.wait(30)
+    assert before < list_containers(story)
+    (fence,) = (
+        rules for rules in story.home.host.kernel.tables.values() if "swarmd_fence" in rules
+    )
+    assert "add element" not in fence
+
+
+def test_a_slow_disk_and_a_short_freeze_are_no_failure(story: MirrorStory) -> None:
+    before = settle(story)
+    story.home.engine.pool_delay_s = 20
+    story.user.wait(120)
+    story.home.engine.pool_delay_s, story.home.engine.pool_fault = 0, "frozen"
+    story.user.wait(8)
+    story.home.engine.pool_fault = ""
+    story.user.wait(60)
+    assert (list_containers(story), story.read_problems()) == (before, "")
+
+
+@given(labels={"swarmd.mirror": "10s"})
+def test_a_failed_pool_without_a_failover_is_named(story: MirrorStory) -> None:
+    story.await_copy(story.other)
+    story.home.engine.pool_fault = "frozen"
+    story.user.wait(55)
+    assert "its pool does not answer" in story.read_problems()
+    assert story.scene.hosts() == [story.home]
+
+
+def test_a_failed_pool_that_cannot_fail_over_names_the_restore(story: MirrorStory) -> None:
+    settle(story)
+    story.home.engine.pool_fault = "read-only"
+    story.world.kill(story.other)
+    story.user.wait(70)
+    problems = story.read_problems()
+    assert "db.1 does not fail over: the pool of h2 has failed" in problems
+    story.run(f"{UPDATE} --label-rm swarmd.failover-max-loss db")
+    story.revive(story.other)
+    story.user.follow(story.scene.managers[0], problems)
+    story.check_runs_on(story.other)
+
+
+def black_out(story: MirrorStory, seconds: int) -> None:
+    for host in story.world.machines:
+        story.world.kill(host, power=True)
+    story.user.wait(seconds)
+    for host in story.world.machines:
+        if host is not story.home:
+            story.scene.swarm.loop.call_soon(story.world.revive, host)
+    story.user.wait(10)
+    story.complete(story.scene.until(lambda: True))  # it follows the new managers' states
+
+
+@given(managers=3)
+def test_a_blackout_does_not_count_as_lost_writes(story: MirrorStory) -> None:
+    settle(story)
+    black_out(story, 600)
+    story.check_waits(240, "All managers were off, so it may only be late")
+    assert await_failover(story) < 90
+    story.check_runs_on(story.other)
+    (writes,) = story.scene.view.failovers()[home_label("db", 1)].lost_writes
+    assert writes.down_at - writes.copied_at <= 60 * SECOND
+
+
+def test_a_late_home_keeps_its_slot_and_is_not_spared_later(story: MirrorStory) -> None:
+    settle(story)
+    story.write("not copied")
+    black_out(story, 120)
+    story.user.wait(200)
+    story.revive(story.home)
+    assert (story.await_hosts(), story.scene.last("restore")) == ([story.home], None)
+    settle(story)
+    story.world.kill(story.home, power=True)
+    assert await_failover(story) < 45
+
+
+def test_a_mirror_that_was_late_before_the_blackout_is_not_used(story: MirrorStory) -> None:
+    settle(story)
+    story.world.fabric.cut = {(story.home.name, story.other.name)}
+    story.user.wait(50)
+    black_out(story, 120)
+    story.world.fabric.cut = set()
+    story.check_waits(420, "db.1 does not fail over")
