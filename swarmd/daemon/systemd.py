@@ -7,6 +7,8 @@ from collections.abc import Callable
 
 #: The shortest lease lasts 20 s, of which 5 may have passed.  A restart takes about 6.
 _URGENT_TIMEOUT_US = 7_000_000
+#: That of the packaged unit.  Whoever raises it has a slow host, and raises the urgent one with it.
+_USUAL_TIMEOUT_US = 60_000_000
 _PINGS_PER_TIMEOUT = 7
 
 
@@ -26,9 +28,10 @@ async def feed_watchdog(is_urgent: Callable[[], bool] = lambda: False) -> None:
     asked = os.environ.get("WATCHDOG_USEC", "")
     if not asked.isdecimal() or os.environ.get("WATCHDOG_PID", "") != str(os.getpid()):
         return
-    timeout_us = int(asked)
+    usual_us = timeout_us = int(asked)
+    urgent_us = _URGENT_TIMEOUT_US * max(usual_us, _USUAL_TIMEOUT_US) // _USUAL_TIMEOUT_US
     while True:
-        wanted_us = min(int(asked), _URGENT_TIMEOUT_US) if is_urgent() else int(asked)
+        wanted_us = min(usual_us, urgent_us) if is_urgent() else usual_us
         tell("WATCHDOG=1" if wanted_us == timeout_us else f"WATCHDOG_USEC={wanted_us}\nWATCHDOG=1")
         timeout_us = wanted_us
         await asyncio.sleep(timeout_us / 1e6 / _PINGS_PER_TIMEOUT)

@@ -318,8 +318,11 @@ def _hold_namespaces() -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def boot_site(folder: Path, suite: str) -> Iterator[Site]:
-    """Hosts of `bookworm` or `trixie`, which have booted.  Fails if their journals tell of trouble."""
+def boot_site(folder: Path, suite: str, expected: str = "") -> Iterator[Site]:
+    """Hosts of `bookworm` or `trixie`, which have booted.
+
+    Fails if their journals tell of trouble, unless that is with the `expected` unit.
+    """
     image, given, disk = (IMAGES / suite).resolve(), folder / "given", folder / "disk"
     if not (image / "built").exists():
         pytest.fail(f"no files for hosts in {image}: run `make .hosts/{suite}/built`")
@@ -341,6 +344,7 @@ def boot_site(folder: Path, suite: str) -> Iterator[Site]:
         try:
             yield Site(hosts, laptop, given, office)
             troubles = [trouble for host in hosts for trouble in host.list_troubles()]
+            troubles = [line for line in troubles if f": {expected}: " not in line]
             assert not troubles, "\n".join(troubles)
         except BaseException:
             for host in hosts:
