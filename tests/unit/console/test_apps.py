@@ -91,7 +91,7 @@ async def test_every_write_has_only_the_users_rights(daemon, catalogue, log_in):
     plan = await page.ok("/api/apps/plan", FORM)
     await page.ok("/api/apps/apply", FORM | {"version": plan["version"]})
     writes = [request for request in daemon.requests if request.method != "GET"]
-    assert "/services/create" in {request.path for request in writes}
+    assert "/swarmd/stacks/wiki/deploy" in {request.path for request in writes}
     assert {request.headers.get(AS_HEADER.lower()) for request in writes} == {"bob"}
 
 

@@ -28,8 +28,6 @@ class Faults:
         #: by host and pid, when the container's fence closes
         self._closes_at: dict[tuple[str, int], float] = {}
         self.drawn: list[str] = []
-        for host in self._world.machines:
-            host.undisturbed_since = float("inf")
         write = SimKernel.nft
 
         async def nft(kernel: SimKernel, rules: str, *, pid: int = 0) -> None:
@@ -122,7 +120,7 @@ class Faults:
     ids=str,
 )
 def test_two_faults_at_a_time_leave_one_writer(story: MirrorStory, monkeypatch) -> None:
-    faults, loop = Faults(story, story.world.seed, monkeypatch), story.world.loop
+    faults = Faults(story, story.world.seed, monkeypatch)
     story.world.on_act = lambda *_: None  # it would count a task that is fenced
     settle(story)
 
@@ -131,6 +129,8 @@ def test_two_faults_at_a_time_leave_one_writer(story: MirrorStory, monkeypatch) 
             for _ in range(2):
                 group.create_task(faults.strike(home))
             for _ in range(4 * 110):
+                for host in story.world.machines:  # any may be marked down
+                    host.undisturbed_since = float("inf")
                 assert len(faults.list_reachable()) <= 1, faults.drawn
                 await story.scene.until(lambda: True)  # it follows restarted managers
                 await asyncio.sleep(0.25)
