@@ -24,6 +24,7 @@ AskRenewal: TypeAlias = Callable[[LeaseRenewal], Awaitable[int]]
 _OVERDUE_SHARE = 3
 _RETRY_INTERVAL_S = 1.0
 _EXTENSION_TIMEOUT_S = 3.0
+_SHORT_LEASE = 90 * SECOND
 _POLL_INTERVAL_S = 0.02
 
 
@@ -41,7 +42,13 @@ class LeaseRenewer:
         #: rung when the node has other leases
         self.learned = Bell()
         #: whether the leader has renewed them since this process started
-        self.has_renewed = False
+        self._has_renewed = False
+
+    @property
+    def has_short_lease(self) -> bool:
+        """Whether a slot with a fence could not wait for systemd's usual watchdog."""
+        is_short = 0 < self._leases.find_shortest() < _SHORT_LEASE
+        return is_short and self._leases.has_fences and self._has_renewed
 
     def on_answer(self, sent_at: Timestamp) -> None:
         """Renew from a message that the leader has answered, unless the slots may fail over."""
@@ -52,7 +59,7 @@ class LeaseRenewer:
 
     def renew(self, sent_at: Timestamp, extension: int = 0) -> None:
         """Renew, whatever the state of the engine."""
-        self.has_renewed = True
+        self._has_renewed = True
         self._leases.renew(sent_at, extension)
         self._wake()
 

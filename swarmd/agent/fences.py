@@ -132,7 +132,7 @@ class FenceKeeper:
                 lease = self._leases.find(container.spec, container.task.slot)
                 if lease and lease.fence_id:
                     if not await self._renew(container, lease, now()):
-                        fence_ids.discard(lease.fence_id)
+                        fence_ids -= self._leases.list_fence_ids(lease)
                 elif self._fences.needs_removal(task_id, worker.tasks):
                     await self._remove(container)
             self._written_at = renewed_at

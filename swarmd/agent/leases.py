@@ -36,6 +36,7 @@ class LeaseKeeper:
         self.renewed_at: Timestamp = 0
         self.saved_at: Timestamp = 0
         self._saved_leases = NO_LEASES
+        self._former_leases_end: Timestamp = 0
         self._origin: ClockOrigin | None = None
         self._save_bell = Bell()
         #: the home labels of leases with a fence that ended unnoticed, as while this process hung
@@ -58,8 +59,11 @@ class LeaseKeeper:
 
     def learn(self, leases: Leases) -> bool:
         """Store the leases that the leader sent, and return whether they changed."""
-        is_new, self._leases = leases != self._leases, leases
-        if is_new:
+        former, self._leases = self._leases, leases
+        if is_new := leases != former:
+            known = (*former.values(), *self._saved_leases.values())
+            end = self.renewed_at + max((lease.kill_after for lease in known), default=0)
+            self._former_leases_end = max(self._former_leases_end, end)
             self._save_bell.ring()
             self.on_change()
         return is_new
@@ -82,8 +86,22 @@ class LeaseKeeper:
 
     def list_saved_fences(self) -> set[str]:
         """The ids of the leases with a fence that a restart of swarmd would not forget."""
-        saved = self._saved_leases.values()
-        return {lease.fence_id for lease in self._leases.values() if lease in saved} - {""}
+        return set(map(self._find_saved_fence, self._leases)) - {""}
+
+    def list_fence_ids(self, lease: Lease) -> set[str]:
+        """The ids under which this lease, or the one before it, may be confirmed."""
+        labels = (label for label in self._leases if self._leases[label] == lease)
+        return {lease.fence_id, *map(self._find_saved_fence, labels)}
+
+    def _find_saved_fence(self, label: str) -> str:
+        """The id of the slot's lease that is on the disk.  That disk may be the one that has failed.
+
+        A revocation needs no disk once every lease that a restart could load has expired.
+        """
+        lease, saved = self._leases[label], self._saved_leases.get(label)
+        if lease.is_revoked and self.renewed_at >= self._former_leases_end:
+            return lease.fence_id
+        return saved.fence_id if saved and lease.fence_id else ""
 
     def renew(self, sent_at: Timestamp, extension: int = 0) -> None:
         """Renew all leases from `sent_at`, the send time of a message that the leader answered."""

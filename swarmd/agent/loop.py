@@ -197,7 +197,7 @@ class Agent:
     @property
     def is_leased(self) -> bool:
         """Whether a hang of this process would soon stop a slot that may fail over."""
-        return self._leases.has_fences and self._renewer.has_renewed
+        return self._renewer.has_short_lease
 
     async def extend_leases(self) -> None:
         """Obtain time for a restart of swarmd, if the leader grants it."""

@@ -95,6 +95,10 @@ class Prober:
                     await poll(EAGER_PAUSE)
         self._remember_unused(container.task.service_id, closed)
         self._update_task(container.task.id, partial(record_port, is_open=True))
+        with contextlib.suppress(TimeoutError):  # a port that opens late is awaited again next time
+            async with asyncio.timeout(value(container.spec.labels, PORT_WAIT) / SECOND):
+                while closed:
+                    await poll(_CLOSED_PORT_INTERVAL)
 
     def _remember_unused(self, service_id: ServiceID, closed: set[int]) -> None:
         self._unused_ports.pop(service_id, None)

@@ -229,7 +229,7 @@ class Call:
 
 def _read_source(request: Request) -> str:
     """The `Source` among the terms of the deployment, if any."""
-    if not (header := request.header(DEPLOYMENT_HEADER)):
+    if not ((header := request.header(DEPLOYMENT_HEADER)) and request.rights.may_deploy):
         return ""
     terms = {term.strip() for term in header.split(";")}
     return next((source.value for source in Source if f"source={source}" in terms), "")

@@ -5,11 +5,12 @@ import os
 import socket
 from collections.abc import Callable
 
-#: The shortest lease lasts 20 s, of which 5 may have passed.  A restart takes about 6.
+#: The shortest lease lasts 20 s, of which 5 may have passed.  Starting again takes about 5.
 _URGENT_TIMEOUT_US = 7_000_000
 #: That of the packaged unit.  Whoever raises it has a slow host, and raises the urgent one with it.
 _USUAL_TIMEOUT_US = 60_000_000
 _PINGS_PER_TIMEOUT = 7
+_LATE_PING_S, _BUSY_S = 2.0, 600.0
 
 
 def tell(state: str) -> None:
@@ -23,15 +24,21 @@ def tell(state: str) -> None:
 async def feed_watchdog(is_urgent: Callable[[], bool] = lambda: False) -> None:
     """Ping systemd's watchdog until cancelled, so that systemd restarts a daemon that hangs.
 
-    While `is_urgent`, the unit's time-out is shortened.
+    While `is_urgent`, the unit's time-out is shortened.  Not on a host that has just been too busy to
+    ping in time: there a restart would take longer than the stall.
     """
     asked = os.environ.get("WATCHDOG_USEC", "")
     if not asked.isdecimal() or os.environ.get("WATCHDOG_PID", "") != str(os.getpid()):
         return
     usual_us = timeout_us = int(asked)
     urgent_us = _URGENT_TIMEOUT_US * max(usual_us, _USUAL_TIMEOUT_US) // _USUAL_TIMEOUT_US
+    loop, busy_until = asyncio.get_running_loop(), 0.0
     while True:
-        wanted_us = min(usual_us, urgent_us) if is_urgent() else usual_us
+        is_short = is_urgent() and loop.time() >= busy_until
+        wanted_us = min(usual_us, urgent_us) if is_short else usual_us
         tell("WATCHDOG=1" if wanted_us == timeout_us else f"WATCHDOG_USEC={wanted_us}\nWATCHDOG=1")
         timeout_us = wanted_us
-        await asyncio.sleep(timeout_us / 1e6 / _PINGS_PER_TIMEOUT)
+        due_at = loop.time() + timeout_us / 1e6 / _PINGS_PER_TIMEOUT
+        await asyncio.sleep(due_at - loop.time())
+        if loop.time() - due_at > _LATE_PING_S:
+            busy_until = loop.time() + _BUSY_S

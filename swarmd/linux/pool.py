@@ -40,12 +40,6 @@ _DIRECTORY_MODE = 0o701
 _MISSING_PARENT = re.compile("cannot find parent|did not find source subvol")
 _DISK_FAULT = re.compile("Read-only file system|Input/output error")
 _PROBE_FILE = ".probe"
-#: Opening a file for writing fails on a read-only file system, and blocks on a frozen one.  A direct
-#: read reaches the disk.  Neither writes to it, which would wear a memory card out.
-_PROBE = (
-    '[ -s "$1" ] || dd if=/dev/urandom of="$1" bs=4096 count=1 conv=fsync status=none; '
-    ': >>"$1"; exec dd if="$1" of=/dev/null bs=4096 count=1 iflag=direct status=none'
-)
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -127,16 +121,17 @@ class BtrfsPool:
         """See `Pool`."""
         return await asyncio.to_thread(_inspect_and_refill, Path(engine_root))
 
-    async def probe(self, path: str) -> str:
+    async def probe(self, path: str, *, should_write: bool) -> str:
         """See `Pool`.  In a process, since nothing ends a call that a frozen file system holds."""
         if not await asyncio.to_thread(_is_usable, Path(path)):
-            return "it is not mounted"
-        argv = ("sh", "-ec", _PROBE, "sh", f"{path}/{_PROBE_FILE}")
+            return ""  # containers may still write to a pool that was unmounted here
+        # Removing what is absent fails on a read-only file system, and blocks on a frozen one.
+        argv = ["rmdir", f"{path}/{_PROBE_FILE}.absent"]
+        if should_write:
+            argv = ["dd", "if=/dev/urandom", f"of={path}/{_PROBE_FILE}", "count=8", "conv=fsync"]
         ended = await programs.run(argv, environment={"LC_ALL": "C"})
-        if fault := _DISK_FAULT.search(" ".join(ended.errors)):
-            return fault[0]
-        _check(ended, "the probe of the pool")
-        return ""
+        fault = _DISK_FAULT.search(" ".join(ended.errors))
+        return fault[0] if fault else ""
 
     async def mount(self, path: str) -> None:
         """See `Pool`."""

@@ -45,6 +45,11 @@ class Rights(Record, frozen=True, kw_only=True):
         """Whether variables, commands and mounts are shown."""
         return self.role.includes(UserRole.OPERATE)
 
+    @property
+    def may_deploy(self) -> bool:
+        """Whether the files of its stacks are shown, and what is made from their text."""
+        return self.role.includes(UserRole.DEPLOY)
+
     def sees(self, stack: str) -> bool:
         """Whether the objects of a stack are shown.  An empty name stands for those of no stack."""
         return not self.stacks or bool(match_stack(self.stacks, stack))

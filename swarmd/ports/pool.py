@@ -37,8 +37,11 @@ class Pool(Protocol):
         """The pool of the engine with this data directory; None if it has none."""
         ...
 
-    async def probe(self, path: str) -> str:
-        """Why the pool takes no writes, if that is its disk's fault; else empty.  It may never return."""
+    async def probe(self, path: str, *, should_write: bool) -> str:
+        """Why the pool takes no writes, if that is its disk's fault; else empty.  It may never return.
+
+        Only with `should_write` it reaches the disk, which each such probe wears a little.
+        """
         ...
 
     async def mount(self, path: str) -> None:

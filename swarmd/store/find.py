@@ -9,6 +9,7 @@ from typing import TypeVar
 
 from swarmd.errors import AmbiguousError, InvalidArgumentError, NotFoundError
 from swarmd.model.assignment import ManagerAddress
+from swarmd.model.ids import ServiceID
 from swarmd.model.network import Network
 from swarmd.model.node import Node, NodeState
 from swarmd.model.payload import Config, Payload, Secret
@@ -48,7 +49,8 @@ def find_newest(view: View, kind: Kind, name: str) -> Payload | None:
 
 def check_new(view: View, kind: Kind, identity: str) -> None:
     """Raise InvalidArgumentError if a new object's id, derived from the request id, is taken."""
-    if ROW_OF[kind].find(view, identity) is not None:
+    has_tasks = kind is Kind.SERVICE and view.tasks_of(ServiceID(identity))  # it would adopt them
+    if has_tasks or ROW_OF[kind].find(view, identity) is not None:
         raise InvalidArgumentError(
             f"the id of this request was used before and made {kind} {identity}: send it with another"
         )

@@ -51,7 +51,7 @@ _EVENTS: Mapping[type, str] = {
     Atomic: "failed_at",
     Expiry: "counted_at",
     Operation: "queued_at since owed_since",
-    Failover: "cold_start_at pool_failed_at",
+    Failover: "served_until cold_start_at pool_failed_at",
     LostWrites: "copied_at down_at fenced_at",
     MirrorCopy: "at",
     Certificate: "issued_at unused_since",

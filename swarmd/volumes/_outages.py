@@ -4,11 +4,14 @@ from msgspec.structs import replace
 
 from swarmd.model.features import RENEWALS_LEVEL
 from swarmd.model.node import Node, NodeState
+from swarmd.model.service import Service
+from swarmd.model.settings import failover_max_loss
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.operation import Backup
 from swarmd.ports import Timestamp
 from swarmd.store.entry import level_of
+from swarmd.store.losses import find_last_backup, find_mirror_copy
 from swarmd.store.view import View
 
 #: A mirror's limit is so short that the time to notice a death counts.
@@ -23,19 +26,30 @@ def find_outage_start(record: Failover | None, home: Node) -> Timestamp:
 
 
 def find_last_write(record: Failover | None, home: Node, copy: Backup, now: Timestamp) -> Timestamp:
-    """Until when the home's writes count as lost, if the slot goes on from this copy.
-
-    The leader withdraws a lease when the copy gets too old.  So a home that was marked down with
-    its lease was not heard after that, however long the swarm had no leader: it was fenced, or off.
-    """
+    """Until when the home's writes count as lost, if the slot goes on from this copy."""
     if record and record.pool_failed_at:
         return record.pool_failed_at
     if home.status.state is not NodeState.DOWN:
         return now + _USUAL_DETECTION_TIME if copy.is_mirror else now
-    last_write = home.status.since
-    if record and record.lease and record.max_loss and record.is_for_mirror == copy.is_mirror:
-        last_write = min(last_write, copy.at + record.max_loss)
-    return max(last_write, home.status.renewed_at)
+    served_until = (record and record.served_until) or home.status.since
+    return max(min(served_until, home.status.since), home.status.renewed_at)
+
+
+def note_silence(
+    view: View, service: Service, record: Failover, cold_start_at: Timestamp
+) -> Failover:
+    """Return the record of a home that has a lease, and that the leader has not heard yet.
+
+    A leader withdraws a lease when the copy gets too old.  So no leader has heard the home after
+    that, however long the swarm had none: it was fenced, or off.
+    """
+    find_copy = find_mirror_copy if record.is_for_mirror else find_last_backup
+    copy = find_copy(view, (record.service, record.slot))
+    if copy is None or level_of(view.cluster) < RENEWALS_LEVEL:
+        return record
+    served_until = copy.at + (failover_max_loss(view.spec(service).labels) or 0)
+    cold_start_at = cold_start_at or record.cold_start_at
+    return replace(record, served_until=served_until, cold_start_at=cold_start_at)
 
 
 def track_pool(view: View, record: Failover, home: Node, now: Timestamp) -> Failover:

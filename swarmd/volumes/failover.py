@@ -24,7 +24,7 @@ from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import duration_text
 from swarmd.model.container_options import options_of
-from swarmd.model.features import FAILOVER_LEVEL, RENEWALS_LEVEL
+from swarmd.model.features import FAILOVER_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.node import Availability, Node, NodeState, PoolState
 from swarmd.model.service import Service
@@ -48,7 +48,7 @@ from swarmd.store.homes import homes_of, is_down_since_restore
 from swarmd.store.losses import find_last_backup, find_mirror_copy
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import Contact, View
-from swarmd.volumes._outages import find_last_write, find_outage_start, track_pool
+from swarmd.volumes._outages import find_last_write, find_outage_start, note_silence, track_pool
 from swarmd.volumes.lookups import absence, name_of, sharers
 from swarmd.volumes.repository import last_good
 from swarmd.volumes.requests import queued
@@ -126,9 +126,7 @@ def plan_failovers(
         if home.status.state is NodeState.DOWN:
             step = _plan_restore(view, service, slot, home, now)
         elif record.lease and record.node_id == home.id and contact.is_silent(home.id):
-            # Its copy ages, but it may have been off for as long.
-            if cold_start_at and level_of(view.cluster) >= RENEWALS_LEVEL:
-                record = replace(record, cold_start_at=cold_start_at)
+            record = note_silence(view, service, record, cold_start_at)
             step = Step(wake_at=now + _SILENCE_INTERVAL)
         else:
             record, step = _plan_live_home(view, service, record, home, now)
@@ -170,7 +168,7 @@ def _plan_live_home(
     restore = find_restore(view, service, record.slot, home)
     if record.is_revoked and restore and not restore.has_ended:
         return record, Step()
-    tracked = replace(track_pool(view, record, home, now), cold_start_at=0)
+    tracked = replace(track_pool(view, record, home, now), served_until=0, cold_start_at=0)
     if tracked.pool_failed_at != record.pool_failed_at:
         return tracked, Step()  # the forecast reads it from the store
     prediction = forecast(view, service, record.slot, home, now)
@@ -180,8 +178,7 @@ def _plan_live_home(
             return tracked, Step()
         return replace(tracked, node_id=home.id, lease=None), Step()
     copy, limit = prediction.backup, failover_max_loss(view.spec(service).labels) or 0
-    max_loss = limit if level_of(view.cluster) >= RENEWALS_LEVEL else 0
-    tracked = replace(tracked, is_for_mirror=copy.is_mirror, max_loss=max_loss)
+    tracked = replace(tracked, is_for_mirror=copy.is_mirror)
     if record.pool_failed_at:
         step = _plan_evacuation(view, service, record, home, now)
         return _give_lease(tracked, home, Lease(stop_after=0, kill_after=0), now), step

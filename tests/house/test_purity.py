@@ -28,7 +28,7 @@ WORLD = {
 
 #: Package → its modules that import one of them.
 IO = {
-    "agent": "executor homes logs loop node_local observe prober pulls session waiting",
+    "agent": "_renewals executor homes logs loop node_local observe prober pulls session waiting",
     "agent.folders": "downloads local",
     "api": "audit connections leader listen listing remote server socket_activation",
     "api.access": "discovery gate pacing task_socket",
@@ -99,19 +99,19 @@ IO = {
         "address_watch certificate_renewal container_inventory faults gossip_verdicts identity_writer liveness_probe "
         "manager_addresses node"
     ),
-    "peers": "api_tunnel dispatcher_client fan_out listener pool",
+    "peers": "api_tunnel dispatcher_client fan_out listener manager_picker pool",
     "ports": "bundle",
     "raft": "links member pinned snapshotter waiting",
     "routes": "feed loop meter monitor ordering shared_reading acme acme_calls dns_provider dns_zones",
     "routes.haproxy": "watchdog process _generation rates",
     "sim": "faults host loop many run world",
-    "sim.fakes": "chance disk dns_zones engine engine_state kernel memory_files net notifier probes proxy signers task_probes volumes vrrp",
+    "sim.fakes": "chance disk dns_zones engine engine_state kernel memory_files net notifier probes proxy signers pool task_probes volumes vrrp",
     "sim.managers": "council members sitting writers",
     "sim.workloads": "application bad_releases client data fleet followers jobs operators outages payloads previews releases repository rivals tenant visitors workload",
     "store": "store",
     "usage": "collector",
     "volumes": "archives catalog images local loop report runner transfer restic volume_files",
-    "volumes.mirrors": "keeper pool streams",
+    "volumes.mirrors": "_pool_health keeper pool streams",
     "volumes.stamps": "keeper",
     "volumes.take_over": "installation runner",
 }

@@ -20,6 +20,8 @@ from swarmd.store.view import View
 
 #: The requests of a project's plan that change none of the stack's specs.
 _BESIDE_THE_STACK = frozenset({"node_update", "service_start"})
+#: They are decided without a pause, which must stay well below the time-out of an election.
+_MAX_REQUESTS = 600
 
 
 class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -42,6 +44,9 @@ async def deploy(planning: Planning, call: Call) -> Response:
         files, warnings = (), [f"The files were not saved with the revision: {error}"]
     if not body.seed:
         raise BadRequestError("a deployment needs a Seed: send a random text")
+    if len(body.requests) > _MAX_REQUESTS:
+        error_text = f"one write takes at most {_MAX_REQUESTS} requests: send them one by one"
+        raise BadRequestError(error_text).with_code(ErrorCode.TOO_LARGE)
     if (index := call.view.answered(call.request_id)) is not None:  # a retry
         call.index = index
         return written(call, warnings)

@@ -14,7 +14,8 @@ from swarmd.errors import BadRequestError
 from swarmd.model.ids import PROPOSED, RequestID
 from swarmd.ports import Timestamp
 from swarmd.stacks.recording import touched_stacks
-from swarmd.store.entry import Change
+from swarmd.store.entry import Change, Delete, Kind, PutConfig, PutNetwork, PutSecret, PutService
+from swarmd.store.rows import ROW_OF_PUT
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
@@ -62,9 +63,22 @@ async def combine_requests(
         transaction = Transaction(view, now)
         for write in writes:
             transaction.add(write(transaction.view, now))
+        _check_ids(transaction.changes)
         return transaction.changes
 
     return decide
+
+
+def _check_ids(changes: Sequence[Change]) -> None:
+    """Ids follow from the client's seed.  A new object must not pass for one that it replaces."""
+    deleted = set[tuple[Kind, str]]()
+    for change in changes:
+        if isinstance(change, Delete):
+            deleted.add((change.kind, change.id))
+        elif isinstance(change, PutService | PutSecret | PutConfig | PutNetwork):
+            kind = ROW_OF_PUT[type(change)].kind
+            if (kind, change.record.id) in deleted:
+                raise BadRequestError(f"this Seed has made a {kind} before: send a random text")
 
 
 def _at_proposed_index(write: Decide) -> Decide:

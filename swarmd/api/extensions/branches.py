@@ -56,7 +56,7 @@ async def inspect(call: Call) -> Response:
             "State": commit.state if commit else "",
             "Failure": commit.failure if commit else "",
             "IsHeld": commit is not None and commit.is_held,
-            "Warnings": warnings if call.rights.sees_specs else (),
+            "Warnings": warnings if call.rights.may_deploy else (),
             "Error": branch.error,
             "Suspension": branch.suspension,
         }

@@ -347,8 +347,8 @@ def _summary(view: View, revision: StackRevision, rights: Rights) -> Mapping[str
         "Images": sorted({one.service.spec.image for one in changed if one.service}),
         "Atomic": _atomic(view, revision),
         **({"Source": revision.source} if revision.source else {}),
-        # A warning may quote a spec.
-        **({"Warnings": revision.warnings} if revision.warnings and rights.sees_specs else {}),
+        # A warning may quote a file.
+        **({"Warnings": revision.warnings} if revision.warnings and rights.may_deploy else {}),
         **({"IsEmpty": True} if _is_empty(view, revision) else {}),
     }
 

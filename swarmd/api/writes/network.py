@@ -48,6 +48,7 @@ from swarmd.model.network import (
     vni_problem,
     wished_vnis,
 )
+from swarmd.model.networking.devices import NETWORK_LABEL
 from swarmd.model.node import NodeState
 from swarmd.model.routes import is_in_mesh
 from swarmd.model.settings import encrypts_data
@@ -79,6 +80,8 @@ def network_id(request_id: RequestID) -> NetworkID:
 def check(spec: NetworkSpec) -> None:
     """Validate the spec without the cluster's state, and raise for the first problem."""
     _check_name(spec.name)
+    if NETWORK_LABEL in spec.labels:
+        raise BadRequestError(f"label {NETWORK_LABEL} is reserved for swarmd: leave it out")
     if spec.ingress and spec.attachable:
         raise InvalidArgumentError("ingress network cannot be attachable")
     if spec.ingress and spec.driver != "overlay":

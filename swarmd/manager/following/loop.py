@@ -16,6 +16,7 @@ from swarmd.lib.tasks import convert_bugs
 from swarmd.manager.following import checks, updates
 from swarmd.manager.following.manifests import Indexes, list_unread
 from swarmd.manager.following.pulls import Puller
+from swarmd.manager.following.releases import Release
 from swarmd.model.ids import RequestID, ServiceID
 from swarmd.model.names import registry_of
 from swarmd.model.service import Following, Service
@@ -73,8 +74,7 @@ class ImageFollower:
         with self._store.ringing(Kind.SERVICE, bell.ring):
             async with asyncio.TaskGroup() as group:
                 while True:
-                    for service in self._list_services():
-                        await self._write(service.id, self._advance)
+                    await self._advance_all()
                     if self._puller:
                         self._puller.reconcile(group, self._list_services())
                     now = self._store.now()
@@ -87,6 +87,20 @@ class ImageFollower:
                         next_minute = now - now % checks.MINUTE + checks.MINUTE
                         delay = min(next_minute - self._store.now(), checks.MINUTE)
                         await bell.wait(max(0, delay) / SECOND)
+
+    async def _advance_all(self) -> None:
+        """Give each service its turn.  The members of a release that waits share one."""
+        waiting = set[ServiceID]()
+        for service in self._list_services():
+            state = service.following
+            if service.id in waiting and state and not state.is_watched:
+                continue
+            before = self._store.glance().index
+            await self._write(service.id, self._advance)
+            if state and state.pending_since and self._store.glance().index == before:
+                members = Release(self._store.glance(), service, state).members
+                waiting.update(member.id for member in members)
+            await asyncio.sleep(0)
 
     def _advance(self, view: View, service: Service, now: Timestamp) -> Sequence[Change]:
         pulls = self._puller.collect_results(view) if self._puller else None
@@ -161,14 +175,18 @@ class ImageFollower:
         view, indexes = self._store.view(), dict[str, Sequence[Manifest]]()
         current = filter(None, (view.service(service.id) for service in services))
         for digest in dict.fromkeys(d for s in current for d in list_unread(view, s, latest)):
-            index = await self._look_up(
-                source, registries.fetch_manifests, f"{repository}@{digest}"
+            read = partial(
+                self._look_up, source, registries.fetch_manifests, f"{repository}@{digest}"
             )
+            index = await read()
+            if isinstance(index, RegistryError) and digest != latest and not index.retry_after_s:
+                await asyncio.sleep(_POLL_INTERVAL_S)  # registries word a deletion in many ways
+                index = await read()
             if not isinstance(index, RegistryError):
                 indexes[digest] = index
             elif digest == latest or index.retry_after_s is not None:
                 return index
-            else:  # the registry may have deleted it, which must not hold up later images
+            else:  # a deleted image must not hold up later ones
                 indexes[digest] = [Manifest("", digest)]
         return _Answer(latest, indexes)
 

@@ -11,6 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.api.writes import service as decide_service
+from swarmd.compose import api
 from swarmd.compose.project.image_volumes import list_lost_paths
 from swarmd.errors import PreconditionError
 from swarmd.manager.following.checks import expand_tag
@@ -129,17 +130,16 @@ class Release:
 
         Naming a volume takes what only `up` has: the project's files, and the nodes' volumes.
         """
-        view = self._view
+        view, specs = self._view, dict[str, api.ServiceSpec]()
+        declared = {other.name: results[other.id].volumes for other in self.members}
         for member in self.members:
             name, result = member.name, results[member.id]
             if result.problem:
                 raise PreconditionError(result.problem)
             if not result.volumes:
                 continue
-            specs = {
-                s.name: msgspec.to_builtins(view.spec(s)) for s in view.services_in(self.stack)
-            }
-            declared = {other.name: results[other.id].volumes for other in self.members}
+            services = view.services_in(self.stack)
+            specs = specs or {s.name: msgspec.to_builtins(view.spec(s)) for s in services}
             if paths := list_lost_paths(name, specs, declared, result.former_volumes):
                 names = " ".join(short_name(view.spec(other)) for other in self.members)
                 raise PreconditionError(

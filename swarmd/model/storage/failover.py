@@ -36,8 +36,9 @@ class Failover(SlotRecord, frozen=True, kw_only=True):
     is_for_mirror: bool = False
     #: oldest first; they stay until a user accepts their loss, or removes their node
     lost_writes: tuple[LostWrites, ...] = ()
-    #: the limit that the lease was granted under.  This and the rest are from `RENEWALS_LEVEL` on
-    max_loss: int = 0
+    #: of a home that the leader has not heard: its session has allowed no write after this time.
+    #: This and the rest are from `RENEWALS_LEVEL` on
+    served_until: Timestamp = 0
     #: when the managers came back from a full stop, if the home has not been heard since
     cold_start_at: Timestamp = 0
     #: since when the home's pool has taken no write
@@ -50,7 +51,8 @@ class Failover(SlotRecord, frozen=True, kw_only=True):
 
     def without_home(self) -> "Failover":
         """The record of a slot that has left its home, or no longer fails over."""
-        return replace(self, node_id=NO_NODE, lease=None, cold_start_at=0, pool_failed_at=0)
+        heard = replace(self, served_until=0, cold_start_at=0)
+        return replace(heard, node_id=NO_NODE, lease=None, pool_failed_at=0)
 
     def find_enforced_lease(self, node: Node) -> Lease | None:
         """The longest that the node may enforce, if it is the home and has confirmed a fence."""

@@ -200,7 +200,7 @@ class EngineState:
         #: the volumes that a prune spares
         self.held: set[str] = set()
         self.has_pool = False
-        #: "frozen", "read-only" or empty; and the time that a probe of the pool takes
+        #: "frozen", "hung", "read-only" or empty; and the time that a probe of the pool takes
         self.pool_fault, self.pool_delay_s = "", 0.0
         #: mountpoint → the directory in the pool to which it leads
         self.links: dict[str, str] = {}

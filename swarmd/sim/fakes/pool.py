@@ -29,9 +29,11 @@ class SimPool(Programs):
         used = _TOTAL_BYTES if self._state.is_full else 0
         return PoolInfo(path=POOL_PATH, space=DiskSpace(used_bytes=used, total_bytes=_TOTAL_BYTES))
 
-    async def probe(self, path: str) -> str:
-        """See `Pool`."""
+    async def probe(self, path: str, *, should_write: bool) -> str:
+        """See `Pool`.  A disk that hangs shows only in a write."""
         del path
+        if self._state.pool_fault == "hung" and not should_write:
+            return ""
         await asyncio.sleep(self._state.pool_delay_s)
         try:
             await self._check_writable()
@@ -40,7 +42,7 @@ class SimPool(Programs):
         return ""
 
     async def _check_writable(self) -> None:
-        while self._state.pool_fault == "frozen":  # noqa: ASYNC110 - nothing announces a thaw
+        while self._state.pool_fault in ("frozen", "hung"):  # noqa: ASYNC110 - nothing announces a thaw
             await asyncio.sleep(1)
         if self._state.pool_fault:
             raise ProgramError("Read-only file system")

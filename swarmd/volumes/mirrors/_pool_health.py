@@ -14,15 +14,22 @@ log = logging.getLogger(__name__)
 _PROBE_INTERVAL_S: Seconds = 5.0
 #: A disk that answers within this time is only slow.
 _MAX_SILENCE_S: Seconds = 30.0
-#: Errors must last this long: after a boot, the pool is mounted a little later.
+#: Errors must last this long, and writes confirm them.
 _MAX_FAILING_S: Seconds = 10.0
 
 
 class PoolHealth:
-    """`find_path` returns the pool's path; empty if there is none, or no slot relies on it."""
+    """`find_path` returns the pool's path; empty if there is none, or no slot relies on it.
 
-    def __init__(self, ports: Ports, find_path: Callable[[], str]) -> None:
-        self._ports, self._find_path = ports, find_path
+    A probe writes only while the pool is suspect: as `is_suspect` says, or after a failure.
+    """
+
+    def __init__(
+        self, ports: Ports, find_path: Callable[[], str], is_suspect: Callable[[], bool]
+    ) -> None:
+        self._ports, self._find_path, self._is_suspect = ports, find_path, is_suspect
+        #: a probe has not returned in time
+        self.is_silent = False
         #: why the pool counts as failed; empty if it does not
         self.problem = ""
         #: see `NodeDescription.pool_failure`
@@ -36,19 +43,25 @@ class PoolHealth:
             path = self._find_path() or (path if self.problem else "")
             started_at, error = self._ports.clock.monotonic(), ""
             if path:
+                should_write = self._is_suspect() or self._failing_since is not None
                 timer = asyncio.get_running_loop().call_later(
-                    _MAX_SILENCE_S, self._fail, "does not answer", started_at, on_change
+                    _MAX_SILENCE_S, self._note_silence, started_at, on_change
                 )
                 try:
-                    error = await pool.probe(path)
-                except (SwarmError, OSError) as other:  # such as a full pool, which is not dead
+                    error = await pool.probe(path, should_write=should_write)
+                except (SwarmError, OSError) as other:
                     if str(other) != last_error:
                         log.warning("could not probe the pool", extra={"reason": str(other)})
                     last_error = str(other)
                 finally:
                     timer.cancel()
+                    self.is_silent = False
             self._note(error, started_at, on_change)
             await asyncio.sleep(_PROBE_INTERVAL_S)
+
+    def _note_silence(self, started_at: Seconds, on_change: Callable[[], None]) -> None:
+        self.is_silent = True
+        self._fail("does not answer", started_at, on_change)
 
     def _note(self, error: str, started_at: Seconds, on_change: Callable[[], None]) -> None:
         if not error:

@@ -81,8 +81,8 @@ class MirrorKeeper:
         self._mirrors: Sequence[Mirror] | None = None
         self._operations: Sequence[Operation] = ()
         self._info: PoolInfo | None = None
-        self._health = PoolHealth(ports, self._find_used_pool)
         self._sender = SnapshotSender(ports, lambda: (*(self._mirrors or ()), *self._operations))
+        self._health = PoolHealth(ports, self._find_used_pool, self._sender.is_struggling)
         self._bell, self._cleanup_bell = Bell(), Bell()
         self._session_changed = Broadcast()
         #: by slot, held while its snapshots are received or read
@@ -143,7 +143,7 @@ class MirrorKeeper:
 
     async def serve(self, connection: Connection) -> None:
         """Send a snapshot to the node that has opened this connection."""
-        if self._health.problem:  # a frozen pool would keep the receiver waiting
+        if self._health.is_silent:  # the pool would keep the receiver waiting
             connection.send(pack(SnapshotAnswer(error=self._health.problem)))
         else:
             await self._sender.serve(connection, self._node_id)

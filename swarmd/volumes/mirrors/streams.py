@@ -109,6 +109,13 @@ class SnapshotSender:
         self._locks = defaultdict[str, asyncio.Lock](asyncio.Lock)
         #: by slot and receiver: the snapshot that it had, and the one that it was sent last
         self._needed = defaultdict[str, dict[str, list[Snapshot]]](dict)
+        #: the slots whose last snapshot has failed, or is being taken
+        self._unfinished: set[str] = set()
+
+    def is_struggling(self) -> bool:
+        """Whether the last snapshot of a slot that is still here has not succeeded so far."""
+        self._unfinished &= {work.subject for work in self._list_work()}
+        return bool(self._unfinished)
 
     async def serve(self, connection: Connection, node_id: NodeID) -> None:
         """Take a snapshot and stream it to one receiver.  `node_id` is this node's."""
@@ -180,7 +187,9 @@ class SnapshotSender:
         needed[receiver] = [*parent, snapshot]
         kept = {old for node, snapshots in needed.items() if node in receivers for old in snapshots}
         path = pool.locate_snapshot(work.subject, snapshot)
+        self._unfinished.add(work.subject)
         await pool.port.take_snapshot(pool.locate_tree(tree), path)
+        self._unfinished.discard(work.subject)
         if not self._find_work(work.run, work.source, receiver):
             # A frozen pool has held it up.  This node may be receiving the slot's newer data by now.
             await pool.port.delete(path)

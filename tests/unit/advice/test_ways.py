@@ -8,9 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.client.http import Client
+from swarmd.client.http import ApiError, Client
+from swarmd.client.polling import pause
 from swarmd.deploy import commit
 from swarmd.deploy.pipeline import ProjectPlan
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.routes import ALLOW, ROUTE
 from swarmd.model.settings import FOLLOW_IMAGE
 from swarmd.sim.fakes import engine_state
@@ -314,6 +316,27 @@ def test_one_write_can_label_a_node_twice() -> None:
         )
     Client(planned.host).post("/swarmd/stacks/blog/deploy", planned.describe_writes())
     assert {"a", "b"} <= Client(planned.host).get("/nodes/h2")["Spec"]["Labels"].keys()
+
+
+@pytest.mark.usefixtures("blog")
+@pytest.mark.parametrize("is_one_write", [False, True])
+def test_a_seed_gives_no_new_service_the_tasks_of_a_removed_one(is_one_write: bool) -> None:
+    def deploy(*requests: dict) -> None:
+        body = {"Requests": requests, "Seed": "same"}
+        Client("unix:///simulated").post("/swarmd/stacks/blog/deploy", body)
+
+    spec = {"Name": "blog_a", "Labels": {NAMESPACE_LABEL: "blog"}}
+    spec |= {"TaskTemplate": {"ContainerSpec": {"Image": FIRST}}}
+    create = {"Method": "POST", "Path": "/services/create", "Body": spec}
+    read, remove = ({"Method": method, "Path": "/services/blog_a"} for method in ("GET", "DELETE"))
+    deploy(read | {"Path": "/services"}, create)
+    pause(3)
+    if not is_one_write:
+        deploy(remove)
+    with pytest.raises(ApiError, match="before"):
+        deploy(remove if is_one_write else read | {"Path": "/services"}, create)
+    with pytest.raises(ApiError, match="at most 600 requests"):
+        deploy(*[read] * 601)
 
 
 def test_a_deployment_that_fits_no_log_entry_is_sent_in_parts(blog: Blog) -> None:

@@ -220,6 +220,10 @@ def test_a_task_waits_for_all_its_ports_but_not_again_for_an_unused_one(shop: Sh
     shop.swarm.world.servers.closed_ports.add(3000)
     assert 8 < measure_start("app:2") < 12
     assert measure_start("app:3") < 2
+    shop.swarm.world.servers.closed_ports.clear()
+    shop.wait(6)
+    shop.swarm.world.servers.closed_ports.add(3000)
+    assert measure_start("app:4") > 8
 
 
 def test_replicas_that_share_a_volume_may_start_first(shop: Shop) -> None:

@@ -159,11 +159,11 @@ def test_a_silent_death_costs_less_than_45_seconds(story: MirrorStory) -> None:
     assert await_failover(story) < 40
 
 
-@pytest.mark.parametrize("fault", ["read-only", "frozen"])
+@pytest.mark.parametrize("fault", ["read-only", "frozen", "hung"])
 def test_a_failed_pool_fails_over(story: MirrorStory, fault: str) -> None:
     settle(story)
     story.home.engine.pool_fault = fault
-    assert await_failover(story) < 45
+    assert await_failover(story) < 50
     story.user.wait(20)
     story.check_runs_on(story.other)
     problems = story.read_problems()
@@ -193,6 +193,21 @@ def test_a_task_that_a_frozen_pool_holds_is_cut_off(story: MirrorStory, monkeypa
         rules for rules in story.home.host.kernel.tables.values() if "swarmd_fence" in rules
     )
     assert "add element" not in fence
+
+
+def test_a_dead_disk_fails_over_although_it_holds_the_state_too(story: MirrorStory) -> None:
+    settle(story)
+    story.home.engine.pool_fault, story.home.host.disk.is_full = "read-only", True
+    assert await_failover(story) < 60
+
+
+def test_a_lease_that_cannot_be_saved_leaves_the_former_one_confirmed(story: MirrorStory) -> None:
+    settle(story)
+    story.home.host.disk.is_full = True
+    story.run(f"{UPDATE} --move-after 50s db")
+    story.user.wait(10)
+    story.world.kill(story.home, power=True)
+    assert 45 < await_failover(story) < 65
 
 
 def test_a_slow_disk_and_a_short_freeze_are_no_failure(story: MirrorStory) -> None:

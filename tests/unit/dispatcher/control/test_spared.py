@@ -14,7 +14,7 @@ from swarmd.dispatcher.scheduler.stateful import held_back
 from swarmd.model.features import SPARED_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability, NodeState
-from swarmd.model.settings import MOVE_AFTER, STICKY, home_label
+from swarmd.model.settings import STICKY, home_label
 from swarmd.model.spec import Placement, RestartCondition, RestartPolicy, ServiceSpec
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import EXITED, UNREACHABLE, Task, TaskState
@@ -100,7 +100,6 @@ def test_a_task_on_a_silent_host_is_unreachable_until_its_node_reports(
         (spec(1), True),
         (spec(1), False),
         (spec(None), True),
-        (spec(1, labels={STICKY: "yes", MOVE_AFTER: "10m"}), True),
         *((wanted, False) for wanted in WITHOUT_SUCCESSOR.values()),
     ],
 )
@@ -141,7 +140,6 @@ ENDS = {
     "no home": lambda cluster, task: cluster.change_node(task.node_id, labels={}),
     "another home": switch_home,
     "update": lambda cluster, _: cluster.deploy(spec(1, labels={STICKY: "yes"}, force_update=1)),
-    "lease": lambda cluster, _: cluster.deploy(spec(1, labels={STICKY: "yes", MOVE_AFTER: "1h"})),
     "exit": lambda cluster, task: cluster.set_status(
         task, TaskState.RUNNING, is_unready=True, err=EXITED
     ),

@@ -49,8 +49,11 @@ def started(wanted: ServiceSpec) -> tuple[Checked, dict[int, str]]:
 
 
 def test_a_slot_waits_for_its_node_and_then_for_its_old_task() -> None:
-    cluster, homes = started(sticky(more={MOVE_AFTER: "2h"}))  # else its task would be spared
+    cluster, homes = started(sticky())
     cluster.down(homes[2])
+    cluster.change_node(homes[2], availability=Availability.DRAIN)  # else its task would be spared
+    cluster.settle()
+    cluster.change_node(homes[2], availability=Availability.ACTIVE)
     cluster.pass_time(3600)
     assert places(cluster).keys() == {1, 3}
     assert f"the node with the data of slot 2: host-{homes[2]} (down)" in cluster.explained()
