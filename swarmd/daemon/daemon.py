@@ -18,6 +18,7 @@ from swarmd.api.docker.events import EventLog
 from swarmd.api.proxy.container_lookup import Inventory
 from swarmd.daemon import preflight
 from swarmd.daemon.lifecycle import join, leave, transfer_leadership
+from swarmd.daemon.lifecycle.vacate import Vacating
 from swarmd.daemon.node_runner import NodeRunner
 from swarmd.daemon.standing import examine, explain_refusal, get_standing
 from swarmd.dataplane.standalone import StandaloneLoop
@@ -104,6 +105,7 @@ class Daemon:
         #: set by who serves the socket for tasks
         self.discovery: Discovery | None = None
         self._runner = NodeRunner(ports, settings, api)
+        self.vacating = Vacating(self._runner, ports.random)
         #: the files are of a `swarm init` that nobody was told of
         self._is_left_over = False
 
@@ -223,12 +225,7 @@ class Daemon:
 
     async def vacate(self, is_engine_only: bool) -> tuple[int, int] | str:
         """See `api.extensions.vacate.Vacate`."""
-        if self.node is not None:
-            async with self.node.entrance.vacating(is_engine_only=is_engine_only):
-                return await self.node.agent.vacate(is_engine_only=is_engine_only)
-        if self._runner.locked is not None:
-            return "this manager is locked; run `swarmd swarm unlock` first"
-        return "this host is not in a swarm"
+        return await self.vacating.vacate(is_engine_only=is_engine_only)
 
     # ---- api.cluster.Cluster
 

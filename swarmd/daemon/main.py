@@ -314,7 +314,7 @@ async def _serve(
         attaching.handlers(),
         MergedEvents(upstream, daemon.events, known, SystemClock().wall).handlers(),
         node_logs.handlers(),
-        vacating(daemon.vacate, lambda: bool(daemon.node and daemon.node.agent.is_stop_pending())),
+        vacating(daemon.vacate, daemon.vacating.is_pending),
     )
     front = deferred.make_router()
     elsewhere = RemoteContainers(upstream, daemon, visits.socket_of)

@@ -39,6 +39,7 @@ from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
 from swarmd.model.settings import ONE_SHOT, is_sticky
 from swarmd.model.spec import SECOND, RestartCondition, ServiceSpec
+from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import NOT_HEALTHY, UNPLACED_STATES, Task, TaskState, ending
 from swarmd.stacks.crashes import find_crashes, group_by_slot, has_ended_by_itself, is_pause
 from swarmd.stacks.progress import Judge, State
@@ -46,6 +47,8 @@ from swarmd.stacks.stopped import find_stopped_servers, is_declared_server
 
 #: Each diagnosis of waiting tasks examines every node, so one list has only this many.
 _DIAGNOSES = 5
+#: How long a phase of a move, and then the start of its task, may keep a slot away unreported.
+_MOVE_TIME, _START_TIME = 60 * SECOND, 20 * SECOND
 #: A service that has served may be without any ready task for this long.  Its clients fail meanwhile.
 _MAX_OUTAGE = 45 * SECOND
 
@@ -79,7 +82,7 @@ class Examiner:
         )
         loops = list(filter(None, (self._loop(service, base, one) for one in slots.values())))
         problem = next((one for one in loops if isinstance(one, Problem)), None)
-        if problem is None and len(ready) < wanted:
+        if problem is None and len(ready) < wanted and not self._is_moving(service):
             problem = self.waiting(service, base) or self._lack(service, base, lacking)
         if problem or loops or len(ready) < wanted:
             yield problem or Undecided(base.key)
@@ -115,6 +118,15 @@ class Examiner:
             "the traffic that no other replica takes",
             since=node.status.since,
             follows=node_key(node.id),
+        )
+
+    def _is_moving(self, service: Service) -> bool:
+        """Whether a move has stopped its slot a moment ago, as planned."""
+        return any(
+            self._now - move.since < (_START_TIME if move.has_ended else _MOVE_TIME)
+            for move in self._view.operations().values()
+            if move.action is Action.MOVE and move.has_stopped and move.phase is not Phase.FAILED
+            if service.name in (move.service, *move.sharers)
         )
 
     def _loop(self, service: Service, base: Problem, slot: Sequence[Task]) -> Finding | None:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import ctypes
+import fcntl
 import os
 import re
 import shutil
@@ -40,6 +41,9 @@ _DIRECTORY_MODE = 0o701
 _MISSING_PARENT = re.compile("cannot find parent|did not find source subvol")
 _DISK_FAULT = re.compile("Read-only file system|Input/output error")
 _PROBE_FILE = ".probe"
+#: BTRFS_IOC_GET_SUBVOL_INFO, and three fields of its `btrfs_ioctl_get_subvol_info_args`.
+_GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES = 0x81F8943C, 504
+_UUID, _PARENT_UUID, _CTRANSID = slice(296, 312), slice(312, 328), slice(344, 352)
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -92,6 +96,20 @@ def inspect_pool(engine_root: Path) -> PoolInfo | None:
         is_separate=path.is_mount(),
         space=DiskSpace(used_bytes=usage.used, total_bytes=usage.used + usage.free),
     )
+
+
+def _differs(tree: Path, snapshot: Path) -> bool:
+    """A snapshot has its origin's id, and the number of the last transaction that changed that."""
+    live, taken = _read_subvolume(tree), _read_subvolume(snapshot)
+    return taken[_PARENT_UUID] != live[_UUID] or taken[_CTRANSID] != live[_CTRANSID]
+
+
+def _read_subvolume(path: Path) -> bytes:
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        return fcntl.ioctl(descriptor, _GET_SUBVOL_INFO, bytes(_SUBVOL_INFO_BYTES))
+    finally:
+        os.close(descriptor)
 
 
 def _is_usable(place: Path) -> bool:
@@ -191,6 +209,14 @@ class BtrfsPool:
         partial = await self._begin(snapshot)
         await _btrfs("subvolume", "snapshot", "-r", tree, partial / SUBVOLUME)
         await asyncio.to_thread(partial.rename, snapshot)
+
+    async def has_changed(self, tree: str, snapshot: str) -> bool:
+        """See `Pool`.  Writes that are still in memory count only after a flush."""
+        paths = Path(tree), Path(snapshot) / SUBVOLUME
+        if await asyncio.to_thread(_differs, *paths):
+            return True
+        _check(await programs.run(("sync", "--file-system", tree)), "sync")
+        return await asyncio.to_thread(_differs, *paths)
 
     async def _begin(self, snapshot: str) -> Path:
         partial = Path(snapshot + PARTIAL_SUFFIX)

@@ -16,8 +16,8 @@ from swarmd.dispatcher.server import Dispatcher
 from swarmd.errors import NoLeaderError, NotFoundError, NotPermittedError, SwarmError
 from swarmd.images.pre_pull import planned_nodes
 from swarmd.images.sources import Search, answer_needed, find_source, send_image
-from swarmd.manager._quorum_watch import QuorumWatch
 from swarmd.manager._lease_relay import LeaseRelay
+from swarmd.manager._quorum_watch import QuorumWatch
 from swarmd.manager.ca_server import Authority
 from swarmd.manager.hooks import ManagerHooks
 from swarmd.manager.leader_loops import LeaderLoops
@@ -47,6 +47,7 @@ from swarmd.store.find import managers_of
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
 from swarmd.store.view import View
+from swarmd.volumes.loop import Operations
 from swarmd.wire.node import ManagerStatus
 from swarmd.wire.packed import pack, unpack
 
@@ -331,11 +332,12 @@ class Manager:
             methods.POLL_MAILBOX: mailboxes.poll,
             methods.WAKE: self._wake,
             methods.ROUTES: self._routes,
-            methods.ORDER: self._order,
-            methods.REPORT_OPERATION: self._report_operation,
-            methods.REPORT_ROUND: self._report_round,
-            methods.REPORT_STAMPS: self._report_stamps,
-            methods.DEPART: self._depart,
+            methods.ORDER: self._operate(Operations.order),
+            methods.REPORT_OPERATION: self._operate(Operations.report),
+            methods.REPORT_ROUND: self._operate(Operations.report_round),
+            methods.REPORT_STAMPS: self._operate(Operations.report_stamps),
+            methods.DEPART: self._operate(Operations.depart),
+            methods.EVACUATE: self._operate(Operations.evacuate),
             methods.NEEDED_IMAGES: self._needed_images,
             methods.COPY_IMAGE: self._copy_image,
             methods.FIND_IMAGE: self._find_image,
@@ -378,6 +380,10 @@ class Manager:
 
         return handler
 
+    def _operate(self, answer: Callable[[Operations, Peer, bytes], Awaitable[bytes]]) -> Handler:
+        """A call that the present term's volume operations answer."""
+        return lambda peer, payload: answer(self._loops().operations, peer, payload)
+
     def _stream(
         self, start: Callable[[Dispatcher, Peer, bytes], AsyncGenerator[bytes, None]]
     ) -> Handler:
@@ -407,23 +413,8 @@ class Manager:
     async def _routes(self, peer: Peer, payload: bytes) -> bytes:
         return await self._loops().routes.answer(peer, payload)
 
-    async def _order(self, peer: Peer, payload: bytes) -> bytes:
-        return await self._loops().operations.order(peer, payload)
-
-    async def _report_operation(self, peer: Peer, payload: bytes) -> bytes:
-        return await self._loops().operations.report(peer, payload)
-
-    async def _report_round(self, peer: Peer, payload: bytes) -> bytes:
-        return await self._loops().operations.report_round(peer, payload)
-
-    async def _report_stamps(self, peer: Peer, payload: bytes) -> bytes:
-        return await self._loops().operations.report_stamps(peer, payload)
-
     async def _renew_leases(self, node_id: NodeID, payload: bytes) -> bytes:
         return await self._loops().operations.renew_leases(node_id, payload)
-
-    async def _depart(self, peer: Peer, payload: bytes) -> bytes:
-        return await self._loops().operations.depart(peer, payload)
 
     async def _needed_images(self, _peer: Peer, payload: bytes) -> bytes:
         if self.leading is None:

@@ -50,6 +50,8 @@ REPORT_ROUND = "volumes.round"
 REPORT_STAMPS = "volumes.stamps"
 #: The id of a forced leave, or nothing for a forecast → Departure.
 DEPART = "volumes.depart"
+#: The id of a shutdown → Departure, with the moves to mirrors that it waits for.
+EVACUATE = "volumes.evacuate"
 #: LeaseRenewal → the nanoseconds of an extension.  Any manager passes it on to the leader.
 RENEW_LEASES = "leases.renew"
 RELAY_RENEWAL = "leases.relay"
@@ -137,6 +139,7 @@ RULES: Mapping[str, Access] = {
     REPORT_ROUND: Access.NODES,
     REPORT_STAMPS: Access.NODES,
     DEPART: Access.NODES,
+    EVACUATE: Access.NODES,
     COPY_VOLUME: Access.NODES,
     COPY_ARCHIVE: Access.MANAGERS,
     ROUTES: Access.NODES,

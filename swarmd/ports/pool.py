@@ -83,6 +83,10 @@ class Pool(Protocol):
         """Make a durable snapshot of all that was written to the tree."""
         ...
 
+    async def has_changed(self, tree: str, snapshot: str) -> bool:
+        """Whether the tree may have been written since this snapshot was taken of it."""
+        ...
+
     async def send(self, snapshot: str, parent: str, connection: Connection) -> None:
         """Let the peer `receive` it; only its changes, if the peer has the snapshot `parent`."""
         ...

@@ -1,4 +1,4 @@
-"""Decides what becomes of a node's data when the node leaves the swarm.  Pure.
+"""Decides what becomes of a node's data when the node leaves the swarm, or reboots.  Pure.
 
 A home is refused.  If it leaves by force, its mirrored slots move first, which sends a last copy.
 The other slots stay on its disk, and do not fail over.
@@ -14,6 +14,7 @@ from swarmd.model.ids import id_from
 from swarmd.model.node import Node
 from swarmd.model.settings import home_label, move_after
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, operation_id
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode, PutOperation, PutVolume
@@ -24,6 +25,7 @@ from swarmd.volumes.lookups import name_of
 from swarmd.volumes.messages import Departure
 from swarmd.volumes.phases import failed
 from swarmd.volumes.requests import Request, planned, requested
+from swarmd.volumes.slots import tasks_in
 from swarmd.volumes.stamps.switches import forecast_switch
 
 #: A move that has been unable to go on for this long is given up.
@@ -64,6 +66,43 @@ def plan_departure(
     refusal = _describe_refusal(view, node, slots)
     departure = Departure(refusal=refusal, moves=tuple(moves), warnings=tuple(warnings))
     return departure, changes if run else []
+
+
+def plan_evacuation(
+    view: View, node: Node, run: str, now: Timestamp
+) -> tuple[Departure, list[Change]]:
+    """Move the running slots of a host that is about to stop, where their mirrors make that quick."""
+    moves, changes = list[str](), list[Change]()
+    for _, mirror in sorted(view.mirrors().items()):
+        slot = mirror.service, mirror.slot
+        if mirror.source != node.id:
+            continue
+        move = view.operations().get(operation_id(*slot, Action.MOVE))
+        if move and (not move.has_ended or move.run == id_from(run, *slot)):
+            # One that waits, as for a backup or for `--min-running`, would hold the shutdown up.
+            if not move.has_ended and move.problem and not move.has_stopped:
+                is_own = move.run == id_from(run, *slot)
+                changes += failed(view, move, move.problem, now) if is_own else ()
+            elif not move.has_ended:
+                moves.append(move.subject)
+        elif quick := _find_quick_move(view, mirror, id_from(run, *slot), now):
+            moves.append(quick.subject)
+            changes.append(PutOperation(record=quick))
+    return Departure(moves=tuple(moves)), changes
+
+
+def _find_quick_move(view: View, mirror: Mirror, run: str, now: Timestamp) -> Operation | None:
+    """A move that sends only the last changes, to a node that has the slot's images."""
+    service = view.service_named(mirror.service)
+    if service is None or mirror.copy is None or mirror.is_late(now) or mirror.image_problem:
+        return None
+    if not any(task.is_wanted and task.is_running for task in tasks_in(view, service, mirror.slot)):
+        return None
+    with suppress(SwarmError):
+        request = Request(action=Action.MOVE, slot=mirror.subject, node=mirror.copy.node_id)
+        move = requested(view, request, run, now)
+        return move if planned(view, move).uses_snapshots else None
+    return None
 
 
 def forecast_moves(view: View, node: Node, now: Timestamp) -> list[Change]:

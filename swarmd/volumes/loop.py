@@ -9,6 +9,7 @@ from swarmd.errors import NotFoundError, SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import log_bug
 from swarmd.model.ids import NodeID, RequestID
+from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import failover_max_loss, home_service, mirror_interval
 from swarmd.model.spec import SECOND
@@ -20,7 +21,7 @@ from swarmd.store.entry import Change, Kind
 from swarmd.store.sequencer import Write, nothing
 from swarmd.store.store import Store
 from swarmd.store.view import Contact, View
-from swarmd.volumes.departure import plan_departure
+from swarmd.volumes.departure import plan_departure, plan_evacuation
 from swarmd.volumes.failover import plan_failovers
 from swarmd.volumes.messages import Departure, Report, Round
 from swarmd.volumes.mirrors.plan import accept_round, plan_mirrors
@@ -39,6 +40,7 @@ _MINUTE = 60 * SECOND
 _MIN_PASS_INTERVAL_S: Seconds = 0.05
 _RETRY_INTERVAL_S: Seconds = 0.5
 _FULL_CONTACT = Contact()
+_PlanDeparture = Callable[[View, Node, str, Timestamp], tuple[Departure, list[Change]]]
 
 
 class Operations:
@@ -165,13 +167,20 @@ class Operations:
 
     async def depart(self, peer: Peer, payload: bytes) -> bytes:
         """Answer a node that wants to leave with a `Departure`.  The payload is its `run`."""
+        return await self._see_off(plan_departure, peer, payload)
+
+    async def evacuate(self, peer: Peer, payload: bytes) -> bytes:
+        """The same for a node whose host is about to stop."""
+        return await self._see_off(plan_evacuation, peer, payload)
+
+    async def _see_off(self, plan: _PlanDeparture, peer: Peer, payload: bytes) -> bytes:
         departure, run = Departure(), payload.decode("ascii", "replace")
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             nonlocal departure
             if (node := view.node(NodeID(peer.node_id))) is None:
                 raise NotFoundError("node", peer.node_id)
-            departure, changes = plan_departure(view, node, run, now)
+            departure, changes = plan(view, node, run, now)
             return changes
 
         await self._commit(decide)

@@ -27,6 +27,7 @@ from swarmd.model.storage.operation import (
     Backup,
     Mode,
     Operation,
+    Phase,
     SlotVolume,
     operation_id,
 )
@@ -266,6 +267,8 @@ def _use_snapshots(view: View, operation: Operation, service: Service) -> Operat
         raise PreconditionError(
             f"the mirror's copy lacks volume {', '.join(missing)}: restore a backup, or unmount it"
         )
+    if operation.action is Action.BACKUP and _has_just_entered_pool(view, operation):
+        missing = []
     if mirror is None or missing or mirror.is_refused or mirror.source != operation.source:
         return operation
     node = view.nodes()[operation.node_id]
@@ -277,6 +280,17 @@ def _use_snapshots(view: View, operation: Operation, service: Service) -> Operat
     if operation.mode in (Mode.STOPPED, Mode.LIVE):
         return msgspec.structs.replace(operation, mode=Mode.LIVE, uses_snapshots=True)
     return operation
+
+
+def _has_just_entered_pool(view: View, backup: Operation) -> bool:
+    """Whether a move or a restore, such as a fail-over, has put all these volumes into the pool."""
+    ids = (operation_id(backup.service, backup.slot, a) for a in (Action.MOVE, Action.RESTORE))
+    done = [op for op in map(view.operations().get, ids) if op and op.phase is Phase.DONE]
+    last = max(done, key=lambda operation: operation.since, default=None)
+    if last is None or not last.is_pooled or last.node_id != backup.source:
+        return False
+    names = {volume.name for volume in last.volumes}
+    return last.uses_snapshots and all(volume.name in names for volume in backup.volumes)
 
 
 def describe_outdated_node(view: View, operation: Operation, node: Node) -> str:

@@ -69,6 +69,8 @@ class ShownMirror(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
     is_newest: bool
     #: one line on its state
     text: str
+    #: it has no recent copy
+    is_late: bool = False
 
 
 class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
@@ -122,6 +124,7 @@ def shown_mirror(view: View, mirror: Mirror, now: Timestamp) -> ShownMirror:
         slot=mirror.subject,
         node=node.hostname if node else "",
         time=rfc3339(copy.at) if copy else "",
+        is_late=mirror.is_late(now),
         is_newest=bool(newest and newest.is_mirror and node and node.pool),
         text=f"{state}: see `swarmd service explain {mirror.service}`"
         if mirror.is_late(now)

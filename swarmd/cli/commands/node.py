@@ -274,7 +274,10 @@ def _fetch_losses(session: Session) -> dict[tuple[str, str], str]:
 @command("vacate")
 @switch("--engine", text="Only the engine stops: do nothing if it has live-restore")
 def vacate(session: Session, args: list[str], *, engine: bool) -> None:
-    """Stop this node's tasks in order, before its engine or host stops."""
+    """Stop this node's tasks in order, before its engine or host stops.
+
+    Before a host stops, its mirrored slots move to their mirrors.
+    """
     from swarmd.daemon import systemd  # noqa: PLC0415 - asyncio is slow to import
 
     del args
@@ -297,6 +300,7 @@ def vacate(session: Session, args: list[str], *, engine: bool) -> None:
     while found.get("IsPending"):
         found = call()
         left = left if found.get("Skipped") else found["Stopping"]
+        asked = max(asked, found["Stopped"] + left)
     rest = f", and {left} still stopping" if left else ""
     click.echo(f"Tasks of this node: {asked - left} stopped{rest}.")
     click.echo("It takes tasks again when its engine has restarted, or after a minute.")

@@ -148,6 +148,9 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
     print_addresses_once = functools.cache(lambda: _print_addresses(client, project.name))
 
     def wait(sent: Deployment, copies: PendingCopies) -> None:
+        if is_for_run:
+            copies.leave_to_leader()
+
         def on_started() -> None:
             copies.end_head_start()  # many people press Ctrl-C once they see the address
             print_addresses_once()

@@ -6,4 +6,5 @@ leave                settles the node's data, notifies the other nodes and clean
 recover              continues with one manager after the majority is lost
 restore              restores a swarm from a backup
 transfer_leadership  makes another manager the leader
+vacate               moves mirrored slots and stops the tasks, before the host stops
 """

@@ -102,6 +102,11 @@ class SimPool(Programs):
         files = self._read(tree).items()
         await self._write(snapshot, {f"{SUBVOLUME}/{path}": writes for path, writes in files})
 
+    async def has_changed(self, tree: str, snapshot: str) -> bool:
+        """See `Pool`.  A database writes to a disk that hangs."""
+        is_hung = self._state.pool_fault == "hung"
+        return is_hung or self._read(tree) != self._read(f"{snapshot}/{SUBVOLUME}")
+
     async def send(self, snapshot: str, parent: str, connection: Connection) -> None:
         """See `Pool`."""
         await self._work(self._state.copy_s)

@@ -15,7 +15,7 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import MIRROR_LEVEL
 from swarmd.model.ids import NO_NODE, NodeID, id_from
-from swarmd.model.node import Node, NodeState, PoolState
+from swarmd.model.node import Availability, Node, NodeState, PoolState
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, mirror_interval
 from swarmd.model.spec import SECOND
@@ -44,6 +44,7 @@ _MINUTE = 60 * SECOND
 #: A task has run this long before it is stopped for the pool: it may be making its first files.
 _MIN_TASK_UPTIME = _MINUTE
 _MOVE_RETRY_DELAY = 30 * _MINUTE
+_MAINTENANCE_TIME = 10 * _MINUTE
 _MAX_PROBLEM_CHARS = 600
 _MAX_FORMER_TARGETS = 3
 
@@ -165,6 +166,8 @@ def _choose_target(
     A failing target is kept while its copy is recent, because it may only be rebooting.
     """
     current = view.node(mirror.target or (mirror.copy.node_id if mirror.copy else NO_NODE))
+    if current and current is not home and _is_in_maintenance(current, now):
+        return current.id
     if current and (
         current is home
         or current.status.has_left
@@ -180,6 +183,13 @@ def _choose_target(
     candidates = list_new_homes(view, service, mirror.slot, home)
     chosen = next((node for node in candidates if node.pool is PoolState.READY), current)
     return chosen.id if chosen else NO_NODE
+
+
+def _is_in_maintenance(node: Node, now: Timestamp) -> bool:
+    """Whether it was just drained, or has stopped in order.  Another target would need a whole copy."""
+    is_drained = node.spec.availability is Availability.DRAIN
+    is_planned = (is_drained or not node.status.engine_reachable) and not node.status.has_left
+    return is_planned and now - node.meta.updated_at < _MAINTENANCE_TIME
 
 
 def _move_into_pool(

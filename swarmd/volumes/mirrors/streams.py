@@ -59,6 +59,8 @@ class SnapshotRequest(Record, frozen=True, kw_only=True):
     is_final: bool = False
     #: requests a full stream, because the receiver could not apply an incremental one
     is_whole: bool = False
+    #: the receiver understands `SnapshotAnswer.is_unchanged`
+    takes_unchanged: bool = False
 
 
 class SnapshotAnswer(Record, frozen=True, kw_only=True):
@@ -74,6 +76,8 @@ class SnapshotAnswer(Record, frozen=True, kw_only=True):
     absent: tuple[str, ...] = ()
     #: the size of a snapshot that is sent whole
     size_bytes: int = 0
+    #: `name` is the receiver's newest snapshot, which lacks no write; no stream follows
+    is_unchanged: bool = False
 
 
 class Source(NamedTuple):
@@ -134,6 +138,8 @@ class SnapshotSender:
             connection.send(pack(refusal))
             return
         connection.send(pack(answer))
+        if answer.is_unchanged:
+            return
         parent = answer.parent and pool.locate_snapshot(work.subject, answer.parent)
         try:
             await pool.port.send(
@@ -179,6 +185,14 @@ class SnapshotSender:
         known = list(filter(None, map(parse_snapshot, request.known)))
         common = [old for old in local if old in known and old.lineage == tree.lineage]
         parent = [] if request.is_whole else common[-1:]
+        present = tuple(volume.name for volume in volumes)
+        self._unfinished.add(work.subject)
+        if request.takes_unchanged and parent and parent == known[-1:] and isinstance(work, Mirror):
+            last = pool.locate_snapshot(work.subject, parent[0])
+            if not await pool.port.has_changed(pool.locate_tree(tree), last):
+                self._unfinished.discard(work.subject)
+                name = str(parent[0])
+                return SnapshotAnswer(name=name, present=present, absent=absent, is_unchanged=True)
         now_s = self._ports.clock.wall() // SECOND
         numbers = (old.number + 1 for old in (*local, *known) if old.number < _MAX_SNAPSHOT_NUMBER)
         number = max(now_s, *numbers, 0)
@@ -187,7 +201,6 @@ class SnapshotSender:
         needed[receiver] = [*parent, snapshot]
         kept = {old for node, snapshots in needed.items() if node in receivers for old in snapshots}
         path = pool.locate_snapshot(work.subject, snapshot)
-        self._unfinished.add(work.subject)
         await pool.port.take_snapshot(pool.locate_tree(tree), path)
         self._unfinished.discard(work.subject)
         if not self._find_work(work.run, work.source, receiver):
@@ -201,7 +214,7 @@ class SnapshotSender:
         return SnapshotAnswer(
             name=str(snapshot),
             parent="".join(map(str, parent)),
-            present=tuple(volume.name for volume in volumes),
+            present=present,
             absent=absent,
             size_bytes=0 if parent else sum([await files.size(volume.path) for volume in volumes]),
         )
@@ -245,6 +258,7 @@ async def _fetch(
         known=tuple(map(str, known)),
         is_final=source.is_final,
         is_whole=source.is_whole,
+        takes_unchanged=True,
     )
     async with asyncio.timeout(_URGENT_DIAL_S if is_urgent else None):
         connection = await peers.dial(source.address, methods.SNAPSHOT, node_id=source.node_id)
@@ -261,14 +275,15 @@ async def _fetch(
             connection.send(pack(request))
             answer = unpack(await connection.receive(), SnapshotAnswer)
             snapshot = _check_answer(source, answer, known)
-            await retention.prune(
-                [*known[-1:], *(old for old in known if str(old) == answer.parent)]
-            )
-            await _check_free_space(ports, pool, answer.size_bytes)
-            path = pool.locate_snapshot(source.subject, snapshot)
-            await pool.port.receive(
-                path, answer.present, connection, on_progress, reserve_bytes=SPARE_BYTES
-            )
+            if not answer.is_unchanged:
+                await retention.prune(
+                    [*known[-1:], *(old for old in known if str(old) == answer.parent)]
+                )
+                await _check_free_space(ports, pool, answer.size_bytes)
+                path = pool.locate_snapshot(source.subject, snapshot)
+                await pool.port.receive(
+                    path, answer.present, connection, on_progress, reserve_bytes=SPARE_BYTES
+                )
     except (ConnectionError, TimeoutError) as error:
         reason = str(error) or "it is silent"
         raise UnavailableError(f"the connection to the slot's home broke: {reason}") from error
@@ -285,7 +300,11 @@ def _check_answer(source: Source, answer: SnapshotAnswer, known: Sequence[Snapsh
     if answer.error:
         raise RefusedError(f"the slot's home refuses: {answer.error}")
     snapshot = parse_snapshot(answer.name)
-    if snapshot is None or not answer.present or any(old >= snapshot for old in known):
+    if answer.is_unchanged:
+        is_offered = snapshot in known[-1:]
+    else:
+        is_offered = snapshot is not None and all(old < snapshot for old in known)
+    if snapshot is None or not (answer.present and is_offered):
         raise PreconditionError("the slot's home has offered no new snapshot")
     if others := sorted({*answer.present, *answer.absent} - {*source.volumes}):
         raise PreconditionError(f"the slot's home has offered another volume, {others[0]}")

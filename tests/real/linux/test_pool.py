@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import mmap
 import os
 import shutil
 import struct
@@ -102,6 +103,51 @@ async def test_only_changes_are_sent_and_a_clone_has_all(hosts: tuple[Host, Host
     )
     assert sorted(path.name for path in other.data.parent.iterdir()) == ["_data", "id-aaaaaaaa"]
     assert await transfer((other, home), "3", "2") < 1 << 20
+
+
+async def test_a_tree_counts_as_unchanged_only_until_it_is_written(
+    hosts: tuple[Host, Host],
+) -> None:
+    home, other = hosts
+    await fill(home)
+    table = home.data / "table"
+    with table.open("r+b", buffering=0) as file, mmap.mmap(file.fileno(), 0) as mapped:
+        changes = (
+            lambda: mapped.write(b"a row in shared memory"),
+            lambda: mapped.write(b"another row in the same page"),
+            lambda: file.write(b"a row that was not synced"),
+            lambda: table.chmod(0o600),
+            lambda: (home.data / "empty").touch(),
+            lambda: (home.data / "empty").unlink(),
+        )
+        for number, change in enumerate(changes):
+            snapshot = home.locate(str(number))
+            await POOL.take_snapshot(str(home.tree), snapshot)
+            table.read_bytes()
+            assert not await POOL.has_changed(str(home.tree), snapshot), number
+            change()
+            assert await POOL.has_changed(str(home.tree), snapshot), number
+    await transfer(hosts, "9")
+    await POOL.clone(other.locate("9"), str(other.tree), ["data"])
+    assert await POOL.has_changed(str(other.tree), other.locate("9"))
+
+
+@pytest.mark.parametrize("should_write", [False, True])
+async def test_a_probe_fails_in_a_read_only_pool_and_hangs_in_a_frozen_one(
+    hosts: tuple[Host, Host], should_write: bool
+) -> None:
+    pool = str(hosts[0].pool)
+    assert await POOL.probe(pool, should_write=should_write) == ""
+    subprocess.run(["fsfreeze", "--freeze", pool], check=True)
+    try:
+        probing = asyncio.create_task(POOL.probe(pool, should_write=should_write))
+        await asyncio.sleep(1)
+        assert not probing.done()
+    finally:
+        subprocess.run(["fsfreeze", "--unfreeze", pool], check=True)
+    assert await probing == ""
+    subprocess.run(["mount", "-o", "remount,ro", pool], check=True)
+    assert await POOL.probe(pool, should_write=should_write) == "Read-only file system"
 
 
 @pytest.mark.parametrize(

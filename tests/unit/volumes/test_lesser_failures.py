@@ -4,6 +4,8 @@ import re
 
 import pytest
 
+from swarmd.cli.commands.hosts import remote
+from swarmd.cli.commands.hosts.facts import Facts
 from swarmd.model.node import NodeState
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND
@@ -284,3 +286,92 @@ def test_a_mirror_that_was_late_before_the_blackout_is_not_used(story: MirrorSto
     black_out(story, 120)
     story.world.fabric.cut = set()
     story.check_waits(420, "db.1 does not fail over")
+
+
+def count_whole_copies(story: MirrorStory) -> int:
+    return sum(host.engine.sent_snapshots.count(False) for host in story.world.machines)
+
+
+def vacate(story: MirrorStory, host) -> None:
+    while True:
+        _, left = story.complete(answer(host, host.daemon.vacate(is_engine_only=False)))
+        if not (left and host.daemon.vacating.is_pending()):
+            return
+
+
+@given(spares=1)
+def test_a_reboot_moves_the_slot_first_and_sends_no_whole_copy(story: MirrorStory) -> None:
+    story.user.wait_until(lambda: story.scene.view.mirrors() and story.mirror.copy, 120)
+    target = next(host for host in story.world.machines if host.node_id == story.mirror.target)
+    copies = count_whole_copies(story)
+    for host, successor in ((story.home, target), (target, story.home)):
+        story.await_copy(successor)
+        story.write(row := f"the last row on {host.name}")
+        began = story.world.loop.now
+        vacate(story, host)
+        assert "0 of 1" not in story.read_problems()
+        story.user.wait_until(lambda s=successor: story.scene.hosts() == [s] and is_served(story))
+        assert story.world.loop.now - began < 10
+        assert row in story.scene.writes(successor)
+        story.world.kill(host, power=True)
+        story.user.wait(150)
+        story.revive(host)
+    story.await_copy(target)
+    assert (count_whole_copies(story), story.read_problems()) == (copies, "")
+
+
+def test_a_shutdown_without_a_leader_or_a_mirror_does_not_wait(story: MirrorStory) -> None:
+    settle(story)
+    for host in (story.other, story.scene.managers[0]):
+        story.world.kill(host, power=True)
+    began = story.world.loop.now
+    vacate(story, story.home)
+    assert (story.world.loop.now - began < 25, list_containers(story)) == (True, set())
+
+
+@given(spares=1)
+def test_all_hosts_are_rebooted_without_an_outage(
+    story: MirrorStory, monkeypatch, tmp_path
+) -> None:
+    hosts = {host.name: host for host in story.world.machines}
+
+    def survey(name: str) -> Facts:
+        boot = str(hosts[name].host.clock.boots)
+        return Facts(name, "", node_id=hosts[name].node_id, boot=boot, state="active")
+
+    def reboot(name: str, _command: str) -> None:
+        story.world.kill(hosts[name], power=True)
+        story.user.wait(20)
+        story.revive(hosts[name])
+
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setattr(remote, "survey", survey)
+    monkeypatch.setattr(remote, "run", reboot)
+    story.user.wait_until(lambda: story.scene.view.mirrors() and story.mirror.copy, 120)
+    story.write("a row")
+    copies = count_whole_copies(story)
+    assert "moving its mirrored slots" in story.run("swarmd node reboot h2 h3 h4")
+    assert "a row" in story.scene.writes(*story.await_hosts())
+    assert count_whole_copies(story) == copies
+
+
+def test_a_backup_right_after_a_failover_stops_nothing(story: MirrorStory) -> None:
+    settle(story)
+    story.lose(story.home)
+    await_failover(story)
+    story.user.wait(5)
+    before = list_containers(story)
+    assert "(snapshot)" in story.run("swarmd volume backup db")
+    assert list_containers(story) == before
+
+
+def test_an_idle_mirror_sends_nothing_and_stays_fresh(story: MirrorStory) -> None:
+    settle(story)
+    sent = len(story.home.engine.sent_snapshots)
+    story.user.wait(200)
+    assert (len(story.home.engine.sent_snapshots), story.read_problems()) == (sent, "")
+    story.write("a row")
+    story.await_copy(story.other)
+    assert len(story.home.engine.sent_snapshots) == sent + 1
+    story.lose(story.home)
+    story.check_runs_on(story.other)

@@ -14,10 +14,12 @@ import click
 from swarmd.cli.command import Session, command, repeated, switch
 from swarmd.cli.commands.hosts import remote, turns
 from swarmd.cli.commands.hosts.facts import Facts, package_for
+from swarmd.cli.commands.volume.operations import carry_out
 from swarmd.client import remembered, ssh
 from swarmd.client.http import Client, Json, filters, path
 from swarmd.client.operations import OPERATIONS
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError, UnavailableError
+from swarmd.model.storage.volumes import SHARED_HOME
 
 _OWN_BOOT = Path("/proc/sys/kernel/random/boot_id")
 _ANSWER_S = 60.0
@@ -92,7 +94,7 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
 def reboot(session: Session, args: list[str], /, **flags: Any) -> None:
     """Drain nodes and reboot them by ssh, one after the other.
 
-    It stops at the first trouble.  Run it again to go on.
+    Mirrored slots move first.  It stops at the first trouble.  Run it again to go on.
     """
     fleet, notes = _Fleet(session, args, flags), remembered.read("reboots")
     hosts = fleet.hosts(begun=list(notes))
@@ -103,7 +105,8 @@ def reboot(session: Session, args: list[str], /, **flags: Any) -> None:
             problems.append(f"{host.name} is this machine: run the command on another one.")
         if node["ID"] not in notes:
             problems.append(fleet.quorum_trouble(node))
-            problems += [] if flags["allow_outage"] else fleet.stranded(node).values()
+            if not flags["allow_outage"]:
+                problems += fleet.stranded(node, are_mirrors_moved=True).values()
     remote.refuse(problems)
     for node, host in hosts:
         if notes.get(node["ID"], {}).get("IsDone"):
@@ -122,6 +125,7 @@ def reboot(session: Session, args: list[str], /, **flags: Any) -> None:
 def _reboot(fleet: "_Fleet", node: Json, host: Facts, notes: Json) -> None:
     if node["ID"] not in notes:
         fleet.wait_to_spare(node)
+        fleet.move_mirrored(node)
         stranded = fleet.stranded(node)
         if stranded and not fleet.allows_outage:
             raise PreconditionError("\n".join(stranded.values()))
@@ -206,11 +210,36 @@ class _Fleet:
         nodes = self._client.list("/nodes")
         return turns.quorum_trouble(node, nodes, allows_outage=self.allows_outage)
 
-    def stranded(self, node: Json) -> dict[str, str]:
+    def stranded(self, node: Json, *, are_mirrors_moved: bool = False) -> dict[str, str]:
         """The services that would wait for the node, each with the trouble."""
         forecast = self._client.get("/swarmd/whatif", {"drain": node["ID"]})
-        found = turns.stranded(node, forecast, self._client.get(OPERATIONS)["Homes"])
-        return {name: text for name, text in found.items() if name not in self._flags["ignore"]}
+        operations, excused = self._client.get(OPERATIONS), set(self._flags["ignore"])
+        found = turns.stranded(node, forecast, operations["Homes"])
+        if are_mirrors_moved:
+            owners = {slot.rpartition(".")[0] for slot in turns.find_mirrors(node, operations)}
+            labels = {
+                s["Spec"]["Name"]: s["Spec"]["Labels"] for s in self._client.list("/services")
+            }
+            excused |= {name for name in labels if labels[name].get(SHARED_HOME, name) in owners}
+        return {name: text for name, text in found.items() if name not in excused}
+
+    def move_mirrored(self, node: Json) -> None:
+        """Move the node's mirrored slots to their mirrors, once those have a recent copy."""
+
+        def find_mirrors() -> dict[str, Json]:
+            mirrors = turns.find_mirrors(node, self._client.get(OPERATIONS))
+            ignored = self._flags["ignore"]
+            return {
+                s: mirror for s, mirror in mirrors.items() if s.rpartition(".")[0] not in ignored
+            }
+
+        if not find_mirrors():
+            return
+        self.wait(lambda: turns.mirror_trouble(find_mirrors()))
+        remote.say(f"{turns.name_of(node)}: moving its mirrored slots")
+        moves = [{"Action": "move", "Slot": slot} for slot in sorted(find_mirrors())]
+        carry_out(self._client, moves, dry_run=False, detach=False)
+        self.wait_for_services()
 
     def wait_for_services(self, excused: Sequence[str] = ()) -> None:
         """Wait until all services have their tasks."""

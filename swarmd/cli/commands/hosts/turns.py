@@ -1,6 +1,6 @@
 """Decides in which order hosts are upgraded or rebooted, and whether the swarm can spare one."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from swarmd.client.http import Json
 from swarmd.model.names import LEFT_MESSAGE
@@ -77,6 +77,26 @@ def service_trouble(services: Sequence[Json], excused: Collection[str]) -> str:
             return f"{name} runs {have} of {desired} tasks: {remedy}"
         if (service.get("UpdateStatus") or {}).get("State") in ("updating", "rollback_started"):
             return f"{name} is being updated: {remedy}"
+    return ""
+
+
+def find_mirrors(node: Json, operations: Json) -> dict[str, Json]:
+    """By slot, the mirrors of the node's slots that have another node to copy them."""
+    own = (home for home in operations["Homes"] if home["NodeID"] == node["ID"])
+    slots = {home["Slot"] for home in own if home["IsWanted"]}
+    mirrors = (mirror for mirror in operations.get("Mirrors", ()) if mirror["Node"])
+    return {mirror["Slot"]: mirror for mirror in mirrors if mirror["Slot"] in slots}
+
+
+def mirror_trouble(mirrors: Mapping[str, Json]) -> str:
+    """Names a mirror without a recent copy; empty if there is none."""
+    for slot, mirror in sorted(mirrors.items()):
+        if mirror.get("IsLate"):
+            service = slot.rpartition(".")[0]
+            return (
+                f"the mirror of {slot} has no recent copy: see `swarmd service explain {service}`, "
+                f"or add --ignore {service}"
+            )
     return ""
 
 

@@ -1,0 +1,74 @@
+"""Prepares a node for the stop of its host or engine: its mirrored slots move, then its tasks stop."""
+
+import asyncio
+import logging
+
+from swarmd.daemon.node_runner import NodeRunner
+from swarmd.errors import SwarmError
+from swarmd.model.ids import id_of
+from swarmd.node.node import Node
+from swarmd.peers import methods
+from swarmd.ports import Random, Seconds
+from swarmd.volumes.messages import Departure
+from swarmd.wire.packed import unpack
+
+log = logging.getLogger(__name__)
+
+#: After this time the tasks stop, and a slot that has not moved stays.
+_MAX_MOVE_S: Seconds = 300.0
+#: One call of the command, and the longest wait for a leader, which may have shut down already.
+_CALL_S, _LEADER_TIMEOUT_S = 15.0, 3.0
+_POLL_INTERVAL_S: Seconds = 0.25
+
+
+class Vacating:
+    """The command calls `vacate` again for as long as `is_pending`."""
+
+    def __init__(self, runner: NodeRunner, random: Random) -> None:
+        self._runner, self._random = runner, random
+        #: identifies the moves of one shutdown, while they go on
+        self._run, self._give_up_at = "", 0.0
+
+    def is_pending(self) -> bool:
+        """Whether slots are moving, or tasks have time left to stop."""
+        node = self._runner.node
+        return node is not None and (bool(self._run) or node.agent.is_stop_pending())
+
+    async def vacate(self, *, is_engine_only: bool) -> tuple[int, int] | str:
+        """See `api.extensions.vacate.Vacate`."""
+        if (node := self._runner.node) is None:
+            is_locked = self._runner.locked is not None
+            locked = "this manager is locked; run `swarmd swarm unlock` first"
+            return locked if is_locked else "this host is not in a swarm"
+        if not is_engine_only and (count := await self._move_slots(node)):
+            return count, count
+        async with node.entrance.vacating(is_engine_only=is_engine_only):
+            return await node.agent.vacate(is_engine_only=is_engine_only)
+
+    async def _move_slots(self, node: Node) -> int:
+        """Return how many slots are still moving to their mirrors."""
+        mirrors = node.session.mirrors if node.session else ()
+        is_home = any(mirror.source == node.identity.node_id for mirror in mirrors)
+        if not (self._run or is_home) or node.agent.is_stop_pending():
+            return 0
+        now = asyncio.get_running_loop().time
+        if not self._run:
+            self._run, self._give_up_at = id_of(self._random.token(16)), now() + _MAX_MOVE_S
+        answer_at = now() + _CALL_S
+        while (count := await self._ask_leader(node)) and now() < self._give_up_at:
+            if now() >= answer_at:
+                return count
+            await asyncio.sleep(_POLL_INTERVAL_S)
+        self._run = ""
+        return 0
+
+    async def _ask_leader(self, node: Node) -> int:
+        try:
+            async with asyncio.timeout(_LEADER_TIMEOUT_S):
+                leader, run = node.manager_picker.leader, self._run.encode()
+                answer = await node.links.call(leader, methods.EVACUATE, run, timeout_s=None)
+        except (SwarmError, OSError) as error:
+            reason = str(error) or "no leader answers"
+            log.warning("mirrored slots stay on this node", extra={"reason": reason})
+            return 0
+        return len(unpack(answer, Departure).moves)
