@@ -275,6 +275,10 @@ class ProgramError(SwarmError):
     """A program that swarmd runs is missing or has failed."""
 
 
+class PoolFullError(ProgramError):
+    """A snapshot that was being received did not fit into the pool."""
+
+
 class UnreadableSnapshotError(ProgramError):
     """A repository has a snapshot that cannot be read, so its list is incomplete."""
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from swarmd.errors import ProgramError
+from swarmd.errors import PoolFullError, ProgramError
 from swarmd.lib.golang import size_text
 from swarmd.linux import programs
 from swarmd.linux.confinement import OldKernel
@@ -265,7 +265,7 @@ class BtrfsPool:
             )
             if is_full and ended.status:
                 why = f"less than {size_text(reserve_bytes)} are free in the pool: make room"
-                ended = programs.Ended(ended.status, [why])
+                raise PoolFullError(f"btrfs failed: {why}")
             _check(ended)
             await _verify(partial, volumes)
             await asyncio.to_thread(_note_volumes, partial / RECEIVED, volumes)

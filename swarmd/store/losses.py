@@ -264,8 +264,7 @@ def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
         has_common_source = any(".Task.Slot" not in source for source in sources)
         former = _find_outdated_homes(view, label, of_any_slot=has_common_source)
         kept = {mount.source for member in members for mount in list_kept_mounts(member)}
-        is_recorded = kept.issuperset(sources) and view.volumes_of_home(label)
-        is_settled = is_shared and loss and loss.is_accepted and is_recorded
+        is_settled = is_shared and loss and loss.is_accepted and kept.issuperset(sources)
         copies += (node for node in former if not (is_settled and can_stamp(view, node)))
     return list({node.id: node for node in copies}.values())
 

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from msgspec.structs import replace
 
 from swarmd.agent.description import NodeFacts
-from swarmd.errors import PreconditionError, ProgramError, SwarmError
+from swarmd.errors import PoolFullError, PreconditionError, ProgramError, SwarmError
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.golang import size_text
 from swarmd.model.faults import Fault, FaultKind
@@ -280,8 +280,11 @@ class MirrorKeeper:
             async with self._receiving[mirror.subject]:
                 received = await fetch_snapshot(self._ports, self._peers, source, lambda _: None)
         except (SwarmError, OSError) as error:
-            if isinstance(error, ProgramError) and not source.is_whole:
-                self._failures[mirror.id] = failures + 1
+            if isinstance(error, PoolFullError) and not failures:
+                # An incremental stream has a new hole in a file as zeros, and a full one has not.
+                self._failures[mirror.id] = _MAX_FAILURES
+            elif isinstance(error, ProgramError) or source.is_whole:
+                self._failures[mirror.id] = failures % _MAX_FAILURES + 1
             problem = str(error) or type(error).__name__
             needs_move = isinstance(error, OutsidePoolError)
             is_refused = needs_move or isinstance(error, RefusedError)

@@ -198,7 +198,7 @@ class SnapshotSender:
         number = max(now_s, *numbers, 0)
         snapshot = Snapshot(number, tree.lineage, pool.make_id())
         needed, receivers = self._needed[work.subject], set(map(_find_receiver, self._list_work()))
-        needed[receiver] = [*parent, snapshot]
+        needed[receiver] = [*common[-1:], snapshot]  # a full stream may fail, too
         kept = {old for node, snapshots in needed.items() if node in receivers for old in snapshots}
         path = pool.locate_snapshot(work.subject, snapshot)
         await pool.port.take_snapshot(pool.locate_tree(tree), path)

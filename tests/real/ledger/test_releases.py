@@ -4,6 +4,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from swarmd.model.settings import BACKUP, BACKUP_COMMAND
 from tests.real.ledger.cases import Case, judge
 from tests.real.ledger.observer import Observer
 from tests.real.ledger.work import push_next, release, run
@@ -48,7 +49,8 @@ def dump_fails(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
     run(shop, "secret", "create", "store", str(store.secret_file))
     run(shop, "swarm", "update", "--backup-to", store.location, "--backup-secret=store")
     repairs.callback(run, shop, "swarm", "update", "--backup-to=")
-    repairs.callback(release, shop)
+    removals = (f"--label-rm={label}" for label in (BACKUP, BACKUP_COMMAND))
+    repairs.callback(run, shop, "service", "update", *removals, "shop_db")
     flags = ("--detach", "--backup=* * * * *", "--backup-command=pg_dump -U typo shop")
     with observer.fault("backup of shop_db", needs_person=True):
         run(shop, "service", "update", *flags, "shop_db")

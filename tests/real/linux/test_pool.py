@@ -8,14 +8,16 @@ import shutil
 import struct
 import subprocess
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
 
-from swarmd.errors import PreconditionError, ProgramError
+from swarmd.errors import PoolFullError, PreconditionError, ProgramError
 from swarmd.linux import pool_setup
 from swarmd.linux.pool import BtrfsPool, follow_link, inspect_pool
 from swarmd.ports import Volume
+from swarmd.volumes.volume_files import HostVolumeFiles
 from tests.real.linux.test_volume_files import End
 from tests.real.pools import require_btrfs
 
@@ -117,8 +119,8 @@ async def test_a_tree_counts_as_unchanged_only_until_it_is_written(
             lambda: mapped.write(b"another row in the same page"),
             lambda: file.write(b"a row that was not synced"),
             lambda: table.chmod(0o600),
-            lambda: (home.data / "empty").touch(),
-            lambda: (home.data / "empty").unlink(),
+            (home.data / "empty").touch,
+            (home.data / "empty").unlink,
         )
         for number, change in enumerate(changes):
             snapshot = home.locate(str(number))
@@ -138,16 +140,30 @@ async def test_a_probe_fails_in_a_read_only_pool_and_hangs_in_a_frozen_one(
 ) -> None:
     pool = str(hosts[0].pool)
     assert await POOL.probe(pool, should_write=should_write) == ""
-    subprocess.run(["fsfreeze", "--freeze", pool], check=True)
-    try:
-        probing = asyncio.create_task(POOL.probe(pool, should_write=should_write))
+    run = partial(asyncio.to_thread, subprocess.run, check=True)
+    await run(["fsfreeze", "--freeze", pool])
+    async with asyncio.TaskGroup() as tasks:
+        probing = tasks.create_task(POOL.probe(pool, should_write=should_write))
         await asyncio.sleep(1)
-        assert not probing.done()
-    finally:
-        subprocess.run(["fsfreeze", "--unfreeze", pool], check=True)
-    assert await probing == ""
-    subprocess.run(["mount", "-o", "remount,ro", pool], check=True)
+        has_hung = not probing.done()
+        await run(["fsfreeze", "--unfreeze", pool])
+    assert (has_hung, probing.result()) == (True, "")
+    await run(["mount", "-o", "remount,ro", pool])
     assert await POOL.probe(pool, should_write=should_write) == "Read-only file system"
+
+
+async def test_a_new_hole_fits_only_in_a_full_stream(hosts: tuple[Host, Host]) -> None:
+    home, other = hosts
+    await fill(home)
+    await transfer(hosts, "1")
+    os.truncate(home.data / "table", 0)
+    os.truncate(home.data / "table", 2 << 30)
+    with contextlib.suppress(PoolFullError):  # a later kernel may send it as a hole
+        await transfer(hosts, "2", "1", reserve=768 << 20)
+    assert await HostVolumeFiles().size(str(home.data)) < 1 << 20
+    assert await transfer(hosts, "3", reserve=768 << 20) < 1 << 20
+    await POOL.clone(other.locate("3"), str(other.tree), ["data"])
+    assert (other.data / "table").stat().st_size == 2 << 30
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from swarmd.model.cluster import HOUR
 from swarmd.model.settings import home_label
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.operation import Action, Backup, Mode, Phase
-from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.model.storage.volumes import SHARED_HOME, old_copy_label
 from swarmd.store.entry import Delete, Kind, PutCluster, PutOperation
 from swarmd.volumes.requests import queued
 from swarmd.volumes.schedule import due
@@ -63,6 +63,8 @@ def test_no_slot_of_a_service_that_is_created_again_takes_the_old_copy(
     cluster = Moved()
     if is_released_first:
         cluster.set_labels(cluster.home)
+    if is_released_first and labels:  # as after `down`; `down --volumes` removes this label too
+        cluster.set_labels(cluster.old, old_copy_label("data"))
     cluster.remove_node(cluster.home)
     cluster.tidy()
     cluster.deploy(with_volume(2, labels))

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import os
 import random
 import re
 
@@ -112,10 +111,7 @@ class Faults:
 
 @pytest.mark.parametrize(
     "story",
-    [
-        {"managers": 3, "seed": seed}
-        for seed in range(*map(int, os.environ.get("S", "1 5").split()))
-    ],
+    [{"managers": 3, "seed": seed} for seed in range(1, 5)],
     indirect=True,
     ids=str,
 )

@@ -1,8 +1,10 @@
 """Another node takes over a mirror whose target keeps failing."""
 
+import asyncio
+
 import pytest
 
-from swarmd.errors import ProgramError
+from swarmd.errors import PoolFullError, ProgramError
 from swarmd.sim.fakes.pool import SimPool
 from tests.unit.volumes import test_mirrors
 from tests.unit.volumes.test_mirrors import MirrorStory, given
@@ -29,6 +31,7 @@ def test_a_target_that_keeps_failing_is_replaced(
         await receive(pool, *args, **options)
 
     monkeypatch.setattr(SimPool, "receive", fail)
+    story.write("a row")
     story.user.wait(85)
     assert story.mirror.target == first.node_id
     assert "Input/output error. If that goes on" in story.read_problems()
@@ -38,3 +41,29 @@ def test_a_target_that_keeps_failing_is_replaced(
     story.user.wait(5)  # the home sets its fence once there is a copy to fail over to
     assert story.read_problems() == ""
     assert not story.list_pool(first, "snapshots")
+
+
+@pytest.mark.parametrize("does_fit", [True, False])
+def test_a_change_that_fills_the_pool_is_followed_by_one_full_copy(
+    story: MirrorStory, monkeypatch: pytest.MonkeyPatch, does_fit: bool
+) -> None:
+    story.await_copy(story.other)
+    send, receive, parents = SimPool.send, SimPool.receive, list[str]()
+
+    async def note_parent(pool: SimPool, snapshot: str, parent: str, *args: object) -> None:
+        parents.append(parent)
+        await send(pool, snapshot, parent, *args)
+
+    async def fill(pool: SimPool, *args: object, **options: object) -> None:
+        await asyncio.sleep(1)
+        if not (does_fit and "" in parents):
+            raise PoolFullError("btrfs failed: make room")
+        await receive(pool, *args, **options)
+
+    monkeypatch.setattr(SimPool, "send", note_parent)
+    monkeypatch.setattr(SimPool, "receive", fill)
+    story.write("a file with a hole")
+    story.user.wait(40)
+    assert [not parent for parent in parents[:2]] == [False, True]
+    assert parents.count("") == 1
+    assert ("make room" in story.mirror.problem) != does_fit
