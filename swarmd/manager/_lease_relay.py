@@ -14,7 +14,8 @@ _CALL_TIMEOUT_S = 2.0
 
 class _Relayed(Record, frozen=True, kw_only=True):
     node_id: NodeID
-    payload: bytes
+    #: a packed `LeaseRenewal`
+    renewal: bytes
 
 
 class LeaseRelay:
@@ -38,11 +39,11 @@ class LeaseRelay:
         node_id = NodeID(peer.node_id)
         if self._is_leader():
             return await self._renew(node_id, payload)
-        relayed = pack(_Relayed(node_id=node_id, payload=payload))
+        relayed = pack(_Relayed(node_id=node_id, renewal=payload))
         return await self._links.call(
             self._find_leader(), methods.RELAY_RENEWAL, relayed, timeout_s=_CALL_TIMEOUT_S
         )
 
     async def _answer(self, _peer: Peer, payload: bytes) -> bytes:
         relayed = unpack(payload, _Relayed)
-        return await self._renew(relayed.node_id, relayed.payload)
+        return await self._renew(relayed.node_id, relayed.renewal)

@@ -238,6 +238,7 @@ def test_a_full_pool_keeps_its_last_copy_which_is_too_old_for_a_fail_over(
 ) -> None:
     story.await_copy(story.other)
     story.other.engine.is_full = True
+    story.write("a row")
     story.user.wait(150)
     problems = story.read_problems()
     assert "the pool of h3 is 100% full" in problems

@@ -1,9 +1,10 @@
-"""A mirrored slot needs longer to stop than its lease lasts, while its host shuts down."""
+"""A mirrored slot cannot move, and needs longer to stop than its lease lasts, while its host shuts down."""
 
 import pytest
 
 from swarmd.dispatcher._slow_stops import SlowStops
 from swarmd.sim.fakes.engine import SimEngine
+from swarmd.volumes import departure
 from tests.unit.volumes import test_mirrors
 from tests.unit.volumes.story import UPDATE
 
@@ -27,6 +28,7 @@ def test_a_vacated_home_keeps_its_lease_for_a_slow_stop_only_while_it_is_up(
     story.await_copy(story.other)
     story.user.wait(10)
     monkeypatch.setattr(SimEngine, "kill_container", ignore_stop_signal)
+    monkeypatch.setattr(departure, "_find_quick_move", lambda *_: None)
     if trouble == "older leader":
         monkeypatch.setattr(SlowStops, "hold", lambda *_, **__: False)
     began = story.world.loop.now

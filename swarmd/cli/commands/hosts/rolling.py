@@ -215,7 +215,7 @@ class _Fleet:
         forecast = self._client.get("/swarmd/whatif", {"drain": node["ID"]})
         operations, excused = self._client.get(OPERATIONS), set(self._flags["ignore"])
         found = turns.stranded(node, forecast, operations["Homes"])
-        if are_mirrors_moved:
+        if are_mirrors_moved and found:
             owners = {slot.rpartition(".")[0] for slot in turns.find_mirrors(node, operations)}
             labels = {
                 s["Spec"]["Name"]: s["Spec"]["Labels"] for s in self._client.list("/services")
