@@ -17,7 +17,8 @@ from swarmd.agent.presence import LocalContainer
 from swarmd.autoscale.wake import Waker
 from swarmd.dataplane._resets import ResetLoop
 from swarmd.dataplane.backend_filter import BackendFilter
-from swarmd.dataplane.dns.server import Known, Resolver
+from swarmd.dataplane.dns.saved_names import SavedNames
+from swarmd.dataplane.dns.server import Resolver
 from swarmd.dataplane.dns.upstreams import Upstreams
 from swarmd.dataplane.local_tasks import attached_tasks, with_host_ports, with_own_servers
 from swarmd.dataplane.open_requests import OpenRequests
@@ -30,7 +31,7 @@ from swarmd.dataplane.stream import PlaneStream
 from swarmd.dataplane.withdrawal_delivery import Delivery
 from swarmd.dataplane.withdrawals import TOLD_S, Withdrawals, Withdrawn
 from swarmd.defaults import VXLAN_PORT
-from swarmd.errors import EngineError, SwarmError, UnavailableError
+from swarmd.errors import EngineError, UnavailableError
 from swarmd.ingress.balance import ipv4
 from swarmd.ingress.firewall import is_ours
 from swarmd.ingress.loop import MeshLoop
@@ -55,7 +56,7 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Peer
 from swarmd.ports.bundle import Ports
 from swarmd.routes.loop import ProxyLoop
-from swarmd.wire.packed import pack, unpack
+from swarmd.wire.packed import unpack
 from swarmd.wire.task_networks import TaskNetworks
 
 log = logging.getLogger(__name__)
@@ -106,7 +107,7 @@ class DataPlanes:
             listen=ports.resolver_sockets,
             servers=lambda: upstreams().servers,
         )
-        self._resume_names(node_id)
+        self._saved_names = SavedNames(self._resolver, ports.standby, node_id)
         self._prober = Prober(ports.probe, self._on_unreachable)
         self._tunnel_prober = Prober(
             ports.probe, partial(self._on_unreachable, is_encrypted=True), is_encrypted=True
@@ -166,6 +167,7 @@ class DataPlanes:
                 ("routes", self._routes.run),
                 ("resets", self._resets.run),
                 ("resolver", self._resolver.run),
+                ("saved names", self._saved_names.run),
                 ("plane", self._stream.run),
                 ("withdrawals", self._withdrawals.run),
                 ("waking", self._waker.run),
@@ -230,6 +232,7 @@ class DataPlanes:
         self._routes.follow(plane)
         self._vips.follow(plane)
         self._resolver.follow(self._ipv6_nat.usable(plane))
+        self._saved_names.note_change()
         self.standalone.follow(plane)
         self.proxy.follow(plane)
         self._run_proxy()
@@ -239,24 +242,13 @@ class DataPlanes:
         await self._vips.written(task_id)
         await self._routes.written(task_id)
 
-    def _resume_names(self, node_id: NodeID) -> None:
-        """Begin with what the previous daemon's resolver knew, if that is readable."""
-        left = self._ports.standby.take() if self._ports.standby else b""
-        with contextlib.suppress(SwarmError):
-            if left and (known := unpack(left, Known)).plane.node_id == node_id:
-                self._resolver.resume(known)
-
     async def hand_over_names(self) -> None:
         """Have another process answer the containers' queries, because the daemon stops."""
-        if self._ports.standby and (known := self._resolver.known):
-            try:
-                await self._ports.standby.start(pack(known))
-            except OSError as error:
-                extra = {"reason": str(error)}
-                log.warning("service names do not resolve here until swarmd is back", extra=extra)
+        await self._saved_names.hand_over()
 
     async def remove(self) -> None:
         """Remove the swarm's networks and rules once the node left and its containers are gone."""
+        self._saved_names.forget()
         try:
             await self.proxy.remove()
             await self._vips.clear(self.standalone.tasks)
@@ -427,6 +419,7 @@ class DataPlanes:
         self._routes.follow_tasks(tasks)
         self._resets.follow_tasks(tasks)
         self._resolver.leave_to_users(self._with_own_servers | self.standalone.with_own_servers)
+        self._saved_names.note_change()
         self._overlay.follow_tasks(tasks)
         self._route_directly()
         pids = frozenset(task.pid for task in tasks)

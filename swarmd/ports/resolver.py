@@ -36,6 +36,10 @@ class StandbyResolver(Protocol):
         """Start it with what the resolver knows, and return when it listens.  Raises OSError."""
         ...
 
+    def save(self, known: bytes) -> None:
+        """Keep what the resolver knows in case of a crash; empty to forget it.  Raises OSError."""
+        ...
+
     def take(self) -> bytes:
         """What the previous daemon's resolver knew, once; empty if it left nothing."""
         ...

@@ -61,7 +61,7 @@ IO = {
     "daemon": "daemon deferred follower footprint import_guard main metrics_server node_runner preflight systemd task_api",
     "daemon.lifecycle": "init join leave recover restore transfer_leadership vacate",
     "dataplane": "_resets loop nameservers open_requests standalone stream withdrawal_delivery withdrawals",
-    "dataplane.dns": "forward probe server sockets standby",
+    "dataplane.dns": "forward probe saved_names server sockets standby",
     "dataplane.overlay": "loop prober routing tunnel",
     "deploy": "checkout _volumes folder_scans followed_commit follower git tar_streams volume_targets files project revision",
     "deploy.planner": "data folders take_over",

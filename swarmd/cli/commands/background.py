@@ -20,12 +20,13 @@ def relay(session: Session, args: list[str], *, end: bool) -> None:
 
 
 @command("resolver", "FILE", count=(1, 1))
-def resolver(session: Session, args: list[str]) -> None:
+@click.option("--after-crash", is_flag=True, help="A daemon that runs already is the next one")
+def resolver(session: Session, args: list[str], *, after_crash: bool = False) -> None:
     """Resolve the swarm's names in the background, until the daemon is back."""
     del session
     from swarmd.dataplane.dns import standby  # noqa: PLC0415 - imports asyncio
 
-    standby.start(Path(args[0]))
+    standby.start(Path(args[0]), is_after_crash=after_crash)
 
 
 @command("planner")

@@ -9,4 +9,5 @@ probe      tests whether another node's resolver is reachable
 sockets    UDP and TCP on one address
 server     the resolver, which follows the newest data plane
 standby    a process that answers while the daemon is away
+saved_names  what the standby and the next daemon begin with
 """

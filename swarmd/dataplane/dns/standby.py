@@ -1,7 +1,8 @@
 """A process that answers containers' queries while swarmd restarts or waits for its unlock key.
 
-A daemon that stops writes what its resolver knows to a file in memory, and starts this process.  The
-next daemon begins with the same file, so it needs no leader to take over.  Both can listen at once.
+The daemon keeps what its resolver knows in a file in memory, and starts this process when it stops.
+After a crash, systemd does.  The next daemon begins with the same file, so it needs no leader to
+take over.  Both can listen at once.
 
 The process ends soon after another daemon has opened gossip's port, which every version does.  An
 older one cannot share the resolver's port, and takes it afterwards.  The process also ends when the
@@ -38,14 +39,22 @@ class Standby:
         """As `StandbyResolver.start`."""
         if await is_shutting_down(self._kernel):  # it would end with the daemon
             return
-        self._path.unlink(missing_ok=True)
-        made = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with os.fdopen(made, "wb") as file:
-            file.write(known)
+        self.save(known)
         description = "Names of the swarm's services while swarmd is stopped"
         await start_apart(
             self._kernel, "resolver", str(self._path), description=description, name="resolver"
         )
+
+    def save(self, known: bytes) -> None:
+        """As `StandbyResolver.save`."""
+        if not known:
+            self._path.unlink(missing_ok=True)
+            return
+        draft = self._path.with_name(f"{self._path.name}.new")
+        draft.unlink(missing_ok=True)
+        with os.fdopen(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+            file.write(known)
+        draft.replace(self._path)
 
     def take(self) -> bytes:
         """As `StandbyResolver.take`."""
@@ -58,9 +67,11 @@ class Standby:
                 self._path.unlink()
 
 
-def start(path: Path) -> None:
+def start(path: Path, *, is_after_crash: bool = False) -> None:
     """Listen, and go into the background.  Raises OSError."""
-    known, before = unpack(path.read_bytes(), Known), _gossiping()
+    if (before := _gossiping()) and is_after_crash:
+        return  # the next daemon was quicker
+    known = unpack(path.read_bytes(), Known)
     pairs = {address: bound_pair(address, RESOLVER_PORT) for address in own_addresses(known.plane)}
     detach()
     uvloop.run(_serve(known, pairs, before))

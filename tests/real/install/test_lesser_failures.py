@@ -1,168 +1,24 @@
-"""A host with systemd stutters, hangs and loses its pool, under two ledgers that keep a connection.
-
-`guarded` fails over and `plain` does not.  They share a host, so each fault strikes both.
-"""
-
-import contextlib
-import itertools
-import socket
-import threading
-import time
+"""A host with systemd stutters, hangs and loses its pool, with and without a fail-over."""
 
 import pytest
 
-from tests.real.debian_hosts import boot_site
-from tests.real.packages import newest
-from tests.real.shop_load import Street
-from tools.lab.busybox import busybox_tar
+from tests.real.two_ledgers import POOL, run_trial
 
 pytestmark = pytest.mark.real
 
-PORTS = {"guarded": 5001, "plain": 5002}
-SERVER = (
-    "echo 'while read row; do echo $row >>/data/rows && sync /data/rows && echo $row || exit; done'"
-    " >/serve; exec nc -ll -p 5000 -e sh /serve"
-)
-POOL = "/var/lib/docker/volumes-pool"
-#: The two clients time out and connect again at different moments.
-NOISE_S = 4.0
 
-
-class Client:
-    """Writes five rows a second through one connection, and opens another only after a failure."""
-
-    def __init__(self, address: str, port: int) -> None:
-        self._target, self.confirmed, self.is_done = (address, port), {}, threading.Event()
-
-    def run(self) -> None:
-        rows = map(str, itertools.count())
-        while not self.is_done.wait(0.2):
-            with contextlib.suppress(OSError), socket.create_connection(self._target, 2) as kept:
-                answers = kept.makefile()
-                while not self.is_done.wait(0.2):
-                    kept.sendall(f"{(row := next(rows))}\n".encode())
-                    if answers.readline().strip() != row:
-                        break
-                    self.confirmed[row] = time.perf_counter()
-
-    def measure_outage(self, since: float) -> float:
-        times = [since, *(at for at in list(self.confirmed.values()) if at > since)]
-        return max(b - a for a, b in itertools.pairwise([*times, time.perf_counter()]))
-
-
-class Trial:
-    """The slots begin on h2, and the clients come through h3."""
-
-    def __init__(self, site) -> None:
-        self.site, (self.leader, self.home, self.entrance) = site, site.hosts
-        self.clients = {name: Client(self.entrance.address, port) for name, port in PORTS.items()}
-
-    def await_protection(self) -> None:
-        def is_protected() -> bool:
-            said = self.site.try_swarmd("service", "explain", "guarded")[1]
-            is_ready = "fails over once h2" in said and "could not fail over" not in said
-            return is_ready and all(c.measure_outage(time.perf_counter() - 3) < 2 for c in clients)
-
-        clients = self.clients.values()
-        self.site.laptop.eventually("the slot could fail over", is_protected, 180)
-        self.site.try_swarmd("swarm", "transfer-leadership", "h1")
-        time.sleep(6)
-
-    def list_containers(self) -> str:
-        return self.home.run("docker", "ps", "--quiet", "--filter=label=com.docker.swarm.task")
-
-    def check_survives(self, title: str, fault, afterwards_s: float) -> None:
-        self.await_protection()
-        before, began = self.list_containers(), time.perf_counter()
-        fault()
-        time.sleep(afterwards_s)
-        outages = {name: client.measure_outage(began) for name, client in self.clients.items()}
-        print(f"{title}: {outages}")  # noqa: T201
-        assert self.list_containers() == before, title
-        assert outages["guarded"] <= outages["plain"] + NOISE_S, title
-
-    def drop(self, match: str, seconds: float) -> None:
-        rules = f"table inet cut {{ chain c {{ type filter hook prerouting priority -400; {match} drop; }}; }}"
-        self.home.run("nft", rules)
-        time.sleep(seconds)
-        self.home.run("nft", "delete table inet cut")
-
-    def stop_for(self, seconds: float) -> None:
-        self.home.run("systemctl", "stop", "swarmd")
-        time.sleep(seconds)
-        self.home.run("systemctl", "start", "swarmd")
-
-    def signal(self, name: str) -> None:
-        self.home.run("systemctl", "kill", "--kill-whom=main", f"--signal={name}", "swarmd")
-
-    def check_fails_over(self, title: str, *command: str) -> None:
-        self.await_protection()
-        client, began = self.clients["guarded"], time.perf_counter()
-        self.home.run(*command)
-        self.site.laptop.eventually(
-            "status names the pool", lambda: "its pool" in self.site.try_swarmd("status")[1], 60
-        )
-        self.site.laptop.eventually("it has moved", lambda: self.find_host() is not self.home, 60)
-        self.site.laptop.eventually(
-            "it takes rows", lambda: client.measure_outage(time.perf_counter() - 3) < 1, 60
-        )
-        print(f"{title}: {client.measure_outage(began)}")  # noqa: T201
-        lost = [client.confirmed.pop(row) for row in self.list_lost_rows()]
-        assert all(at > began - 12 for at in lost), "more than two intervals"
-
-    def find_host(self):
-        tasks = ("service", "ps", "--filter=desired-state=running", "--format={{.Node}}", "guarded")
-        return self.site.find(self.site.try_swarmd(*tasks)[1].strip() or "h2")
-
-    def list_lost_rows(self) -> set[str]:
-        confirmed = set(self.clients["guarded"].confirmed)
-        read = (
-            "docker",
-            "run",
-            "--rm",
-            "--volume=guarded:/data:ro",
-            "busybox",
-            "cat",
-            "/data/rows",
-        )
-        return confirmed - set(self.find_host().run(*read).split())
-
-
-def deploy(site) -> None:
-    package = site.install_command(newest())
-    site.swarmd("node", "add", "--install-engine", "--package", package, *site.logins)
-
-    def prepare(host) -> None:
-        host.run("swarmd", "volume", "pool", "create", "--size", "1G")
-        host.run("docker", "import", "-", "busybox:latest", data=busybox_tar())
-
-    site.on_each(prepare)
-    for name, port in PORTS.items():
-        site.swarmd("node", "update", f"--label-add=swarmd.home.{name}.1=yes", "h2")
-        flags = ["--sticky", "--init", f"--mount=source={name},target=/data", "--mirror=5s"]
-        flags += ["--failover-max-loss=2m"] if name == "guarded" else []
-        create = ("service", "create", "--quiet", "--no-resolve-image", f"--name={name}")
-        site.swarmd(*create, *flags, f"--publish={port}:5000", "busybox", "sh", "-c", SERVER)
+@pytest.fixture
+def trial(tmp_path):
+    with run_trial(tmp_path) as trial:
+        try:
+            yield trial
+        finally:
+            trial.home.tried("fsfreeze", "--unfreeze", POOL)
+            trial.home.tried("chattr", "-i", f"{POOL}.img")
 
 
 @pytest.mark.timeout(2400)
-def test_no_lesser_failure_is_worse_with_a_failover(tmp_path):
-    with boot_site(tmp_path, "trixie", expected="swarmd.service") as site:
-        deploy(site)
-        trial = Trial(site)
-        with Street(site.laptop.network, dict, str).threads(2) as threads:
-            try:
-                for client in trial.clients.values():
-                    threads.submit(client.run)
-                run_faults(trial)
-            finally:
-                for client in trial.clients.values():
-                    client.is_done.set()
-                trial.home.tried("fsfreeze", "--unfreeze", POOL)
-                trial.home.tried("chattr", "-i", f"{POOL}.img")
-
-
-def run_faults(trial: Trial) -> None:
+def test_no_lesser_failure_is_worse_with_a_failover(trial):
     leader = f"ip saddr {trial.leader.address}"
     trial.check_survives("a cut of 5 s", lambda: trial.drop("iif host0", 5), 20)
     trial.check_survives("no link to the leader", lambda: trial.drop(leader, 60), 15)
@@ -173,7 +29,5 @@ def run_faults(trial: Trial) -> None:
 
     trial.check_fails_over("a frozen pool", "fsfreeze", "--freeze", POOL)
     trial.home.run("fsfreeze", "--unfreeze", POOL)
-    trial.site.laptop.eventually(
-        "the pool works", lambda: trial.site.try_swarmd("volume", "move", "guarded", "h2")[0] == 0
-    )
+    trial.bring_home("guarded")
     trial.check_fails_over("write errors", "chattr", "+i", f"{POOL}.img")
