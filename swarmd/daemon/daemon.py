@@ -199,7 +199,8 @@ class Daemon:
 
     def needs_quick_restart(self) -> bool:
         """Whether a hang would cost a slot its lease, and a restart could prevent that."""
-        return self.node is not None and self.node.agent.is_leased and not self.would_restart_lock()
+        is_leased = self.node is not None and self.node.agent.is_leased
+        return is_leased and not (self.would_restart_lock() or self.vacating.is_pending())
 
     async def goodbye(self) -> None:
         """Prepare a graceful stop: transfer leadership and notify the other nodes."""

@@ -184,7 +184,9 @@ async def run(
             loop.is_closed() or loop.call_soon_threadsafe(stop.request_restart, error)
         )
     async with asyncio.TaskGroup() as group:
-        feeding = group.create_task(systemd.feed_watchdog(lambda: stop.is_urgent()))  # noqa: PLW0108
+        feeding = group.create_task(
+            systemd.feed_watchdog(lambda: stop.is_urgent() and not stop.is_set())
+        )
         trimming = group.create_task(footprint.trim_heap_when_idle())
         # The disk comes first: its lock keeps a second daemon from the log.
         disk = FileDisk(Path(config.state_dir))

@@ -2,8 +2,10 @@
 
 import asyncio
 import os
+import re
 import socket
 from collections.abc import Callable
+from pathlib import Path
 
 #: The shortest lease lasts 20 s, of which 5 may have passed.  Starting again takes about 5.
 _URGENT_TIMEOUT_US = 7_000_000
@@ -11,6 +13,9 @@ _URGENT_TIMEOUT_US = 7_000_000
 _USUAL_TIMEOUT_US = 60_000_000
 _PINGS_PER_TIMEOUT = 7
 _LATE_PING_S, _BUSY_S = 2.0, 600.0
+_MEMORY_PRESSURE = Path("/proc/pressure/memory")
+#: Of the last ten seconds, in which all processes waited for memory.
+_MAX_STALLED_PERCENT = 10.0
 
 
 def tell(state: str) -> None:
@@ -21,11 +26,19 @@ def tell(state: str) -> None:
             notice.sendto(state.encode(), f"\0{address[1:]}" if address[0] == "@" else address)
 
 
+def _is_thrashing() -> bool:
+    try:
+        stalled = re.search(r"^full avg10=([\d.]+)", _MEMORY_PRESSURE.read_text(), re.MULTILINE)
+    except OSError:  # the kernel does not count it
+        return False
+    return stalled is not None and float(stalled[1]) > _MAX_STALLED_PERCENT
+
+
 async def feed_watchdog(is_urgent: Callable[[], bool] = lambda: False) -> None:
     """Ping systemd's watchdog until cancelled, so that systemd restarts a daemon that hangs.
 
     While `is_urgent`, the unit's time-out is shortened.  Not on a host that has just been too busy to
-    ping in time: there a restart would take longer than the stall.
+    ping in time, or short of memory: there a restart would take longer than the stall.
     """
     asked = os.environ.get("WATCHDOG_USEC", "")
     if not asked.isdecimal() or os.environ.get("WATCHDOG_PID", "") != str(os.getpid()):
@@ -40,5 +53,5 @@ async def feed_watchdog(is_urgent: Callable[[], bool] = lambda: False) -> None:
         timeout_us = wanted_us
         due_at = loop.time() + timeout_us / 1e6 / _PINGS_PER_TIMEOUT
         await asyncio.sleep(due_at - loop.time())
-        if loop.time() - due_at > _LATE_PING_S:
+        if loop.time() - due_at > _LATE_PING_S or (is_short and _is_thrashing()):
             busy_until = loop.time() + _BUSY_S

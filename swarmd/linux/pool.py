@@ -7,6 +7,8 @@ import fcntl
 import os
 import re
 import shutil
+import sys
+import uuid
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -41,9 +43,12 @@ _DIRECTORY_MODE = 0o701
 _MISSING_PARENT = re.compile("cannot find parent|did not find source subvol")
 _DISK_FAULT = re.compile("Read-only file system|Input/output error")
 _PROBE_FILE = ".probe"
-#: BTRFS_IOC_GET_SUBVOL_INFO, and three fields of its `btrfs_ioctl_get_subvol_info_args`.
+#: BTRFS_IOC_GET_SUBVOL_INFO, and some fields of its `btrfs_ioctl_get_subvol_info_args`.
 _GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES = 0x81F8943C, 504
 _UUID, _PARENT_UUID, _CTRANSID = slice(296, 312), slice(312, 328), slice(344, 352)
+_GENERATION, _OTRANSID = slice(280, 288), slice(352, 360)
+#: BTRFS_IOC_FS_INFO, and the file system's id in its answer.
+_GET_FS_INFO, _FS_INFO_BYTES, _FSID = 0x8400941F, 1024, slice(16, 32)
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -99,17 +104,36 @@ def inspect_pool(engine_root: Path) -> PoolInfo | None:
 
 
 def _differs(tree: Path, snapshot: Path) -> bool:
-    """A snapshot has its origin's id, and the number of the last transaction that changed that."""
-    live, taken = _read_subvolume(tree), _read_subvolume(snapshot)
-    return taken[_PARENT_UUID] != live[_UUID] or taken[_CTRANSID] != live[_CTRANSID]
+    """A snapshot has its origin's id, and the number of the last transaction that changed that.
+
+    Writes that btrfs replays from its log after a crash show only in the tree's generation.
+    """
+    live, taken = (_ask(path, _GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES) for path in (tree, snapshot))
+    written_in, taken_in = (
+        int.from_bytes(field, sys.byteorder) for field in (live[_GENERATION], taken[_OTRANSID])
+    )
+    is_same = (taken[_PARENT_UUID], taken[_CTRANSID]) == (live[_UUID], live[_CTRANSID])
+    return not is_same or written_in > taken_in
 
 
-def _read_subvolume(path: Path) -> bytes:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+def _ask(directory: Path, request: int, size: int) -> bytes:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        return fcntl.ioctl(descriptor, _GET_SUBVOL_INFO, bytes(_SUBVOL_INFO_BYTES))
+        return fcntl.ioctl(descriptor, request, bytes(size))
     finally:
         os.close(descriptor)
+
+
+def _count_disk_writes(pool: Path) -> int:
+    """A loop device completes nothing during a flush, so the disk below its file is asked."""
+    place = pool.parent if locate_file(pool.parent).exists() else pool
+    if is_btrfs(place):
+        fsid = uuid.UUID(bytes=_ask(place, _GET_FS_INFO, _FS_INFO_BYTES)[_FSID])
+        files = list(Path(f"/sys/fs/btrfs/{fsid}/devices").glob("*/stat"))
+    else:
+        device = place.stat().st_dev
+        files = [Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")]
+    return sum(int(file.read_text().split()[4]) for file in files)
 
 
 def _is_usable(place: Path) -> bool:
@@ -151,6 +175,13 @@ class BtrfsPool:
         fault = _DISK_FAULT.search(" ".join(ended.errors))
         return fault[0] if fault else ""
 
+    async def count_disk_writes(self, path: str) -> int:
+        """See `Pool`."""
+        try:
+            return await asyncio.to_thread(_count_disk_writes, Path(path))
+        except OSError:  # such as a file on ZFS or NFS
+            return 0
+
     async def mount(self, path: str) -> None:
         """See `Pool`."""
         if not await asyncio.to_thread(_is_usable, Path(path)):
@@ -190,6 +221,7 @@ class BtrfsPool:
         former = Path(mountpoint).with_name("swarmd-replaced")
         await self.delete(str(former))
         _exchange_for_link(Path(mountpoint), Path(path), former)  # no cancellation may overtake it
+        await asyncio.to_thread(_sync_directory, former.parent)
         await self.delete(str(former))
 
     async def pass_owner(self, mountpoint: str) -> None:
@@ -215,8 +247,8 @@ class BtrfsPool:
         paths = Path(tree), Path(snapshot) / SUBVOLUME
         if await asyncio.to_thread(_differs, *paths):
             return True
-        _check(await programs.run(("sync", "--file-system", tree)), "sync")
-        return await asyncio.to_thread(_differs, *paths)
+        ended = await programs.run(("sync", "--file-system", tree))
+        return bool(ended.status) or await asyncio.to_thread(_differs, *paths)
 
     async def _begin(self, snapshot: str) -> Path:
         partial = Path(snapshot + PARTIAL_SUFFIX)
@@ -403,7 +435,6 @@ def _exchange_for_link(mountpoint: Path, path: Path, former: Path) -> None:
     former.symlink_to(text)
     if _libc.renameat2(_AT_FDCWD, bytes(former), _AT_FDCWD, bytes(mountpoint), _RENAME_EXCHANGE):
         raise _make_os_error(mountpoint)
-    _sync_directory(mountpoint.parent)
 
 
 def _sync_directory(directory: Path) -> None:

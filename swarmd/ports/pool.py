@@ -44,6 +44,10 @@ class Pool(Protocol):
         """
         ...
 
+    async def count_disk_writes(self, path: str) -> int:
+        """How many writes the disk below the pool has completed, for anybody; 0 if unknown."""
+        ...
+
     async def mount(self, path: str) -> None:
         """Mount the pool as the host does at a boot."""
         ...

@@ -28,6 +28,8 @@ from swarmd.volumes.requests import Request, planned, requested
 from swarmd.volumes.slots import tasks_in
 from swarmd.volumes.stamps.switches import forecast_switch
 
+#: A hypervisor or a UPS may cut the power soon, and the tasks have yet to stop.
+_MAX_EVACUATION_COPY = 30 * SECOND
 #: A move that has been unable to go on for this long is given up.
 _MAX_MOVE_WAIT = 60 * SECOND
 _MAX_LISTED_MOVES = 3
@@ -80,9 +82,12 @@ def plan_evacuation(
         move = view.operations().get(operation_id(*slot, Action.MOVE))
         if move and (not move.has_ended or move.run == id_from(run, *slot)):
             # One that waits, as for a backup or for `--min-running`, would hold the shutdown up.
-            if not move.has_ended and move.problem and not move.has_stopped:
-                is_own = move.run == id_from(run, *slot)
-                changes += failed(view, move, move.problem, now) if is_own else ()
+            is_slow = now - move.queued_at > _MAX_EVACUATION_COPY
+            if not (move.has_ended or move.has_stopped) and (move.problem or is_slow):
+                reason = move.problem or "its host could wait no longer for the copy"
+                changes += (
+                    failed(view, move, reason, now) if move.run == id_from(run, *slot) else ()
+                )
             elif not move.has_ended:
                 moves.append(move.subject)
         elif quick := _find_quick_move(view, mirror, id_from(run, *slot), now):

@@ -109,10 +109,10 @@ class Trial:
     def signal(self, name: str) -> None:
         self.home.run("systemctl", "kill", "--kill-whom=main", f"--signal={name}", "swarmd")
 
-    def check_fails_over(self, title: str, *command: str) -> None:
+    def check_fails_over(self, title: str, fault) -> None:
         self.await_protection()
         client, began = self.clients["guarded"], time.perf_counter()
-        self.home.run(*command)
+        fault()
         self.site.laptop.eventually(
             "status names the pool", lambda: "its pool" in self.site.try_swarmd("status")[1], 60
         )

@@ -18,6 +18,8 @@ log = logging.getLogger(__name__)
 _MAX_MOVE_S: Seconds = 300.0
 #: One call of the command, and the longest wait for a leader, which may have shut down already.
 _CALL_S, _LEADER_TIMEOUT_S = 15.0, 3.0
+#: Moves that have begun are awaited for this long without a leader.
+_ELECTION_S: Seconds = 15.0
 _POLL_INTERVAL_S: Seconds = 0.25
 
 
@@ -28,6 +30,8 @@ class Vacating:
         self._runner, self._random = runner, random
         #: identifies the moves of one shutdown, while they go on
         self._run, self._give_up_at = "", 0.0
+        #: how many went on when the leader last answered
+        self._count, self._heard_at = 0, 0.0
 
     def is_pending(self) -> bool:
         """Whether slots are moving, or tasks have time left to stop."""
@@ -55,20 +59,24 @@ class Vacating:
         if not self._run:
             self._run, self._give_up_at = id_of(self._random.token(16)), now() + _MAX_MOVE_S
         answer_at = now() + _CALL_S
-        while (count := await self._ask_leader(node)) and now() < self._give_up_at:
+        while now() < self._give_up_at:
+            try:
+                self._count, self._heard_at = await self._ask_leader(node), now()
+            except (SwarmError, OSError) as error:
+                if not self._count or now() - self._heard_at > _ELECTION_S:
+                    reason = str(error) or "no leader answers"
+                    log.warning("mirrored slots stay on this node", extra={"reason": reason})
+                    break
+            if not self._count:
+                break
             if now() >= answer_at:
-                return count
+                return self._count
             await asyncio.sleep(_POLL_INTERVAL_S)
-        self._run = ""
+        self._run, self._count = "", 0
         return 0
 
     async def _ask_leader(self, node: Node) -> int:
-        try:
-            async with asyncio.timeout(_LEADER_TIMEOUT_S):
-                leader, run = node.manager_picker.leader, self._run.encode()
-                answer = await node.links.call(leader, methods.EVACUATE, run, timeout_s=None)
-        except (SwarmError, OSError) as error:
-            reason = str(error) or "no leader answers"
-            log.warning("mirrored slots stay on this node", extra={"reason": reason})
-            return 0
+        async with asyncio.timeout(_LEADER_TIMEOUT_S):
+            leader, run = node.manager_picker.leader, self._run.encode()
+            answer = await node.links.call(leader, methods.EVACUATE, run, timeout_s=None)
         return len(unpack(answer, Departure).moves)

@@ -34,12 +34,17 @@ class SimPool(Programs):
         del path
         if self._state.pool_fault == "hung" and not should_write:
             return ""
-        await asyncio.sleep(self._state.pool_delay_s)
+        await asyncio.sleep(self._state.pool_delay_s if should_write else 0)
         try:
             await self._check_writable()
         except ProgramError as error:
             return str(error)
         return ""
+
+    async def count_disk_writes(self, path: str) -> int:
+        """See `Pool`."""
+        del path
+        return 0 if self._state.pool_fault == "hung" else int(asyncio.get_running_loop().time())
 
     async def _check_writable(self) -> None:
         while self._state.pool_fault in ("frozen", "hung"):  # noqa: ASYNC110 - nothing announces a thaw

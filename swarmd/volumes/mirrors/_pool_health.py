@@ -1,19 +1,24 @@
 """Finds out whether the pool of a node that is a mirror's source still takes writes."""
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Callable
+from functools import partial
 
 from swarmd.errors import SwarmError
 from swarmd.model.spec import SECOND
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
+from swarmd.ports.pool import Pool
 
 log = logging.getLogger(__name__)
 
 _PROBE_INTERVAL_S: Seconds = 5.0
 #: A disk that answers within this time is only slow.
 _MAX_SILENCE_S: Seconds = 30.0
+#: So is one that completes other writes meanwhile, as in a flush of gigabytes, for this long.
+_MAX_BUSY_S: Seconds = 600.0
 #: Errors must last this long, and writes confirm them.
 _MAX_FAILING_S: Seconds = 10.0
 
@@ -35,29 +40,52 @@ class PoolHealth:
         #: see `NodeDescription.pool_failure`
         self.failure = 0
         self._failing_since: Seconds | None = None
+        self._logged_error = ""
 
     async def run(self, on_change: Callable[[], None]) -> None:
         """Probe until cancelled.  A pool that has failed is probed until it works again."""
-        path = last_error = ""
+        path = ""
         while pool := self._ports.pool:
             path = self._find_path() or (path if self.problem else "")
             started_at, error = self._ports.clock.monotonic(), ""
             if path:
-                should_write = self._is_suspect() or self._failing_since is not None
-                timer = asyncio.get_running_loop().call_later(
-                    _MAX_SILENCE_S, self._note_silence, started_at, on_change
-                )
-                try:
-                    error = await pool.probe(path, should_write=should_write)
-                except (SwarmError, OSError) as other:
-                    if str(other) != last_error:
-                        log.warning("could not probe the pool", extra={"reason": str(other)})
-                    last_error = str(other)
-                finally:
-                    timer.cancel()
-                    self.is_silent = False
+                async with asyncio.TaskGroup() as group:
+                    watching = group.create_task(self._watch_silence(pool, path, on_change))
+                    error = await self._probe(pool, path)
+                    watching.cancel()
+                self.is_silent = False
             self._note(error, started_at, on_change)
             await asyncio.sleep(_PROBE_INTERVAL_S)
+
+    async def _probe(self, pool: Pool, path: str) -> str:
+        should_write = self._is_suspect() or self._failing_since is not None
+        try:
+            return await pool.probe(path, should_write=should_write)
+        except (SwarmError, OSError) as error:
+            if str(error) != self._logged_error:
+                log.warning("could not probe the pool", extra={"reason": str(error)})
+            self._logged_error = str(error)
+            return ""
+
+    async def _watch_silence(self, pool: Pool, path: str, on_change: Callable[[], None]) -> None:
+        """Give the pool up if the pending probe takes too long, unless its disk is only busy."""
+        now, loop = self._ports.clock.monotonic, asyncio.get_running_loop()
+        started_at, count = now(), None
+        set_timer = partial(
+            loop.call_later, _MAX_SILENCE_S, self._note_silence, started_at, on_change
+        )
+        timer = set_timer()
+        try:
+            while True:
+                await asyncio.sleep(_PROBE_INTERVAL_S)
+                with contextlib.suppress(SwarmError, OSError):
+                    await pool.probe(path, should_write=False)  # a frozen pool holds this one too
+                last_count, count = count, await pool.count_disk_writes(path)
+                if last_count not in (None, count) and now() - started_at < _MAX_BUSY_S:
+                    timer.cancel()
+                    timer = set_timer()
+        finally:
+            timer.cancel()
 
     def _note_silence(self, started_at: Seconds, on_change: Callable[[], None]) -> None:
         self.is_silent = True

@@ -258,7 +258,7 @@ async def _fetch(
         known=tuple(map(str, known)),
         is_final=source.is_final,
         is_whole=source.is_whole,
-        takes_unchanged=True,
+        takes_unchanged=not is_urgent,  # finding that out flushes the whole pool
     )
     async with asyncio.timeout(_URGENT_DIAL_S if is_urgent else None):
         connection = await peers.dial(source.address, methods.SNAPSHOT, node_id=source.node_id)

@@ -1,5 +1,8 @@
 """A host with systemd stutters, hangs and loses its pool, with and without a fail-over."""
 
+import subprocess
+from functools import partial
+
 import pytest
 
 from tests.real.two_ledgers import POOL, run_trial
@@ -14,7 +17,7 @@ def trial(tmp_path):
             yield trial
         finally:
             trial.home.tried("fsfreeze", "--unfreeze", POOL)
-            trial.home.tried("chattr", "-i", f"{POOL}.img")
+            subprocess.run(["chattr", "-i", f"{trial.home.root}{POOL}.img"], check=False)
 
 
 @pytest.mark.timeout(2400)
@@ -27,7 +30,8 @@ def test_no_lesser_failure_is_worse_with_a_failover(trial):
     trial.check_survives("a stop of 35 s", lambda: trial.stop_for(35), 20)
     assert trial.list_lost_rows() == set()
 
-    trial.check_fails_over("a frozen pool", "fsfreeze", "--freeze", POOL)
+    trial.check_fails_over("a frozen pool", partial(trial.home.run, "fsfreeze", "--freeze", POOL))
     trial.home.run("fsfreeze", "--unfreeze", POOL)
     trial.bring_home("guarded")
-    trial.check_fails_over("write errors", "chattr", "+i", f"{POOL}.img")
+    make_immutable = ["chattr", "+i", f"{trial.home.root}{POOL}.img"]
+    trial.check_fails_over("write errors", partial(subprocess.run, make_immutable, check=True))

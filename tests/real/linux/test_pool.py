@@ -134,6 +134,25 @@ async def test_a_tree_counts_as_unchanged_only_until_it_is_written(
     assert await POOL.has_changed(str(other.tree), other.locate("9"))
 
 
+async def test_a_write_that_is_replayed_after_a_crash_is_a_change(
+    hosts: tuple[Host, Host], tmp_path: Path
+) -> None:
+    home, run = hosts[0], partial(asyncio.to_thread, subprocess.run, check=True)
+    await fill(home)
+    await POOL.take_snapshot(str(home.tree), home.locate("1"))
+    await run(["sync", "--file-system", home.pool])
+    count = await POOL.count_disk_writes(str(home.pool))
+    with (home.data / "table").open("r+b", buffering=0) as file:
+        file.write(b"a confirmed row")
+        os.fsync(file.fileno())
+    assert await POOL.count_disk_writes(str(home.pool)) > count
+    await run(["cp", "--sparse=always", pool_setup.locate_file(home.root), tmp_path / "crashed"])
+    await run(["umount", home.pool])
+    await run(["mount", "-o", "loop,noatime", tmp_path / "crashed", home.pool])
+    assert (home.data / "table").read_bytes().startswith(b"a confirmed row")
+    assert await POOL.has_changed(str(home.tree), home.locate("1"))
+
+
 @pytest.mark.parametrize("should_write", [False, True])
 async def test_a_probe_fails_in_a_read_only_pool_and_hangs_in_a_frozen_one(
     hosts: tuple[Host, Host], should_write: bool

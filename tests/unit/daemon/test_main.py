@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -49,6 +50,29 @@ async def test_a_daemon_whose_loop_goes_round_says_so_to_the_watchdog(
         async with asyncio.timeout(5), beside(systemd.feed_watchdog()):
             for _ in range(3):
                 assert await asyncio.get_running_loop().sock_recv(heard, 99) == b"WATCHDOG=1"
+
+
+@pytest.mark.parametrize(
+    ("stalled", "timeouts"), [("0.00", ["7000000"]), ("35.10", ["7000000", "60000000"])]
+)
+def test_the_watchdog_is_short_unless_the_host_is_thrashing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stalled: str, timeouts: list[str]
+) -> None:
+    told = []
+
+    async def sleep(_seconds: float) -> None:
+        if len(told) == 3:
+            raise TimeoutError
+
+    (tmp_path / "memory").write_text(f"some avg10=50.00 avg60=0\nfull avg10={stalled} avg60=0\n")
+    monkeypatch.setattr(systemd, "_MEMORY_PRESSURE", tmp_path / "memory")
+    monkeypatch.setattr(systemd, "tell", told.append)
+    monkeypatch.setattr(asyncio, "sleep", sleep)
+    monkeypatch.setenv("WATCHDOG_USEC", "60000000")
+    monkeypatch.setenv("WATCHDOG_PID", str(os.getpid()))
+    with pytest.raises(TimeoutError):
+        asyncio.run(systemd.feed_watchdog(lambda: True))
+    assert re.findall(r"WATCHDOG_USEC=(\d+)", "".join(told)) == timeouts
 
 
 async def test_without_a_watchdog_nothing_is_said(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,15 +1,21 @@
 """Hosts that stutter, hang, lose a disk or lose power together: a fail-over makes it no worse."""
 
+import asyncio
+import itertools
 import re
 
 import pytest
 
 from swarmd.cli.commands.hosts import remote
 from swarmd.cli.commands.hosts.facts import Facts
+from swarmd.errors import NoLeaderError
 from swarmd.model.node import NodeState
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND
+from swarmd.sim.fakes.pool import SimPool
 from swarmd.sim.workloads.client import answer
+from swarmd.volumes.loop import Operations
+from swarmd.volumes.mirrors.streams import SnapshotSender
 from tests.unit.volumes.story import UPDATE
 from tests.unit.volumes.test_mirrors import MirrorStory, given, story
 
@@ -212,9 +218,10 @@ def test_a_lease_that_cannot_be_saved_leaves_the_former_one_confirmed(story: Mir
     assert 45 < await_failover(story) < 65
 
 
-def test_a_slow_disk_and_a_short_freeze_are_no_failure(story: MirrorStory) -> None:
+def test_a_slow_disk_and_a_short_freeze_are_no_failure(story: MirrorStory, monkeypatch) -> None:
     before = settle(story)
-    story.home.engine.pool_delay_s = 20
+    monkeypatch.setattr(SnapshotSender, "is_struggling", lambda _: True)
+    story.home.engine.pool_delay_s = 100
     story.user.wait(120)
     story.home.engine.pool_delay_s, story.home.engine.pool_fault = 0, "frozen"
     story.user.wait(8)
@@ -375,3 +382,27 @@ def test_an_idle_mirror_sends_nothing_and_stays_fresh(story: MirrorStory) -> Non
     assert len(story.home.engine.sent_snapshots) == sent + 1
     story.lose(story.home)
     story.check_runs_on(story.other)
+
+
+def test_a_shutdown_waits_half_a_minute_for_a_slow_copy(story: MirrorStory, monkeypatch) -> None:
+    settle(story)
+    monkeypatch.setattr(SimPool, "receive", lambda *_, **__: asyncio.sleep(600))
+    began = story.world.loop.now
+    vacate(story, story.home)
+    assert (30 <= story.world.loop.now - began < 50, story.scene.hosts()) == (True, [])
+
+
+def test_a_shutdown_outwaits_an_election_once_a_move_has_begun(
+    story: MirrorStory, monkeypatch
+) -> None:
+    see_off, calls = Operations._see_off, itertools.count()
+
+    async def stutter(*args) -> bytes:
+        if 1 <= next(calls) <= 2:
+            raise NoLeaderError
+        return await see_off(*args)
+
+    settle(story)
+    monkeypatch.setattr(Operations, "_see_off", stutter)
+    vacate(story, story.home)
+    assert story.mirror.source != story.home.node_id
