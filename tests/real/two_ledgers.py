@@ -57,6 +57,7 @@ class Trial:
         def is_protected() -> bool:
             said = self.site.try_swarmd("service", "explain", "guarded")[1]
             is_ready = "fails over once h2" in said and "could not fail over" not in said
+            is_ready &= "is mirrored to" in self.site.try_swarmd("service", "explain", "plain")[1]
             return is_ready and all(c.measure_outage(time.perf_counter() - 3) < 2 for c in clients)
 
         clients = self.clients.values()
@@ -122,8 +123,8 @@ class Trial:
         lost = [client.confirmed.pop(row) for row in self.list_lost_rows()]
         assert all(at > began - 12 for at in lost), "more than two intervals"
 
-    def find_host(self):
-        tasks = ("service", "ps", "--filter=desired-state=running", "--format={{.Node}}", "guarded")
+    def find_host(self, name: str = "guarded"):
+        tasks = ("service", "ps", "--filter=desired-state=running", "--format={{.Node}}", name)
         return self.site.find(self.site.try_swarmd(*tasks)[1].strip() or "h2")
 
     def list_lost_rows(self) -> set[str]:

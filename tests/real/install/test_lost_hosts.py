@@ -28,7 +28,8 @@ def check_reboot(trial: Trial) -> None:
     began = time.perf_counter()
     trial.home.reboot()
     assert max(trial.measure_outages("a reboot", began).values()) <= 10 + LOAD_S
-    assert (trial.find_host() is not trial.home, trial.list_lost_rows()) == (True, set())
+    assert trial.home not in map(trial.find_host, trial.clients)
+    assert trial.list_lost_rows() == set()
 
 
 def check_names_after_crash(trial: Trial) -> None:
