@@ -40,7 +40,7 @@ def find_changed_networks(
             yield specs.declared[f"network {name}"].error(
                 f"network {name} exists, and cannot get its new {keys}: give it another `name`, "
                 f"to which its services then move. Or run `swarmd stack rm {specs.stack}`, which "
-                "keeps all volumes, and deploy again"
+                "keeps all volumes, and deploy again. That ends the backups and guards that the files lack"
             )
 
 

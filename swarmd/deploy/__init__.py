@@ -13,6 +13,7 @@
     pipeline  the one sequence by which a project is deployed, whoever asks
     up down   what `swarmd up` and `down` add to a deployment and a removal
     pulls     fetches images before anything changes
+    _migrations  lets a running migration finish first
     followed  keeps the image of a service that follows its tag
     ship      builds images on the client, and uploads them
     take_over replaces a project's containers of Docker Compose, and keeps their data

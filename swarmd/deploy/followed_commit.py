@@ -26,6 +26,7 @@ from swarmd.ports.follower import FollowerJob, FollowerResult
 
 #: The flags that a refusal of `up` may advise, and that following does not take.
 _ONE_TIME_FLAGS = re.compile("--(overwrite-files|keep-files|ignore-node)")
+_PRUNING_UP = "`swarmd up --remove-orphans`"
 _FINGERPRINT_BYTES = 16
 _TRANSIENT = (
     ErrorCode.NO_LEADER,
@@ -55,8 +56,12 @@ def send_commit(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> Fo
         result = repeat_while_outdated(lambda: _send(host, root, job, spec), SILENT.warn)
     except (SwarmError, OSError, UnicodeError) as error:
         message = str(error).encode(errors="replace").decode()
-        if _ONE_TIME_FLAGS.search(message):
-            message += f"\n{_advise_one_time_flag(job, spec)}"
+        if message.endswith(_PRUNING_UP):  # a renamed service needs a home, which a person gives
+            command = _describe_manual_deployment(job, spec, "--remove-orphans")
+            message = message.removesuffix(_PRUNING_UP) + command
+        elif _ONE_TIME_FLAGS.search(message):
+            message += "\nFollowing takes no such flag. Add it to "
+            message += _describe_manual_deployment(job, spec)
         if not _is_transient(error):
             return FollowerResult(commit=job.commit, refusal=mask_variables(message, variables))
         if message == str(error):
@@ -109,15 +114,15 @@ def _has_new_images(plan: ProjectPlan) -> bool:
     return False
 
 
-def _advise_one_time_flag(job: FollowerJob, spec: BranchSpec) -> str:
-    words = ["--git", f"{spec.url}#{job.commit}", "-p", job.stack]
+def _describe_manual_deployment(job: FollowerJob, spec: BranchSpec, *flags: str) -> str:
+    words = ["--git", f"{spec.url}#{job.commit}", "-p", job.stack, *flags]
     words += [word for name in spec.files for word in ("-f", name)]
     words += [word for name in spec.profiles for word in ("--profile", name)]
     words += ["--project-directory", spec.directory] if spec.directory else []
     words += ["--env-file", "FILE"] if spec.env_secret else []
     variables = f", where FILE has what secret {spec.env_secret} has" if spec.env_secret else ""
     return (
-        f"Following takes no such flag. Add it to `swarmd up {shlex.join(words)}`{variables}. Then "
+        f"`swarmd up {shlex.join(words)}`{variables}. Then "
         f"run `swarmd stack follow --resume {job.stack}`."
     )
 

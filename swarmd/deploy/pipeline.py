@@ -16,6 +16,7 @@ from swarmd.client.planned import PlannedClient
 from swarmd.compose.project.departures import describe_departures
 from swarmd.compose.project.tasks import check_data_nodes
 from swarmd.deploy import answers
+from swarmd.deploy._migrations import await_migrations
 from swarmd.deploy._volumes import FolderUploader, adopt_volumes, forecast_of
 from swarmd.deploy.commit import Commit
 from swarmd.deploy.facts import ClientFacts
@@ -34,7 +35,8 @@ from swarmd.deploy.ship import build_and_ship
 from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.steps import Options, send
 from swarmd.deploy.up import check_builds, set_homes
-from swarmd.errors import SwarmError
+from swarmd.errors import PreconditionError, SwarmError
+from swarmd.model.settings import is_one_off
 
 #: How long a caller that awaits no deployment waits for changed files to arrive in their volumes.
 _ARRIVAL_TIMEOUT_S = 30.0
@@ -111,6 +113,9 @@ class ProjectPlan(planner.Plan):
             on_accepted()
         copies = PendingCopies(self.client, self.project.name)
         specs = self.prepare(messages, is_build_quiet=is_build_quiet, copies=copies)
+        if not self.request.is_one_off:
+            deployed, list_changed = self.data.swarm.services, lambda: self._list_changed(specs)
+            await_migrations(self.client, self.project.name, deployed, list_changed, messages)
         with self._hand_over(messages) as mark_deployed:
             sent = self.deploy(specs, terms, messages)
             mark_deployed()
@@ -119,6 +124,30 @@ class ProjectPlan(planner.Plan):
         self._uploader.check_arrival(timeout_s=0 if wait else _ARRIVAL_TIMEOUT_S)
         copies.wait(messages)
         return sent
+
+    def _list_changed(self, specs: compose.StackSpecs) -> list[str]:
+        """The names of the objects that these specs would write, or whose tasks they would replace."""
+        differences = self._simulate(specs, self.options, SILENT).outcome()["Differences"]
+        return [difference["Name"] for difference in differences]
+
+    def check_payloads_unchanged(self) -> None:
+        """For `run`: refuse to give deployed services this machine's secrets, configs or uploads."""
+        own = (*self.specs.secrets.specs, *self.specs.configs.specs)
+        users = {
+            reference[f"{kind}Name"]: name
+            for name, spec in cast("Json", self.data.swarm.services).items()
+            if not is_one_off(spec["Labels"])
+            for kind in ("Secret", "Config")
+            for reference in spec["TaskTemplate"]["ContainerSpec"].get(f"{kind}s") or ()
+        }
+        if users.keys().isdisjoint(own):
+            return
+        for change in self._simulate(self.specs, self.options, SILENT).outcome()["Differences"]:
+            if change["Kind"] in ("secret", "config") and (user := users.get(change["Name"])):
+                raise PreconditionError(
+                    f"{change['Kind']} {change['Name']} has other data here than in the swarm, and "
+                    f"{user} would be restarted with it: use the deployed file, or deploy this one first"
+                )
 
     @contextlib.contextmanager
     def _hand_over(self, messages: Messages) -> Iterator[Callable[[], None]]:
@@ -187,9 +216,9 @@ class ProjectPlan(planner.Plan):
         self, specs: compose.StackSpecs, terms: Sequence[str], messages: Messages
     ) -> Deployment:
         """Commit the specs of `prepare` as one revision."""
-        is_one_off = self.request.is_one_off
+        is_regular = not self.request.is_one_off
         commit = Commit(host=self.client.host, stack=self.project.name, terms=terms)
-        if not is_one_off:
+        if is_regular:
             commit = replace(
                 commit,
                 terms=[*terms, *self.rollout.terms, f"source={self.request.source}"],
@@ -200,7 +229,7 @@ class ProjectPlan(planner.Plan):
 
         def write(client: Client, messages: Messages) -> list[str]:
             service_ids = self._write(client, specs, self.options, messages)
-            if not is_one_off:
+            if is_regular:
                 start_servers(client, self.tasks)
             return service_ids
 

@@ -16,7 +16,7 @@ from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
 #: How the labels of a route's guards begin.
-_GUARDS = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH)
+_GUARDS = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH, routes.RATE)
 
 
 def _list_covered(labels: Mapping[str, str]) -> set[str]:

@@ -30,6 +30,8 @@ from swarmd.volumes.stamps.switches import forecast_switch
 
 #: A hypervisor or a UPS may cut the power soon, and the tasks have yet to stop.
 _MAX_EVACUATION_COPY = 30 * SECOND
+#: Between the end of one move and the start of the next.
+_MAX_PAUSE = 3 * SECOND
 #: A move that has been unable to go on for this long is given up.
 _MAX_MOVE_WAIT = 60 * SECOND
 _MAX_LISTED_MOVES = 3
@@ -75,25 +77,39 @@ def plan_evacuation(
 ) -> tuple[Departure, list[Change]]:
     """Move the running slots of a host that is about to stop, where their mirrors make that quick."""
     moves, changes = list[str](), list[Change]()
-    for _, mirror in sorted(view.mirrors().items()):
-        slot = mirror.service, mirror.slot
-        if mirror.source != node.id:
-            continue
-        move = view.operations().get(operation_id(*slot, Action.MOVE))
-        if move and (not move.has_ended or move.run == id_from(run, *slot)):
-            # One that waits, as for a backup or for `--min-running`, would hold the shutdown up.
-            is_slow = now - move.queued_at > _MAX_EVACUATION_COPY
-            if not (move.has_ended or move.has_stopped) and (move.problem or is_slow):
-                reason = move.problem or "its host could wait no longer for the copy"
-                changes += (
-                    failed(view, move, reason, now) if move.run == id_from(run, *slot) else ()
-                )
-            elif not move.has_ended:
+    found = [
+        (mirror, view.operations().get(operation_id(mirror.service, mirror.slot, Action.MOVE)))
+        for _, mirror in sorted(view.mirrors().items())
+        if mirror.source == node.id
+    ]
+    # A node moves one slot at a time, and its mirror has another source afterwards.
+    begun = (op for op in view.operations().values() if op.action is Action.MOVE)
+    has_progress = any(
+        op.source == node.id and (op.is_under_way or now - op.since < _MAX_PAUSE) for op in begun
+    )
+    for mirror, move in found:
+        own_run = id_from(run, mirror.service, mirror.slot)
+        if move and not move.has_ended:
+            if not (reason := _explain_giving_up(move, now, has_progress=has_progress)):
                 moves.append(move.subject)
-        elif quick := _find_quick_move(view, mirror, id_from(run, *slot), now):
+            elif move.run == own_run:
+                changes += failed(view, move, reason, now)
+        elif move and move.run == own_run:
+            continue
+        elif quick := _find_quick_move(view, mirror, own_run, now):
             moves.append(quick.subject)
             changes.append(PutOperation(record=quick))
     return Departure(moves=tuple(moves)), changes
+
+
+def _explain_giving_up(move: Operation, now: Timestamp, *, has_progress: bool) -> str:
+    """Why a shutdown waits no longer for a move whose slot still runs; empty if it does."""
+    if move.has_stopped:
+        return ""
+    if move.problem and (move.is_under_way or not has_progress):
+        return move.problem  # such as a backup, or `--min-running`
+    is_late = now - move.queued_at > _MAX_EVACUATION_COPY
+    return "its host could wait no longer for the copy" if is_late else ""
 
 
 def _find_quick_move(view: View, mirror: Mirror, run: str, now: Timestamp) -> Operation | None:

@@ -15,7 +15,11 @@ from swarmd.api.writes import service as decide_service
 from swarmd.api.writes.quota import with_default_limits
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.logins import login_for
-from swarmd.dispatcher.control.migrations import describe_migration, to_warning
+from swarmd.dispatcher.control.migrations import (
+    describe_completed_job,
+    describe_migration,
+    to_warning,
+)
 from swarmd.dispatcher.control.revisions import outdated
 from swarmd.dispatcher.control.versions import find_data_owner, last_good, missing, with_image_of
 from swarmd.dispatcher.scheduler.stateful import describe_wrong_home
@@ -31,12 +35,13 @@ from swarmd.model.payload import (
     payload_references,
     with_ids,
 )
+from swarmd.model.project import is_compose
 from swarmd.model.route_guards import describe_openings
 from swarmd.model.routes import with_traefik
 from swarmd.model.sameness import is_same_work
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Order, Service, StoredSpec
-from swarmd.model.settings import CANARY, is_sticky
+from swarmd.model.settings import CANARY, describe_kept_settings, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.stack import StackObject, StackRevision
 from swarmd.model.storage.homes import describe_lost_protection
@@ -44,6 +49,7 @@ from swarmd.model.storage.migration import explain_empty_start
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import Key, content_at, live, members, written_since
 from swarmd.stacks.guard import find_risks
+from swarmd.stacks.manual_settings import find_kept_settings
 from swarmd.stacks.uploads import find_mounted, is_upload
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
 from swarmd.store.find import find_newest
@@ -128,6 +134,11 @@ class RollbackDecision:
             )
         risks = find_risks(self._before, self._view, self._target.stack)
         self.warnings += map(to_warning, risks.values())
+        for job in self._before.services_in(self._target.stack):
+            restored = None if job.name in risks else self._view.service_named(job.name)
+            former = restored and self._view.current(restored)
+            if former and (risk := describe_completed_job(self._before, job, former)):
+                self.warnings.append(to_warning(f"{risk}, on which its former image runs again"))
         return self._write.changes
 
     def _check_data(self) -> None:
@@ -223,8 +234,17 @@ class RollbackDecision:
         )
         ids = {ref.id: self._payload_id(ref) for ref in payload_references(template.container_spec)}
         spec = with_ids(replace(spec, task_template=replace(template, networks=networks)), ids)
+        if service and is_compose(spec) and not self._is_automatic:
+            spec = self._keep_manual_settings(service, spec)
         # The revision may be older than the quota.  The leader's own rollback is not held to that.
         return spec if self._is_automatic else with_default_limits(self._view, spec)
+
+    def _keep_manual_settings(self, service: Service, spec: ServiceSpec) -> ServiceSpec:
+        """Taking a release back must not open a route or end a backup, as deploying it would not."""
+        if not (kept := find_kept_settings(self._view, service, spec)):
+            return spec
+        self.warnings.append(describe_kept_settings(service.name, kept))
+        return replace(spec, labels={**spec.labels, **kept})
 
     def _network_id(self, name: str) -> str:
         identity = name if name in SERVICE_NETWORKS else self._view.id_by_name(Kind.NETWORK, name)

@@ -137,6 +137,8 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
     client = session.client
     plan = plan_project(client, project, _add_source(client, project, request, flags), _warn)
     is_for_run = flags.get("is_for_run", False)
+    if is_for_run:
+        plan.check_payloads_unchanged()
     if not is_for_run or _changes_services(plan):
         _print_plan(plan)
     ttl = TtlPlan(client, project.name, flags["ttl"], is_deployed=bool(plan.data.swarm.services))

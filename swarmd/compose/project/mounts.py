@@ -42,6 +42,10 @@ _FOR_WRITES = "If the service writes there, add :rw"
 _FOR_DATA = "If the service keeps data there, mount a named volume"
 
 
+#: How a line of the plan ends that is a warning where nobody reads the plan.
+EMPTY_MOUNT = "has no files, and is mounted as an empty directory"
+
+
 class LocalFile(NamedTuple):
     """A file of the client."""
 
@@ -239,7 +243,7 @@ class _Carrier:
         if writer:
             return self._mount_volume(folder, uses)
         self._upload(path, (), uses)
-        self._lines.append(f"{shown} has no files, and is mounted as an empty directory")
+        self._lines.append(f"{shown} {EMPTY_MOUNT}")
         return None
 
     def _is_file(self, path: str) -> bool:

@@ -37,10 +37,9 @@ def describe_unprotected(
         lost = [key for key in labels if not any(key in heir["Labels"] for heir in heirs)]
         if heirs and lost:
             lines = ", ".join(f'`{key}: "{spec["Labels"][key]}"`' for key in lost)
-            yield (
-                f"{heirs[0]['Name']} gets the data of {name}, but not its protection: add {lines} "
-                "to deploy.labels"
-            )
+            heir = heirs[0]["Name"]
+            data = "its former data" if heir == name else f"the data of {name}"
+            yield f"{heir} gets {data}, but not its protection: add {lines} to deploy.labels"
 
 
 def describe_unguarded(

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from swarmd.compose import StackSpecs, api
 from swarmd.compose.data_notes import pins
+from swarmd.compose.project.risks import describe_unprotected
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import PreconditionError
@@ -72,12 +73,12 @@ def _check_renamed(facts: Facts, plan: DataPlan, specs: StackSpecs) -> None:
         tasks = facts.list_tasks(former)
         if sum(task["Status"]["State"] in ("starting", "running") for task in tasks) == 1:
             stop = f"swarmd -p {specs.stack} stop {former.removeprefix(f'{specs.stack}_')}"
-            raise PreconditionError(
-                one_line(
-                    f"{name} takes the place of {former}, which still writes to volume {volume}, and "
-                    f"a second writer could damage it: run `{stop}`, then `swarmd up --remove-orphans`"
-                )
+            refusal = (
+                f"{name} takes the place of {former}, which still writes to volume {volume}, and "
+                f"a second writer could damage it: run `{stop}`, then `swarmd up --remove-orphans`"
             )
+            lost = describe_unprotected({former: plan.swarm.services[former]}, specs.services)
+            raise PreconditionError("\n".join(map(one_line, (*lost, refusal))))
 
 
 def _find_renamed(plan: DataPlan, specs: StackSpecs) -> Iterator[tuple[str, str, str]]:

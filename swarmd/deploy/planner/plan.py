@@ -12,6 +12,7 @@ from swarmd.compose.project.backups import describe_backup_stops
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.departures import describe_departures
 from swarmd.compose.project.inheritance import inherit
+from swarmd.compose.project.mounts import EMPTY_MOUNT
 from swarmd.compose.project.risks import (
     describe_unguarded,
     describe_unmounted,
@@ -39,6 +40,7 @@ from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
 from swarmd.model.names import NOT_BUILT, registry_of
+from swarmd.model.project import Source
 from swarmd.model.rollout import PullPolicy
 from swarmd.model.routes import ROUTE
 from swarmd.model.settings import describe_kept_settings
@@ -82,6 +84,10 @@ class Plan:
             return
         yield from self.list_risks()
         yield from map(str, self.data.files.loaded.notes)
+        is_followed = self.request.source is Source.BRANCH
+        for line in self.data.files.lines:
+            if is_followed and line.endswith(EMPTY_MOUNT):
+                yield f"{line}: commit it, or make it a secret or a config"
         yield from self.tasks.warnings(self.specs)
         if self.volumes:
             yield from self.volumes.warnings()
@@ -90,7 +96,9 @@ class Plan:
         known = {*self.specs.services, *self.specs.left_out}
         orphans = ", ".join(sorted(self.data.swarm.services.keys() - known))
         if orphans and not self.request.remove_orphans:
-            yield f"The files no longer have {orphans}: add --remove-orphans to remove that"
+            remedy = "remove that with `swarmd service rm`"
+            remedy = remedy if is_followed else "add --remove-orphans to remove that"
+            yield f"The files no longer have {orphans}: {remedy}"
 
     def list_risks(self) -> Iterator[str]:
         """Yield the warnings about data that is left behind, or unprotected.  The leader has more."""
@@ -101,6 +109,8 @@ class Plan:
         after |= self.specs.services
         yield from describe_unmounted(before, after.values())
         yield from describe_unprotected({**self.former_specs, **removed}, after)
+        orphans = {name: spec for name, spec in after.items() if name not in known}
+        yield from describe_unprotected(orphans, {n: after[n] for n in after if n not in before})
         yield from describe_unguarded({**self.former_specs, **removed}, after)
 
     def describe(self) -> Iterator[str]:

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from swarmd.dispatcher.control.versions import last_good, list_failed_releases, way_back
 from swarmd.dispatcher.swarm_logins import repository_of
+from swarmd.model.dependencies import Condition, dependencies
 from swarmd.model.names import NAMESPACE_LABEL, short_image
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import is_one_off
@@ -15,8 +16,39 @@ from swarmd.store.view import View
 
 def list_data_warnings(view: View, service: Service | None, to: StoredSpec | None) -> list[str]:
     """What a user has to know of a service's data when it goes back to this version."""
-    risk = describe_service_risk(view, service, to) if service and to else ""
+    if not (service and to):
+        return []
+    risk = describe_service_risk(view, service, to) or _describe_awaited_job(view, service, to)
     return [to_warning(risk)] if risk else []
+
+
+def _describe_awaited_job(view: View, service: Service, target: StoredSpec) -> str:
+    """A migration over the network leaves no other trace than its completion, so this only warns."""
+    if is_same_image(view.current(service), target):
+        return ""
+    needed = dependencies(view.spec(service))
+    jobs = (view.service_named(name) for name in needed if needed[name] is Condition.COMPLETED)
+    for job in filter(None, jobs):
+        is_newer = (view.current(job).proven_at or 0) > (target.proven_at or 0)
+        former = way_back(view, job)
+        if is_newer and former and (risk := describe_completed_job(view, job, former)):
+            return risk
+    return describe_completed_job(view, service, target)
+
+
+def describe_completed_job(view: View, job: Service, former: StoredSpec) -> str:
+    """How a job that services wait for may have migrated a database since `former`; else empty."""
+    current = view.current(job)
+    tasks = (task for task in view.tasks_of(job.id).values() if task.state is TaskState.COMPLETE)
+    if is_same_image(current, former) or all(t.spec_version != current.version for t in tasks):
+        return ""
+    specs = map(view.spec, view.services_in(current.spec.labels.get(NAMESPACE_LABEL, "")))
+    if all(dependencies(spec).get(job.name) is not Condition.COMPLETED for spec in specs):
+        return ""
+    return (
+        f"{job.name} has completed with the new image {short_image(current.spec.image)}, and may "
+        "have migrated a database"
+    )
 
 
 def to_warning(risk: str) -> str:

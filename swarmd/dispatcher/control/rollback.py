@@ -48,7 +48,7 @@ from swarmd.store.view import View
 
 BY_REQUEST = "manually requested rollback"
 #: For the message of a rollback that no failure action has asked for.
-HOW_TO_KEEP = f"the label {AUTO_ROLLBACK}=no keeps a failed version"
+HOW_TO_KEEP = f"to keep failed versions, add the label {AUTO_ROLLBACK}=no"
 
 
 class Ruling(NamedTuple):

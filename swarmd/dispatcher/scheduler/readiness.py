@@ -90,10 +90,14 @@ def _check_dependency(
     is_paused = dependency.update_status is not None and dependency.update_status.state.is_paused
     if is_same_release and is_paused and not is_completion:
         return "failed"
+    # A migration must not reach a server that is about to be replaced, also in a rollback.
+    is_replaced = bool(dependency.update_status and dependency.update_status.state.is_under_way)
+    is_work = spec.runs_to_completion and not is_scheduled(spec.labels)
+    is_current = is_same_release or (is_work and is_replaced and len(stacks) == 1)
     if (
         has_completed(view, dependency)
         if is_completion
-        else _is_met(view, dependency, condition, since, is_current=is_same_release)
+        else _is_met(view, dependency, condition, since, is_current=is_current)
         and not _awaits_first_check(view, spec, dependency)
     ):
         return None

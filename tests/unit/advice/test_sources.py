@@ -369,6 +369,19 @@ def test_a_commit_outlasts_an_absent_node(site: Site, branch: Branch) -> None:
     assert "is deployed" in branch.settle()
 
 
+def test_a_commit_names_a_missing_file_and_the_steps_of_a_rename(
+    site: Site, branch: Branch
+) -> None:
+    write(db=mount("data"), web={"volumes": ["./settings.yml:/settings.yml:ro"]})
+    branch.push()
+    assert "settings.yml has no files" in read_status(site)
+    run(site, f"{UPDATE} --backup @daily blog_db")
+    write(pg=mount("data"))
+    said = " ".join(branch.push().split())
+    assert "blog_pg gets the data of blog_db, but not its protection" in said
+    assert f"#{branch.head}' -p blog --remove-orphans`" in said
+
+
 # ---- options that cannot change
 
 

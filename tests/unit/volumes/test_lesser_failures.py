@@ -12,6 +12,7 @@ from swarmd.errors import NoLeaderError
 from swarmd.model.node import NodeState
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.operation import Action, Phase
 from swarmd.sim.fakes.pool import SimPool
 from swarmd.sim.workloads.client import answer
 from swarmd.volumes.loop import Operations
@@ -406,3 +407,14 @@ def test_a_shutdown_outwaits_an_election_once_a_move_has_begun(
     monkeypatch.setattr(Operations, "_see_off", stutter)
     vacate(story, story.home)
     assert story.mirror.source != story.home.node_id
+
+
+def test_a_shutdown_moves_one_slot_after_the_other(story: MirrorStory) -> None:
+    story.run("swarmd node update --label-add swarmd.home.files.1=yes h2")
+    flags = "--sticky --mirror 10s --mount source=files,target=/files"
+    story.run(f"swarmd service create -d --no-resolve-image --name files {flags} busybox")
+    settle(story)
+    story.user.wait(30)
+    vacate(story, story.home)
+    moves = [op for op in story.scene.view.operations().values() if op.action is Action.MOVE]
+    assert [(move.phase, move.problem) for move in moves] == [(Phase.DONE, "")] * 2

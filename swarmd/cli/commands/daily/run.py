@@ -23,6 +23,7 @@ from swarmd.cli.commands.project import up
 from swarmd.cli.flags import parse
 from swarmd.cli.registry import auth_header
 from swarmd.client.files import text
+from swarmd.client.http import path
 from swarmd.client.planned import PlannedClient
 from swarmd.client.services import warnings_of
 from swarmd.compose import api
@@ -31,9 +32,9 @@ from swarmd.compose.envfile import parse_as_compose
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen
 from swarmd.deploy.commit import repeat_while_outdated
-from swarmd.deploy.facts import fetch_project
-from swarmd.deploy.messages import Messages
-from swarmd.deploy.pipeline import ProjectPlan, plan_project
+from swarmd.deploy.facts import ClientFacts, fetch_project
+from swarmd.deploy.messages import SILENT, Messages
+from swarmd.deploy.pipeline import ProjectPlan, plan_project, start_servers
 from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import InvalidArgumentError, PreconditionError
@@ -57,7 +58,7 @@ _PULL = ("policy", "missing", "always", "never")
 @switch("-i", "--interactive", default=True, text="Keep stdin open (default true)")
 @repeated("-l", "--label", text="Add or override a label of the container")
 @click.option("--name", default="", help="The one-off service's name within the project")
-@switch("--no-deps", text="Do not deploy the services that it depends on")
+@switch("--no-deps", text="Do not deploy or start the services that it depends on")
 @switch("-T", "--no-tty", "--no-TTY", "no_tty", text="Allocate no terminal")
 @repeated("-p", "--publish", text="Publish a port")
 @click.option(
@@ -125,14 +126,35 @@ def _resolve_flags(flags: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def _deploy_dependencies(loaded: compose.Loaded, service: str, flags: Mapping[str, Any]) -> None:
-    if names := sorted(chosen(loaded, [service], with_dependencies=True) - {service}):
+def _start_stopped(target: Target, names: Sequence[str]) -> None:
+    """Start those of the deployed servers that have stopped, as they are deployed."""
+    stack = target.project.name
+    verdicts = {v["Name"]: v for v in ClientFacts(target.client, None).list_verdicts(stack)}
+    own = {name: verdicts[key] for name in names if (key := name_in(stack, name)) in verdicts}
+    for verdict in own.values():
+        if verdict.get("IsStopped"):
+            target.client.post(path("swarmd", "services", verdict["ID"], "start"))
+    if exited := [name for name, verdict in own.items() if verdict.get("StoppedSlots")]:
+        request = Request(names=exited, with_dependencies=False, profiles=target.profiles)
+        plan = plan_project(target.client, target.project, request, SILENT.warn)
+        start_servers(target.client, plan.tasks)
+
+
+def _deploy_dependencies(
+    target: Target, loaded: compose.Loaded, service: str, flags: Mapping[str, Any]
+) -> None:
+    """Deploy only the missing ones: this machine's files may not be those of the running project."""
+    needed = sorted(chosen(loaded, [service], with_dependencies=True) - {service})
+    if (deployed := list(filter(target.find, needed))) and not flags["dry_run"]:
+        _start_stopped(target, deployed)
+    if names := [name for name in needed if name not in deployed]:
         passed = [name for name in ("build", "dry_run", "remove_orphans") if flags[name]]
         args = [f"--pull={flags['pull']}", *(f"--{name.replace('_', '-')}" for name in passed)]
         root = click.get_current_context().find_root()
-        with up.make_context("up", ["--detach", *args, "--", *names], root) as ctx:
+        with up.make_context("up", ["--detach", "--no-deps", *args, "--", *names], root) as ctx:
             ctx.params["is_for_run"] = True
             up.invoke(ctx)
+        del target.services  # a second plan finds them deployed
 
 
 def _check_data(
@@ -185,7 +207,7 @@ def _create(target: Target, name: str, args: Sequence[str], flags: Mapping[str, 
     chosen(loaded, args[:1], with_dependencies=False)  # an override would create an unknown service
     project = add_overrides(target.project, args[0], flags, loaded.written["volumes"])
     if not flags["no_deps"]:
-        _deploy_dependencies(loaded, args[0], flags)
+        _deploy_dependencies(target, loaded, args[0], flags)
     request = Request(
         names=args[:1],
         with_dependencies=False,
@@ -202,6 +224,7 @@ def _create(target: Target, name: str, args: Sequence[str], flags: Mapping[str, 
     is_new = plan.needs_build or bool(plan.options.lookups)
     plan = plan.with_specs(functools.partial(_derive_specs, plan, name, args, flags))
     _check_data(target, plan.specs.services[name], args, flags, is_new=is_new)
+    plan.check_payloads_unchanged()
     if flags["dry_run"]:
         plan.rehearse(plan.specs)
         warn(f"Would run a command as {name}")

@@ -1,0 +1,128 @@
+"""A project whose migration reaches its database over the network, and a laptop with other files."""
+
+from pathlib import Path
+
+import pytest
+
+from swarmd.deploy import _migrations
+from swarmd.model.settings import BACKUP
+from tests.advice import find_commands
+from tests.unit.advice.conftest import Site
+from tests.unit.advice.test_backups import UP
+from tests.unit.advice.test_daily import (
+    DB,
+    _deploy,  # noqa: F401
+    finish,
+    list_running_images,
+    list_tasks,
+    run,
+    write_project,
+)
+from tests.unit.advice.test_sources import UPDATE, edit, read_spec
+
+pytestmark = pytest.mark.slow
+
+RUN = "swarmd run -d --pull never web true"
+SEND = "swarmd up -d --pull never --timeout 5s"
+
+
+def write_release(version: int, stage: str = "production") -> None:
+    app = {"image": f"app:{version}"}
+    write_project(
+        db=DB | {"environment": {"PASSWORD": stage}},
+        migrate=app | {"restart": "no", "depends_on": ["db"]},
+        web=app | {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}},
+    )
+
+
+def release(site: Site, version: int) -> None:
+    write_release(version)
+    run(site, SEND, 1)
+    site.user.wait(15)
+    finish(site, "migrate")
+    site.user.wait(30)
+    assert list_running_images(site, "web") == [f"app:{version}"]
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_run_leaves_deployed_dependencies_as_they_are(site: Site, is_stopped: bool) -> None:
+    release(site, 1)
+    before = read_spec(site), read_spec(site, "blog_migrate"), list_tasks(site, "migrate")
+    if is_stopped:
+        run(site, "swarmd stop db")
+    write_release(2, stage="laptop")
+    run(site, RUN)
+    site.user.wait(15)
+    assert (read_spec(site), read_spec(site, "blog_migrate"), list_tasks(site, "migrate")) == before
+    assert list_running_images(site, "db") == ["busybox:latest"]
+
+
+@pytest.mark.parametrize("user", ["web", "cache"])
+def test_run_gives_no_deployed_service_the_laptops_secret(site: Site, user: str) -> None:
+    def declare(**services: dict) -> None:
+        write_project(db=DB | {"secrets": ["pw"]}, **services)
+        edit(lambda project: project.update(secrets={"pw": {"file": "pw.txt"}}))
+
+    Path("pw.txt").write_text("production")
+    declare()
+    run(site, UP)
+    before = list_tasks(site, "db")
+    declare(**{"cache": {}, "web": {"depends_on": ["cache"]}} | {user: {"secrets": ["pw"]}})
+    Path("pw.txt").write_text("laptop")
+    assert "secret blog_pw has other data here than in the swarm" in run(site, RUN, 1)
+    Path("pw.txt").write_text("production")
+    run(site, RUN)
+    assert list_tasks(site, "db") == before
+
+
+@pytest.mark.parametrize(
+    "way", ["stack rollback -d --no-resolve-image blog", "service rollback -d blog_web"]
+)
+def test_each_way_back_warns_of_a_completed_migration(site: Site, way: str) -> None:
+    release(site, 1)
+    release(site, 2)
+    assert "blog_migrate has completed with the new image app:2" in run(site, f"swarmd {way}")
+
+
+def test_a_rollback_runs_the_migration_only_beside_the_restored_database(site: Site) -> None:
+    release(site, 1)
+    write_release(2, stage="new")
+    edit(lambda project: project["services"]["db"].update(stop_grace_period="20s"))
+    run(site, SEND, 1)
+    site.user.wait(15)
+    finish(site, "migrate")
+    run(site, "swarmd stack rollback -d --no-resolve-image blog")
+    site.user.wait(40)
+    (migration,), (database,) = (
+        [task for task in list_tasks(site, name) if task.is_running] for name in ("migrate", "db")
+    )
+    assert migration.running_at > database.running_at
+
+
+def test_a_deployment_does_not_stop_a_migration_half_way(site: Site, monkeypatch) -> None:
+    monkeypatch.setattr(_migrations, "_TIMEOUT_S", 20.0)
+    release(site, 1)
+    write_release(2)
+    run(site, SEND, 1)
+    assert "Waiting for" not in run(site, SEND, 1)
+    write_release(3)
+    refusal = run(site, SEND, 1)
+    assert list_running_images(site, "migrate") == ["app:2"]
+    assert "would stop blog_migrate half way" in refusal
+    run(site, *find_commands(refusal))
+    run(site, SEND, 1)
+    assert list_running_images(site, "migrate") == ["app:3"]
+
+
+def test_a_rollback_keeps_what_was_set_by_hand(site: Site) -> None:
+    for version in (1, 2):
+        write_project(db=DB, web={"image": f"app:{version}"})
+        run(site, UP)
+    number = run(site, "swarmd stack history blog").splitlines()[-2].split()[0]
+    run(site, f"{UPDATE} --backup @daily blog_db")
+    said = run(site, f"swarmd stack rollback --no-resolve-image blog {number}")
+    assert f"blog_db keeps {BACKUP}, set by hand" in said
+    assert (read_spec(site).labels[BACKUP], list_running_images(site, "web")) == (
+        "@daily",
+        ["app:1"],
+    )
