@@ -38,7 +38,7 @@ _COMMAND = re.compile(
     re.MULTILINE,
 )
 #: The modules from which a command takes the time.
-_CLOCK_USERS = ("deploy._migrations", "client.operations", "client.polling")
+_CLOCK_USERS = ("client.operations", "client.polling")
 _MAX_WAIT_S = 300.0
 
 

@@ -1,9 +1,10 @@
 """Lets a running migration finish before a deployment replaces it."""
 
-import time
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 
 from swarmd.client.http import Client, filters
+from swarmd.client.polling import poll
 from swarmd.compose import api
 from swarmd.deploy.messages import Messages
 from swarmd.errors import UnavailableError
@@ -36,14 +37,13 @@ def await_migrations(
             continue
         stop = f"swarmd -p {stack} stop {name.removeprefix(f'{stack}_')}"
         messages.progress(f"Waiting for {name}, which is still running")
-        give_up_at = time.perf_counter() + _TIMEOUT_S
-        while task_ids & _list_running(client, name):
-            if time.perf_counter() > give_up_at:
-                raise UnavailableError(
-                    f"nothing was deployed, because that would stop {name} half way: deploy again "
-                    f"when it has ended. If it hangs, first run `{stop}`"
-                )
-            time.sleep(_POLL_INTERVAL_S)
+        ask = partial(_list_running, client, name)
+        rounds = poll(ask, interval_s=_POLL_INTERVAL_S, timeout_s=_TIMEOUT_S)
+        if not any(map(task_ids.isdisjoint, rounds)):
+            raise UnavailableError(
+                f"nothing was deployed, because that would stop {name} half way: deploy again "
+                f"when it has ended. If it hangs, first run `{stop}`"
+            )
 
 
 def _list_running(client: Client, service: str) -> set[str]:

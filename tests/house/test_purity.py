@@ -63,7 +63,7 @@ IO = {
     "dataplane": "_resets loop nameservers open_requests standalone stream withdrawal_delivery withdrawals",
     "dataplane.dns": "forward probe saved_names server sockets standby",
     "dataplane.overlay": "loop prober routing tunnel",
-    "deploy": "checkout _migrations _volumes folder_scans followed_commit follower git tar_streams volume_targets files project revision",
+    "deploy": "checkout _volumes folder_scans followed_commit follower git tar_streams volume_targets files project revision",
     "deploy.planner": "data folders take_over",
     "deploy.ship": "_streaming known_layers archives copies docker push receiver steps tags",
     "dispatcher": "down_checks host_watch logs server wakeups",

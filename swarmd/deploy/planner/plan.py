@@ -96,9 +96,8 @@ class Plan:
         known = {*self.specs.services, *self.specs.left_out}
         orphans = ", ".join(sorted(self.data.swarm.services.keys() - known))
         if orphans and not self.request.remove_orphans:
-            remedy = "remove that with `swarmd service rm`"
-            remedy = remedy if is_followed else "add --remove-orphans to remove that"
-            yield f"The files no longer have {orphans}: {remedy}"
+            how = "follow the branch again with" if is_followed else "add"
+            yield f"The files no longer have {orphans}: {how} --remove-orphans to remove that"
 
     def list_risks(self) -> Iterator[str]:
         """Yield the warnings about data that is left behind, or unprotected.  The leader has more."""

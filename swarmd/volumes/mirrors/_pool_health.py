@@ -70,7 +70,7 @@ class PoolHealth:
     async def _watch_silence(self, pool: Pool, path: str, on_change: Callable[[], None]) -> None:
         """Give the pool up if the pending probe takes too long, unless its disk is only busy."""
         now, loop = self._ports.clock.monotonic, asyncio.get_running_loop()
-        started_at, count = now(), None
+        started_at, counts = now(), list[int]()
         set_timer = partial(
             loop.call_later, _MAX_SILENCE_S, self._note_silence, started_at, on_change
         )
@@ -80,8 +80,8 @@ class PoolHealth:
                 await asyncio.sleep(_PROBE_INTERVAL_S)
                 with contextlib.suppress(SwarmError, OSError):
                     await pool.probe(path, should_write=False)  # a frozen pool holds this one too
-                last_count, count = count, await pool.count_disk_writes(path)
-                if last_count not in (None, count) and now() - started_at < _MAX_BUSY_S:
+                counts = [*counts[-1:], await pool.count_disk_writes(path)]
+                if counts[0] != counts[-1] and now() - started_at < _MAX_BUSY_S:
                     timer.cancel()
                     timer = set_timer()
         finally:
