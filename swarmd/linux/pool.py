@@ -49,6 +49,7 @@ _UUID, _PARENT_UUID, _CTRANSID = slice(296, 312), slice(312, 328), slice(344, 35
 _GENERATION, _OTRANSID = slice(280, 288), slice(352, 360)
 #: BTRFS_IOC_FS_INFO, and the file system's id in its answer.
 _GET_FS_INFO, _FS_INFO_BYTES, _FSID = 0x8400941F, 1024, slice(16, 32)
+_LOOP_SET_DIRECT_IO = 0x4C08
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -124,12 +125,29 @@ def _ask(directory: Path, request: int, size: int) -> bytes:
         os.close(descriptor)
 
 
+def _list_devices(btrfs: Path) -> list[Path]:
+    """The directories in /sys of the file system's block devices."""
+    fsid = uuid.UUID(bytes=_ask(btrfs, _GET_FS_INFO, _FS_INFO_BYTES)[_FSID])
+    return list(Path(f"/sys/fs/btrfs/{fsid}/devices").glob("*"))
+
+
+def bypass_page_cache(pool: Path) -> None:
+    """Have the pool's loop device write directly to its file, which no mount option asks for.
+
+    Commits get faster, and nothing is cached twice.  A disk that cannot do it works as before.
+    """
+    with contextlib.suppress(OSError):
+        for device in _list_devices(pool):
+            if (device / "loop/dio").read_text().strip() == "0":
+                with Path("/dev", device.name).open("rb", buffering=0) as opened:
+                    fcntl.ioctl(opened, _LOOP_SET_DIRECT_IO, 1)
+
+
 def _count_disk_writes(pool: Path) -> int:
     """A loop device completes nothing during a flush, so the disk below its file is asked."""
     place = pool.parent if locate_file(pool.parent).exists() else pool
     if is_btrfs(place):
-        fsid = uuid.UUID(bytes=_ask(place, _GET_FS_INFO, _FS_INFO_BYTES)[_FSID])
-        files = list(Path(f"/sys/fs/btrfs/{fsid}/devices").glob("*/stat"))
+        files = [device / "stat" for device in _list_devices(place)]
     else:
         device = place.stat().st_dev
         files = [Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")]
@@ -144,6 +162,7 @@ def _inspect_and_refill(engine_root: Path) -> PoolInfo | None:
     """`fstrim` makes the pool's file sparse, and before util-linux 2.38 no option keeps it off."""
     info, file = inspect_pool(engine_root), locate_file(engine_root)
     if info and not info.problem and file.exists():
+        bypass_page_cache(Path(info.path))
         status = file.stat()
         try:
             if status.st_blocks * 512 < status.st_size:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from swarmd.errors import InvalidArgumentError, PreconditionError, ProgramError
 from swarmd.lib.golang import size_text
-from swarmd.linux.pool import NO_PROGRAM, allocate, is_btrfs, locate_file
+from swarmd.linux.pool import NO_PROGRAM, allocate, bypass_page_cache, is_btrfs, locate_file
 from swarmd.model.storage.pool import LIVE, POOL_NAME, SNAPSHOTS, UNMOUNTED_MARK, resolve_link
 
 FSTAB = Path("/etc/fstab")
@@ -50,6 +50,7 @@ def create_in_file(engine_root: Path, size_bytes: int) -> None:
         _run("mkfs.btrfs", "--nodiscard", file)
         _mount(engine_root, str(file), _FILE_OPTIONS)
         undo.pop_all()
+    bypass_page_cache(engine_root / POOL_NAME)
 
 
 def create_on_device(engine_root: Path, device: Path) -> None:

@@ -332,6 +332,19 @@ async def test_the_reserve_holds_though_writes_are_not_counted_yet(
     assert not other.list_snapshots()
 
 
+async def test_a_pool_in_a_file_writes_directly_after_each_mount(hosts: tuple[Host, Host]) -> None:
+    home, run = (
+        hosts[0],
+        partial(asyncio.to_thread, subprocess.run, check=True, capture_output=True),
+    )
+    ask = ["losetup", "--noheadings", "--output=DIO", "-j", pool_setup.locate_file(home.root)]
+    assert (await run(ask)).stdout.split() == [b"1"]
+    await run(["umount", home.pool])
+    await run(["mount", "--fstab", pool_setup.FSTAB, home.pool])
+    await POOL.inspect(str(home.root))
+    assert (await run(ask)).stdout.split() == [b"1"]
+
+
 async def test_a_trimmed_file_is_reserved_again(hosts: tuple[Host, Host]) -> None:
     home, file = hosts[0], pool_setup.locate_file(hosts[0].root)
     await asyncio.to_thread(subprocess.run, ["fstrim", home.pool], check=True)
