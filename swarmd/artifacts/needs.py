@@ -18,6 +18,7 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.volumes import VOLUME_NAME, home_slot
 from swarmd.ports.volumes import Snapshot
 from swarmd.store.homes import homes_of
+from swarmd.store.stacks import list_revised_specs
 from swarmd.store.view import View
 
 _NAME_TAG, _NEEDS_TAG, _OMITS_TAG = "name=", "needs=", "omits="
@@ -82,8 +83,7 @@ def list_artifacts(spec: ServiceSpec) -> Iterator[Artifact]:
 
 def list_needs(view: View) -> list[Need]:
     """The artifacts of all stored specs and revisions.  Those that services use come first."""
-    objects = (item for stack in view.stacks() for item in view.stack_objects(stack).values())
-    stored_specs = (*view.all_specs(), *(item.service for item in objects if item.service))
+    stored_specs = (*view.all_specs(), *list_revised_specs(view))
     users: dict[Artifact, set[str]] = {}
     homes: dict[Artifact, dict[str, Node]] = {}
     for spec in (stored.spec for stored in stored_specs):

@@ -15,6 +15,7 @@ from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation
 from swarmd.model.task import Task, TaskState
 from swarmd.store.entry import Change, PutService
+from swarmd.store.stacks import list_revised_specs
 from swarmd.store.view import View
 
 #: Nodes that keep each built image.
@@ -100,8 +101,7 @@ def keepers(view: View) -> list[Node]:
 
 def needed_builds(view: View) -> list[str]:
     """The built images that a stored spec or a revision of a stack names."""
-    objects = (record for stack in view.stacks() for record in view.stack_objects(stack).values())
-    specs = (*view.all_specs(), *(record.service for record in objects if record.service))
+    specs = (*view.all_specs(), *list_revised_specs(view))
     return sorted(filter(built_parts, {stored.spec.image for stored in specs}))
 
 

@@ -60,13 +60,17 @@ class ExpiryLoop:
                 await self._sweep(expired)
 
     async def _sweep(self, expired: Sequence[Expiry]) -> None:
-        inventory, _ = await self._volumes.collect(self._store.view(), with_sizes=False)
+        # First, because the last snapshot of an ended mirror becomes a volume.
+        slots = await self._volumes.collect_snapshot_slots(self._store.view())
+        listed, _ = await self._volumes.collect(self._store.view(), with_sizes=False)
+        inventory = {node_id: volumes for node_id, volumes in listed.items() if node_id in slots}
+        mirrored = {slot for names in slots.values() for slot in names}
         for expiry in expired:
             for node_id, volumes in inventory.items():
                 for volume in volumes:
-                    if is_disposable(self._store.glance(), expiry, node_id, volume):
+                    if is_disposable(self._store.glance(), expiry, node_id, volume, inventory):
                         await self._delete(expiry, node_id, volume)
-            await self._commit(partial(finish, expiry, inventory))
+            await self._commit(partial(finish, expiry, inventory, mirrored=mirrored))
 
     async def _delete(self, expiry: Expiry, node_id: NodeID, volume: Volume) -> None:
         extra = {"stack": expiry.id, "volume": volume.name, "node": node_id}

@@ -192,3 +192,5 @@ PROJECTS_LEVEL = 10
 DRAINS_LEVEL = 10
 #: Leases that are renewed outside a session, or revoked for a failed pool, and a cold start's delay.
 RENEWALS_LEVEL = 10
+#: A node lists the slots that have snapshots in its pool, and prunes images by default.
+DISK_LEVEL = 10

@@ -14,6 +14,9 @@ from swarmd.model.payload import Config, Secret
 from swarmd.model.service import StoredSpec
 from swarmd.ports import Timestamp
 
+#: The action of the revision that removes a stack at the end of its TTL.
+EXPIRE = "expire"
+
 
 class StackFile(Record, frozen=True, kw_only=True):
     """A Compose file as it was written, before variables are filled in."""

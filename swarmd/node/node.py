@@ -115,8 +115,8 @@ class Node:
         calls = own().node_id, self.peers, self._ask_leader, self._export, self.images.pre_pull
         self._runner = Runner(ports, *calls, artifacts=self._artifacts, list_tasks=self._tasks)
         self._mirrors, self.stamps = self._runner.mirrors, self._runner.stamps
-        files, remove = ports.volume_files, self.stamps.remove
-        self.volumes = VolumeReports(ports.engine, own, self.peers, files, remove)
+        files, remove, slots = ports.volume_files, self.stamps.remove, self._mirrors.list_slots
+        self.volumes = VolumeReports(ports.engine, own, self.peers, files, remove, slots)
         self.take_overs = TakeOverCalls(ports, own, self.peers, remove)
         self._faults = NodeFaults(
             ports, identity.cluster_id, self.planes, self.take_overs.own, self._mirrors.list_faults

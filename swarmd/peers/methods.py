@@ -70,6 +70,7 @@ EXAMINE = "node.examine"
 USAGE = "node.usage"
 SEARCH_LOGS = "node.search_logs"
 VOLUMES = "node.volumes"
+SNAPSHOT_SLOTS = "node.snapshot-slots"
 WRITERS = "node.writers"
 REMOVE_VOLUME = "node.remove-volume"
 INSPECT_FOLDER = "node.inspect-folder"
@@ -157,6 +158,7 @@ RULES: Mapping[str, Access] = {
     VOLUMES: Access.MANAGERS,
     WRITERS: Access.MANAGERS,
     REMOVE_VOLUME: Access.MANAGERS,
+    SNAPSHOT_SLOTS: Access.MANAGERS,
     INSPECT_FOLDER: Access.MANAGERS,
     RELEASE_VOLUME: Access.MANAGERS,
     NAME_VOLUME: Access.MANAGERS,

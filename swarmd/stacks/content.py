@@ -11,6 +11,7 @@ from swarmd.model.network import NetworkSpec
 from swarmd.model.payload import PayloadSpec
 from swarmd.model.settings import is_one_off
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.stack import EXPIRE as EXPIRE  # noqa: PLC0414 - a released name
 from swarmd.model.stack import StackObject, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.store.apply import change_one
@@ -26,8 +27,6 @@ KINDS = (Kind.NETWORK, Kind.SECRET, Kind.CONFIG, Kind.SERVICE)
 REMOVE, AUTOMATIC_ROLLBACK = "remove", "automatic rollback"
 #: How the action of a rollback by hand begins.
 ROLLBACK = "rollback"
-#: The action of the revision that removes a stack at the end of its TTL.
-EXPIRE = "expire"
 
 #: The kind and name of an object.
 Key: TypeAlias = tuple[str, str]

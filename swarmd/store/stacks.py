@@ -3,10 +3,13 @@
 So the log carries a spec or a config only once, and both records share it in memory.
 """
 
+from collections.abc import Iterator
+
 from msgspec.structs import replace
 
+from swarmd.model.service import StoredSpec
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.stack import StackObject
+from swarmd.model.stack import EXPIRE, StackObject
 from swarmd.store.view import View
 
 
@@ -35,3 +38,10 @@ def network_names(view: View, spec: ServiceSpec) -> tuple[str, ...]:
     return tuple(
         network.spec.name if (network := view.network(target)) else target for target in targets
     )
+
+
+def list_revised_specs(view: View) -> Iterator[StoredSpec]:
+    """The specs in all revisions whose images and files are kept: not those of expired stacks."""
+    for stack, revisions in view.stacks().items():
+        if list(revisions.values())[-1].action != EXPIRE:
+            yield from (item.service for item in view.stack_objects(stack).values() if item.service)

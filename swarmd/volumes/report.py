@@ -10,6 +10,7 @@ import msgspec
 from swarmd.agent.folders.local import LocalFolders
 from swarmd.errors import ConflictError, EngineError, ErrorCode, SwarmError, UnavailableError
 from swarmd.model.features import (
+    DISK_LEVEL,
     FOLDERS_LEVEL,
     IMAGE_VOLUMES_LEVEL,
     RELEASE_VOLUME_LEVEL,
@@ -58,7 +59,9 @@ class VolumeReports:
         peers: ConnectionPool,
         files: VolumeFiles | None = None,
         remove: Callable[[str], Awaitable[None]] | None = None,
+        list_slots: Callable[[], Awaitable[Sequence[str]]] | None = None,
     ) -> None:
+        self._list_slots = list_slots
         self._engine, self._identity, self._peers = engine, identity, peers
         self._files, self._remove = files, remove or engine.remove_volume
         #: Older engines refuse a second measurement at the same time.
@@ -73,7 +76,31 @@ class VolumeReports:
             methods.NAME_VOLUME: self._answer_naming,
             methods.INSPECT_FOLDER: self._answer_folder,
             methods.WRITERS: self._answer_writers,
+            methods.SNAPSHOT_SLOTS: self._answer_slots,
         }
+
+    async def collect_snapshot_slots(self, view: View) -> dict[NodeID, Sequence[str]]:
+        """The slots with snapshots in the pool of each node that answers.  An older one names none."""
+        identity, found = self._identity(), dict[NodeID, Sequence[str]]()
+
+        async def ask(node: Node) -> None:
+            if not node.pool or node.feature_level < DISK_LEVEL:
+                found[node.id] = ()
+            elif node.id == identity.node_id:
+                found[node.id] = await self._list_local_slots()
+            else:
+                link = await self._peers.to_node(node, identity.advertise_address)
+                answer = await link.call(methods.SNAPSHOT_SLOTS, b"", timeout_s=None)
+                found[node.id] = unpack(answer, list[str])
+
+        await for_ready_nodes(view, ask, each_s=_NODE_TIMEOUT_S, all_s=_COLLECT_TIMEOUT_S)
+        return found
+
+    async def _answer_slots(self, _peer: Peer, _payload: bytes) -> bytes:
+        return pack(await self._list_local_slots())
+
+    async def _list_local_slots(self) -> Sequence[str]:
+        return await self._list_slots() if self._list_slots else ()
 
     async def connect_archive(self, node: Node, run: str) -> Connection:
         """Open the connection for the archive of a node's import or export.  Raises SwarmError."""

@@ -15,6 +15,7 @@ from swarmd.model.node import NodeState
 from swarmd.model.settings import home_service
 from swarmd.model.stack import Expiry
 from swarmd.model.storage.folders import STORE_SUFFIX, is_store
+from swarmd.model.storage.operation import KEPT_SUFFIX
 from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.ports import Timestamp, Volume
 from swarmd.stacks.content import EXPIRE, KINDS, everything
@@ -42,11 +43,15 @@ def _is_stack_name(view: View, stack: str, name: str) -> bool:
     return name.startswith(f"{stack}_") and stack_of_name(view, name, (stack,)) == stack
 
 
+def _is_removed_service(view: View, stack: str, name: str) -> bool:
+    return _is_stack_name(view, stack, name) and not view.service_named(name)
+
+
 def list_data_labels(view: View, stack: str, labels: Iterable[str]) -> Iterator[str]:
     """Yield the labels that mark an old copy of the stack, or a home of its removed services."""
     for label in labels:
         name = label.removeprefix(OLD_COPY) if label.startswith(OLD_COPY) else home_service(label)
-        if _is_stack_name(view, stack, name) and not view.service_named(name):
+        if _is_removed_service(view, stack, name):
             yield label
 
 
@@ -62,21 +67,34 @@ def is_busy(view: View, stack: str) -> bool:
     )
 
 
-def is_disposable(view: View, expiry: Expiry, node_id: NodeID, volume: Volume) -> bool:
+def is_disposable(
+    view: View, expiry: Expiry, node_id: NodeID, volume: Volume, inventory: Inventory | None = None
+) -> bool:
     """Whether the stack has created this volume, and nobody else has used it.
 
     The engine labels a volume only when it creates it, and a clean node had none from an earlier
-    stack of that name.  A folder's store has no label, but only `swarmd up` makes one.
+    stack of that name.  A folder's store has no label, but only `swarmd up` makes one.  Nor has a
+    copy that a mirror or restore has set aside, which shares the fate of its original.
     """
+    name = KEPT_SUFFIX.sub("", volume.name)
+    is_copy = name != volume.name
+    if is_copy and not all(
+        is_disposable(view, expiry, other_id, original)
+        for other_id, volumes in (inventory or {}).items()
+        for original in volumes
+        if original.name == name
+    ):
+        return False
     is_created = (
         volume.name.startswith(f"{expiry.id}_")
-        and (NAMESPACE_LABEL in volume.labels or is_store(volume.name))
+        and (NAMESPACE_LABEL in volume.labels or is_store(name) or is_copy)
         and is_stack_volume(view, expiry.id, volume)
         and node_id in expiry.clean_nodes
     )
     if not is_created or volume.driver != "local" or volume.options or not view.node(node_id):
         return False
-    if any(fnmatchcase(volume.name.removesuffix(STORE_SUFFIX), name) for name in expiry.shared):
+    names = (volume.name, name.removesuffix(STORE_SUFFIX))
+    if any(fnmatchcase(own, shared) for own in names for shared in expiry.shared):
         return False
     without_containers = Volume(name=volume.name, driver=volume.driver)
     actual, by_specs = node_volumes(view, {node_id: [volume, without_containers]})
@@ -103,22 +121,22 @@ def remove_objects(
     )
 
 
-def finish(expiry: Expiry, inventory: Inventory, view: View, now: Timestamp) -> Sequence[Change]:
-    """Return the last changes of an expired stack; none while a node may have a volume to delete."""
-    stack, nodes, kept = expiry.id, view.nodes().values(), []
+def finish(
+    expiry: Expiry, inventory: Inventory, view: View, now: Timestamp, mirrored: Iterable[str] = ()
+) -> Sequence[Change]:
+    """Return the last changes of an expired stack; none while a node may have a volume to delete.
+
+    `mirrored` are the slots of which the nodes had snapshots before they listed their volumes.
+    """
+    stack = expiry.id
     if view.expiries().get(stack) != expiry:
         return []
-    for node in nodes:
-        if node.id not in inventory:
-            if node.id in expiry.clean_nodes and not node.status.has_left:
-                return []
-            if any(list_data_labels(view, stack, node.spec.labels)):
-                kept.append(f"its volumes on {node.hostname}")
-        for volume in inventory.get(node.id, ()):
-            if is_disposable(view, expiry, node.id, volume):
-                return []
-            if is_stack_volume(view, stack, volume):
-                kept.append(f"volume {volume.name} on {node.hostname}")
+    if (kept := _list_kept(view, expiry, inventory)) is None:
+        return []
+    if mirrors := list(list_data_labels(view, stack, view.mirrors())):
+        return [Delete(kind=Kind.MIRROR, id=label) for label in mirrors]
+    if any(_is_removed_service(view, stack, slot.rpartition(".")[0]) for slot in mirrored):
+        return []
     changes = remove_objects(
         view, expiry, now, keeps_generated=bool(kept) or expiry.has_outside_data
     )
@@ -133,6 +151,23 @@ def finish(expiry: Expiry, inventory: Inventory, view: View, now: Timestamp) -> 
     ]
 
 
+def _list_kept(view: View, expiry: Expiry, inventory: Inventory) -> list[str] | None:
+    """Name the stack's data that stays; None while a node may have a volume to delete."""
+    kept = []
+    for node in view.nodes().values():
+        if node.id not in inventory:
+            if node.id in expiry.clean_nodes and not node.status.has_left:
+                return None
+            if any(list_data_labels(view, expiry.id, node.spec.labels)):
+                kept.append(f"its volumes on {node.hostname}")
+        for volume in inventory.get(node.id, ()):
+            if is_disposable(view, expiry, node.id, volume, inventory):
+                return None
+            if is_stack_volume(view, expiry.id, volume):
+                kept.append(f"volume {volume.name} on {node.hostname}")
+    return kept
+
+
 def _forget_homes(view: View, stack: str, now: Timestamp) -> Iterator[Change]:
     for node in view.nodes().values():
         if obsolete := set(list_data_labels(view, stack, node.spec.labels)):
@@ -140,6 +175,11 @@ def _forget_homes(view: View, stack: str, now: Timestamp) -> Iterator[Change]:
             yield PutNode(record=relabelled(view, node, labels, now))
     for label in list_data_labels(view, stack, view.losses()):
         yield Delete(kind=Kind.LOSS, id=label)
+    for label in list_data_labels(view, stack, view.failovers()):
+        yield Delete(kind=Kind.FAILOVER, id=label)
+    for operation in view.operations().values():
+        if operation.has_ended and _is_removed_service(view, stack, operation.service):
+            yield Delete(kind=Kind.OPERATION, id=operation.id)
     for record in view.volumes().values():
         if record.stack == stack and _is_stack_name(view, stack, record.name):
             yield Delete(kind=Kind.VOLUME, id=record.id)

@@ -210,6 +210,14 @@ class MirrorKeeper:
             superseded = mirror.copy.volume_ids if mirror and mirror.copy else ()
             await Retention(self._ports, pool, subject).end(superseded)
 
+    async def list_slots(self) -> Sequence[str]:
+        """The slots that have snapshots here; none if the pool cannot be read."""
+        try:
+            pool = await LocalPool.find(self._ports)
+            return await pool.port.list_names(f"{pool.path}/{SNAPSHOTS}") if pool else ()
+        except (PreconditionError, OSError):
+            return ()  # `list_faults` reports that
+
     def is_busy(self, subject: str) -> bool:
         """Whether this node takes part in an operation on the slot."""
         return any(operation.subject == subject for operation in self._operations)

@@ -138,7 +138,9 @@ def test_volumes_that_are_not_its_alone_stay_with_the_generated_secret(shop: Sho
     engine, node = shop.swarm.first.engine, f"--node {shop.swarm.first.name}"
     volumes = {"lent": {}, "held": {}, "given": {}, "named": {"name": "cache"}}
     up(shop, f"--ttl 1h {node}", **volumes)
-    engine.volume("shop_manual", {})
+    copies = [f"{name}-before-20260101T000000Z" for name in ("manual", "lent", "data")]
+    for name in ("manual", *copies):
+        engine.volume(f"shop_{name}", {})
     engine.volume("shop_x_data", {NAMESPACE_LABEL: "shop_x"})
     up(shop, **volumes | {"manual": {}, "given": {"external": True, "name": "shop_given"}})
     engine.add_foreign("debugger", "shop_held", {})
@@ -148,7 +150,7 @@ def test_volumes_that_are_not_its_alone_stay_with_the_generated_secret(shop: Sho
     shop.ok("stack ttl shop 1s")
     shop.wait(15)
     kept = {f"shop_{name}" for name in ("lent", "held", "given", "manual", "x_data", "key")}
-    assert list_remains(shop) == {"cache", *kept}
+    assert list_remains(shop) == {"cache", *kept, *(f"shop_{name}" for name in copies[:2])}
     assert "stack shop was removed, except for volume" in shop.ok("history")
 
 
