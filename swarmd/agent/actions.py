@@ -45,7 +45,8 @@ class Pull(_Tagged, frozen=True, kw_only=True):
     is_shared: bool = False
     #: the spec itself names the digest or id in `image`, so no worker has chosen it
     is_pinned: bool = False
-    #: percent of the disk above which the image is removed once it is unneeded; 0 for never
+    #: percent of the disk above which the image is removed once it is unneeded; 0 for the
+    #: default, which is never on a node below `DISK_LEVEL`
     prune_at: int = 0
     #: a node below `ROLLOUT_LEVEL` ignores it
     policy: PullPolicy = PullPolicy.ALWAYS

@@ -1,6 +1,6 @@
 """Decides which nodes get an image, and which images the swarm still needs."""
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -11,6 +11,8 @@ from swarmd.model.names import built_parts, is_mutable, registry_of, short_image
 from swarmd.model.node import Node, NodeState
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service, StoredSpec
+from swarmd.model.settings import DEFAULT_PRUNE_AT, prune_threshold
+from swarmd.model.stack import CONVERGED
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation
 from swarmd.model.task import Task, TaskState
@@ -21,6 +23,31 @@ from swarmd.store.view import View
 #: Nodes that keep each built image.
 COPIES = 3
 _BEFORE_IMAGE = (TaskState.ASSIGNED, TaskState.ACCEPTED, TaskState.PREPARING)
+
+
+class ImageNeeds(msgspec.Struct, frozen=True, kw_only=True):
+    """The leader's answer to a node that may have to free its disk."""
+
+    #: the references and ids that stay, however full the disk is
+    spared: Sequence[str] = ()
+    #: the built images that only older revisions name, oldest first
+    old: Sequence[str] = ()
+    #: percent of the disk, by `_family`; the highest of the services that share one
+    thresholds: Mapping[str, int] = {}
+
+    def list_disposable(self, held: Mapping[str, tuple[str, int]], percent: float) -> list[str]:
+        """The keys of the images that a disk this full gives up, the least useful first.
+
+        `held` has the images that are not spared, oldest first, each with its reference and the
+        threshold that it came with.  Builds that nothing names go first, then what a registry has.
+        """
+        ranks = {image: rank for rank, image in enumerate(self.old, 2)}
+        due = {
+            key: ranks.get(reference, 0) if built_parts(reference) else 1
+            for key, (reference, threshold) in held.items()
+            if percent > (threshold and self.thresholds.get(_family(reference), threshold))
+        }
+        return sorted(due, key=due.__getitem__)
 
 
 def is_pre_pulling(service: Service) -> bool:
@@ -119,9 +146,59 @@ def _is_preparing(task: Task) -> bool:
 
 
 def needed(view: View, short_names: Container[str]) -> list[str]:
-    """The references of all stored specs that have one of these names, and the ids of images."""
-    used = {reference for stored in view.all_specs() for reference in references(stored)}
-    named = (stored for stored in view.all_specs() if short_name(stored.spec.image) in short_names)
-    used.update(image_id for stored in named for image_id in stored.local_images.values())
-    used.update(needed_builds(view))
-    return sorted(r for r in used if short_name(r) in short_names or r.startswith("sha256:"))
+    """The references with one of these names that a spec or revision needs, and the ids of images."""
+    needs = rank_images(view, short_names)
+    return sorted((*needs.spared, *needs.old))
+
+
+def rank_images(view: View, short_names: Container[str]) -> ImageNeeds:
+    """How much the swarm needs the images that have one of these names."""
+
+    def is_asked(stored: StoredSpec) -> bool:
+        return short_name(stored.spec.image) in short_names
+
+    specs = _list_spared_specs(view)
+    spared = {stored.spec.image for stored in specs if stored.spec.image.startswith("sha256:")}
+    for stored in filter(is_asked, specs):
+        spared.update(references(stored), stored.local_images.values())
+    revised = list(filter(is_asked, list_revised_specs(view)))
+    # An image is as old as its last use.
+    newest_first = dict.fromkeys(stored.spec.image for stored in reversed(revised))
+    old = [image for image in reversed(newest_first) if built_parts(image) and image not in spared]
+    thresholds = {_family(stored.spec.image): _get_threshold(stored) for stored in revised}
+    current = sorted(
+        filter(is_asked, map(view.current, view.services().values())), key=_get_threshold
+    )
+    thresholds |= {_family(stored.spec.image): _get_threshold(stored) for stored in current}
+    return ImageNeeds(spared=sorted(spared), old=old, thresholds=thresholds)
+
+
+def list_spared_builds(view: View) -> list[str]:
+    """The built images that no node gives up for room, and of which the leader makes copies."""
+    return sorted(filter(built_parts, {stored.spec.image for stored in _list_spared_specs(view)}))
+
+
+def _list_spared_specs(view: View) -> list[StoredSpec]:
+    """All stored specs, and of a stack's services the release before, and the last good one before."""
+    specs = list(view.all_specs())
+    for stack, revisions in view.stacks().items():
+        running = {service.name: view.spec(service).image for service in view.services_in(stack)}
+        objects = view.stack_objects(stack).values() if running else ()
+        good = {one.number for one in revisions.values() if one.outcome == CONVERGED}
+        earlier: dict[tuple[str, bool], StoredSpec] = {}
+        for item in sorted(objects, key=lambda item: item.number):
+            if item.service and item.service.spec.image != running.get(item.name):
+                earlier[item.name, False] = item.service
+                if item.number in good:
+                    earlier[item.name, True] = item.service
+        specs += earlier.values()
+    return specs
+
+
+def _get_threshold(stored: StoredSpec) -> int:
+    return prune_threshold(stored.spec.labels) or DEFAULT_PRUNE_AT
+
+
+def _family(reference: str) -> str:
+    """What the versions of an image have in common."""
+    return reference.rpartition(":")[0] if built_parts(reference) else short_name(reference)

@@ -159,6 +159,10 @@ class Rewriter:
         self.bytes_fed = self._count = self._padding = self._next_size = 0
         self._has_ended = False
 
+    def allow(self, most_bytes: int) -> None:
+        """Set another limit of the archive's size."""
+        self._room = most_bytes
+
     def feed(self, chunk: bytes) -> bytes:
         """The next part of the rewritten archive.  Raises WireError."""
         self.bytes_fed += len(chunk)

@@ -10,5 +10,5 @@ arrivals  the archives in which they have lately arrived, to pass on without an 
 _compression  decompresses those archives
 keeping   a manager keeps each of them on several nodes
 renewal   the leader renews the swarm's logins with credential programs
-prune     removes unneeded images when the disk fills
+prune     frees a filling disk of pulled and built images, the least useful first
 """

@@ -20,6 +20,7 @@ from swarmd.errors import (
     NotFoundError,
     PreconditionError,
     SwarmError,
+    WireError,
 )
 from swarmd.images._compression import decompress
 from swarmd.images.arrivals import MOST_BYTES, Arrivals
@@ -69,6 +70,15 @@ class BuiltImages:
         self._bell = Bell()
         #: cached, because the engine takes as long to tell it as to load a small layer
         self._image_dir = ""
+        #: set by the pruner: is told of each image that arrives
+        self.on_arrival: Callable[[str], None] | None = None
+        #: likewise: removes one image for a load with this prefix, and returns whether it could
+        self.make_room: Callable[[str], Awaitable[bool]] | None = None
+
+    def is_loading(self, image: str, besides: str = "") -> bool:
+        """Whether a load may rely on the image's layers, not counting one with that prefix."""
+        prefix = _parts(image).prefix
+        return self._loading.count(prefix) > (prefix == besides)
 
     def on_engine(self) -> None:
         """The engine answers again, and may keep its images elsewhere now."""
@@ -109,6 +119,8 @@ class BuiltImages:
         prefix = _parts(image).prefix
         async with self._turns.setdefault(prefix, asyncio.Lock()):
             self._unneeded_since.pop(image, None)
+            if self.on_arrival:
+                self.on_arrival(image)
             if await self._engine.inspect_image(image) is None:
                 await self._load(image, await self.known(prefix), chunks, is_upload=True)
 
@@ -168,9 +180,15 @@ class BuiltImages:
         self._loading.append(parts.prefix)
         try:
             # The engine stores the archive before it unpacks the layers.
-            verifier = BuiltVerifier(image, parts.digest, known, await self._measure_room() // 2)
-            async with contextlib.aclosing(decompress(recorded())) as content:
-                await load_verified(self._engine, verifier, content)
+            limit = await self._measure_room() // 2
+            verifier = BuiltVerifier(image, parts.digest, known, limit)
+            async with (
+                contextlib.aclosing(decompress(recorded())) as content,
+                contextlib.aclosing(
+                    self._fit(content, verifier, parts.prefix, known, limit)
+                ) as fitted,
+            ):
+                await load_verified(self._engine, verifier, fitted)
         except EngineError:
             # The containerd store names an image before it unpacks it.
             with contextlib.suppress(EngineError):
@@ -179,9 +197,35 @@ class BuiltImages:
         finally:
             self._loading.remove(parts.prefix)
             self._bell.ring()
+        if self.on_arrival:
+            self.on_arrival(image)
         if archive:
             self._arrivals.add(image, verifier.known_count, archive, most_bytes)
         log.info("loaded a built image", extra={"image": image, "bytes": verifier.bytes_fed})
+
+    async def _fit(
+        self,
+        chunks: AsyncIterator[bytes],
+        verifier: BuiltVerifier,
+        prefix: str,
+        known: dict[str, int],
+        limit: int,
+    ) -> AsyncGenerator[bytes, None]:
+        """Pass an archive on, and have old images removed whenever it outgrows its limit."""
+        async for chunk in chunks:
+            while verifier.bytes_fed + len(chunk) > limit:
+                before = await self._measure_room()
+                if not (self.make_room and await self.make_room(prefix)):
+                    raise WireError(
+                        "the archive is too large for the free space on this node's disk: at most "
+                        f"{size_text(max(limit, 0))} fit, and the node has no old image to remove. "
+                        "See `docker system df` there"
+                    )
+                limit += max(await self._measure_room() - before, 0) // 2
+                verifier.allow(limit)
+                for chain in known.keys() - await self.known(prefix):
+                    del known[chain]  # the verifier shares the mapping
+            yield chunk
 
     async def _measure_memory(self) -> int:
         """The bytes that large uploads may take.  The other nodes are about to ask for them."""
@@ -223,8 +267,7 @@ class BuiltImages:
         }
         for name in list(self._unneeded_since):
             is_due = now - self._unneeded_since.get(name, now) >= GRACE_S
-            is_idle = _parts(name).prefix not in self._loading
-            if is_due and is_idle and await self._engine.remove_image(name):
+            if is_due and not self.is_loading(name) and await self._engine.remove_image(name):
                 log.info("removed an unneeded image", extra={"image": name})
         return bool(names)
 

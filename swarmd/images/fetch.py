@@ -75,8 +75,9 @@ class Images:
         self._ask_leader = ask_leader
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         needed = partial(ask_leader, methods.NEEDED_IMAGES)
-        self._pruner = Pruner(ports.engine, ports.disk, ports.meters, needed)
         self.built = BuiltImages(ports, peers, needed, self.copies.arrivals)
+        self._pruner = Pruner(ports.engine, ports.disk, ports.meters, needed)
+        self._pruner.manage(self.built)
         self.keeping = Keeping(self.built, identity, peers, self.offer_on)
         #: on a manager: whether the swarm's backups have a built image.  Raises SwarmError
         self.is_backed_up: Callable[[str], Awaitable[bool]] | None = None
@@ -112,12 +113,11 @@ class Images:
             return Pulled(image_id=image_id)
         if is_mutable(pull.image):  # the task runs it if the pull fails
             await self._pruner.keep(pull.image)
-        before = await self._engine.list_images() if pull.prune_at else ()
+        before = await self._engine.list_images()
         pulled = await self._pull_or_copy(pull, answered)
-        if pull.prune_at:
-            image = await self._engine.inspect_image(pulled.image_id or pull.image)
-            if image and image.id not in before:
-                await self._pruner.record(image, pull)
+        image = await self._engine.inspect_image(pulled.image_id or pull.image)
+        if image and image.id not in before:
+            await self._pruner.record(image, pull, is_expected=True)
         return pulled
 
     async def _pull_or_copy(self, pull: Pull, answered: Callable[[], None]) -> Pulled:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Sequence
 
 import msgspec
 
-from swarmd.dispatcher.images import COPIES, is_fetching, keepers, needed_builds
+from swarmd.dispatcher.images import COPIES, is_fetching, keepers, list_spared_builds
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.images.built import BuiltImages
 from swarmd.images.copies import Offer
@@ -65,13 +65,13 @@ class Keeping:
         self._built, self._identity, self._peers, self._offer_on = built, identity, peers, offer_on
 
     async def run(self, store: Store) -> None:
-        """As the leader, make the missing copies of all needed images, until cancelled."""
+        """As the leader, make the missing copies of all spared images, until cancelled."""
         told: dict[str, list[str]] = {}
         delay_s = 0.0
         while True:
             await asyncio.sleep(PERIOD_S)
             view = store.view()
-            images = needed_builds(view)
+            images = list_spared_builds(view)
             new = set(images).difference(told)
             if new and delay_s < _MAX_DELAY_S and is_fetching(view, new):
                 images, delay_s = [image for image in images if image in told], delay_s + PERIOD_S

@@ -1,20 +1,26 @@
-"""Removes images that swarmd pulled and no spec needs, when the engine's disk fills.
+"""Frees the engine's disk of the images that swarmd has brought, as `ImageNeeds` decides.
 
-Only images in this node's own list are candidates.  If the list is lost, they stay.
+Only built images and those in this node's own list are candidates.  If the list is lost, they stay.
 The list also has the names by which the node keeps local images for rollbacks.  Those go as soon as
 no spec needs their image.
 """
 
+import asyncio
+import itertools
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec
 
 from swarmd.agent.actions import Pull
-from swarmd.dispatcher.images import short_name
+from swarmd.dispatcher.images import ImageNeeds, short_name
 from swarmd.engine.archive import pinned_digest
 from swarmd.errors import SwarmError, WireError
+from swarmd.images.built import GRACE_S, BuiltImages
+from swarmd.images.sources import RANKED
 from swarmd.lib.bell import Bell
+from swarmd.model.names import built_parts
+from swarmd.model.settings import DEFAULT_PRUNE_AT, NEVER_PRUNE
 from swarmd.ports import Disk, Engine, Meters, Seconds
 from swarmd.ports.engine import EngineImage
 from swarmd.wire.packed import pack, unpack
@@ -22,6 +28,8 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 PERIOD_S: Seconds = 60.0
+#: A node with room asks the leader only once in so many periods.
+_REVIEW_PERIODS = 10
 #: Among the agent's files, which are deleted when the node leaves.
 _FILE = "agent/images"
 
@@ -37,7 +45,7 @@ class _Entry(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Pruner:
-    """Keeps the list of pulled images.  `ask_leader` calls `sources.answer_needed`."""
+    """Keeps the list of pulled images, and prunes.  `ask_leader` calls `sources.answer_needed`."""
 
     def __init__(
         self,
@@ -49,12 +57,28 @@ class Pruner:
         self._engine, self._disk, self._meters, self._ask = engine, disk, meters, ask_leader
         #: by image id or kept name, oldest first
         self._pulled: dict[str, _Entry] = {}
-        self._bell = Bell()
+        self._built: BuiltImages | None = None
+        self._may_have_built = True
+        #: by image id or built name: until when an image that has just arrived waits for its spec
+        self._expected: dict[str, Seconds] = {}
+        #: in the leader's last answer
+        self._lowest_threshold = DEFAULT_PRUNE_AT
+        self._bell, self._turn = Bell(), asyncio.Lock()
 
-    async def record(self, image: EngineImage, pull: Pull) -> None:
-        """Note that a pull added this image."""
-        entry = _Entry(reference=pull.image, tags=image.tags, prune_at=pull.prune_at)
-        self._pulled[image.id] = entry
+    def manage(self, built: BuiltImages) -> None:
+        """Prune these images too, and make room for those that arrive."""
+        self._built, built.on_arrival, built.make_room = built, self._expect, self._make_room
+
+    def _expect(self, key: str) -> None:
+        """Spare an image for a while, or until a spec has named it."""
+        self._expected[key] = asyncio.get_running_loop().time() + GRACE_S
+
+    async def record(self, image: EngineImage, pull: Pull, *, is_expected: bool = False) -> None:
+        """Note that a pull added this image.  If `is_expected`, its spec may be yet to come."""
+        if is_expected:
+            self._expect(image.id)
+        prune_at = pull.prune_at or DEFAULT_PRUNE_AT
+        self._pulled[image.id] = _Entry(reference=pull.image, tags=image.tags, prune_at=prune_at)
         await self._save()
         self._bell.ring()
 
@@ -72,37 +96,103 @@ class Pruner:
                 self._pulled = unpack(data, dict[str, _Entry]) | self._pulled
         except WireError as error:
             log.warning("ignoring the damaged list of pulled images", extra={"reason": str(error)})
-        while True:
-            await self._bell.wait(PERIOD_S if self._pulled else None)
+        for count in itertools.count():
+            is_rung = await self._bell.wait(PERIOD_S)
+            if not (self._pulled or self._expected or self._may_have_built):
+                continue
             try:
+                if count % _REVIEW_PERIODS == 0:
+                    await self._forget_removed()
+                    await self._list_disposable(0)  # a threshold may have changed
+                elif is_rung or self._expected:
+                    await self._list_disposable(0)  # a spec may have named an expected image
                 await self.prune()
             except (SwarmError, OSError) as error:
                 log.warning("could not prune images, trying again", extra={"reason": str(error)})
 
     async def prune(self) -> None:
-        """Remove unneeded images, oldest first, until the disk is below their thresholds."""
+        """Remove images, the least useful first, until the disk is below their thresholds."""
         root = (await self._engine.info()).image_dir
-        for image_id, entry in list(self._pulled.items()):
+        while True:
             space = await self._meters.disk(root)
-            if space.used_bytes * 100 <= space.total_bytes * entry.prune_at:
-                continue
-            if image := await self._engine.inspect_image(image_id):
-                is_kept = await self._is_needed(image, entry)
-                if is_kept or not await self._engine.remove_image(image_id):
-                    continue
-                log.info("removed an unneeded image", extra={"image": entry.reference})
-            del self._pulled[image_id]
-            await self._save()
+            percent = 100 * space.used_bytes / (space.total_bytes or 1)
+            lowest = min([self._lowest_threshold, *(e.prune_at for e in self._pulled.values())])
+            if percent <= lowest or not await self._remove_one(percent):
+                return
 
-    async def _is_needed(self, image: EngineImage, entry: _Entry) -> bool:
-        if entry.prune_at and not set(image.tags) <= set(entry.tags):
-            return True
-        for reference in unpack(await self._ask(pack([short_name(entry.reference)])), list[str]):
-            found = await self._engine.inspect_image(reference)
-            # A copy from another node has no name in the engine.
-            if (found.id == image.id) if found else _is_same(reference, entry.reference):
+    async def _make_room(self, prefix: str) -> bool:
+        return await self._remove_one(NEVER_PRUNE, prefix)
+
+    async def _remove_one(self, percent: float, loading: str = "") -> bool:
+        """The leader is asked before each removal, because a rollback may have begun."""
+        async with self._turn:
+            for key in await self._list_disposable(percent):
+                entry = self._pulled.get(key)
+                if key in self._expected or not await self._is_free(key, entry, loading):
+                    continue
+                is_gone = await self._engine.inspect_image(key) is None
+                if not (is_gone or await self._engine.remove_image(key)):
+                    continue
+                if not is_gone:
+                    name = entry.reference if entry else key
+                    log.info("removed an unneeded image", extra={"image": name})
+                if self._pulled.pop(key, None):
+                    await self._save()
                 return True
         return False
+
+    async def _is_free(self, key: str, entry: _Entry | None, loading: str) -> bool:
+        """Whether no load relies on the image, and nobody has given it another tag."""
+        if entry is None:
+            return bool(
+                self._built and built_parts(key) and not self._built.is_loading(key, loading)
+            )
+        image = await self._engine.inspect_image(key)
+        return image is None or not entry.prune_at or set(image.tags) <= set(entry.tags)
+
+    async def _list_disposable(self, percent: float) -> list[str]:
+        """Ask the leader.  One before 0.5 spares all that it needs."""
+        now = asyncio.get_running_loop().time()
+        self._expected = {key: until for key, until in self._expected.items() if until > now}
+        held = {key: (entry.reference, entry.prune_at) for key, entry in self._pulled.items()}
+        names = await self._built.names() if self._built else ()
+        self._may_have_built = bool(names)
+        held |= {name: (name, DEFAULT_PRUNE_AT) for name in names}
+        if not held:
+            return []
+        asked = sorted({RANKED, *(short_name(reference) for reference, _ in held.values())})
+        answer = await self._ask(pack(asked))
+        is_old = isinstance(unpack(answer, object), list)
+        needs = (
+            ImageNeeds(spared=unpack(answer, list[str])) if is_old else unpack(answer, ImageNeeds)
+        )
+        self._lowest_threshold = min([DEFAULT_PRUNE_AT, *needs.thresholds.values()])
+        for key in await self._find_spared(needs, held):
+            self._expected.pop(key, None)
+            held.pop(key, None)
+        return needs.list_disposable(held, percent)
+
+    async def _find_spared(
+        self, needs: ImageNeeds, held: Mapping[str, tuple[str, int]]
+    ) -> set[str]:
+        """The keys of the images that the spared references name on this node."""
+        spared = set(filter(built_parts, needs.spared))
+        for reference in sorted(set(needs.spared) - spared):
+            if found := await self._engine.inspect_image(reference):
+                spared.add(found.id)
+            else:  # a copy from another node has no name in the engine
+                spared.update(key for key, (own, _) in held.items() if _is_same(reference, own))
+        for name in [name for name, (_, prune_at) in held.items() if not prune_at]:
+            if (kept := await self._engine.inspect_image(name)) and kept.id in spared:
+                spared.add(name)
+        return spared
+
+    async def _forget_removed(self) -> None:
+        """Drop the entries of images that somebody else has removed."""
+        recorded = {key for key, entry in self._pulled.items() if entry.prune_at}
+        if recorded and (removed := recorded.difference(await self._engine.list_images())):
+            self._pulled = {key: entry for key, entry in self._pulled.items() if key not in removed}
+            await self._save()
 
     async def _save(self) -> None:
         data = pack(self._pulled)

@@ -18,6 +18,7 @@ from swarmd.dispatcher.images import (
     list_moving_versions,
     needed,
     nodes_of,
+    rank_images,
     references,
 )
 from swarmd.engine.archive import is_foreign, pinned_digest
@@ -35,6 +36,8 @@ from swarmd.wire.packed import pack, unpack
 
 #: Nodes that are asked for an image at the same time.
 _AT_ONCE = 16
+#: No image has this name, so a leader before 0.5 ignores it.
+RANKED = "?ranked"
 
 #: Returns why the node lacks the image, or "".  Raises SwarmError if the node does not answer.
 PullOn = Callable[[Node, Pull], Awaitable[str]]
@@ -65,8 +68,9 @@ Planned = Callable[[SpecKey], Awaitable[Collection[str]]]
 
 
 def answer_needed(view: View, payload: bytes) -> bytes:
-    """Short names of images → the references that specs use."""
-    return pack(needed(view, unpack(payload, frozenset[str])))
+    """Short names of images → the references that specs use; with `RANKED`, their `ImageNeeds`."""
+    names = unpack(payload, frozenset[str])
+    return pack(rank_images(view, names) if RANKED in names else needed(view, names))
 
 
 async def send_image(

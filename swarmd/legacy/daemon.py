@@ -149,6 +149,7 @@ def init_images(  # noqa: PLR0913, PLR0917 - a released signature
             self.handlers[method] = getattr(copies, handler.__name__)
     copies.arrivals = self.copies.arrivals
     self._engine, self._pruner, self.copies = engine, pruner, copies
+    pruner.manage(self.built)
 
 
 def init_sampler(

@@ -258,10 +258,19 @@ SHARE_IMAGE = _row(
     "Copy the image from another node if a pull fails",
     level=features.IMAGES_LEVEL,
 )
+_FULLNESS = number("(0?[1-9]|[1-9][0-9])%|off", "how full the disk may get, from 1% to 99%, or off")
+#: The thresholds of a service without the label, and of one with `off`: no disk is fuller.
+DEFAULT_PRUNE_AT, NEVER_PRUNE = 85, 100
+
+
+def _parse_fullness(label: str, text: str) -> int:
+    return NEVER_PRUNE if text == "off" else int(_FULLNESS.parse(label, text))
+
+
 PRUNE_IMAGES = _row(
     "swarmd.prune-images",
-    number("(0?[1-9]|[1-9][0-9])%", "how full the disk may get, from 1% to 99%"),
-    'Remove unneeded images when a disk is fuller than this ("85%")',
+    _FULLNESS._replace(parse=_parse_fullness),
+    'Remove old images when a disk is fuller than this, by default 85% ("70%", "off")',
     level=features.IMAGES_LEVEL,
 )
 
@@ -541,7 +550,7 @@ def shares_image(labels: Mapping[str, str]) -> bool:
 
 
 def prune_threshold(labels: Mapping[str, str]) -> int:
-    """The percentage of the disk above which images are pruned; 0 for never."""
+    """The percentage of the disk above which images are pruned; 0 without the label."""
     return value(labels, PRUNE_IMAGES) or 0
 
 

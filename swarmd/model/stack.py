@@ -16,6 +16,8 @@ from swarmd.ports import Timestamp
 
 #: The action of the revision that removes a stack at the end of its TTL.
 EXPIRE = "expire"
+#: The outcome of a revision whose services all came up.
+CONVERGED = "converged"
 
 
 class StackFile(Record, frozen=True, kw_only=True):

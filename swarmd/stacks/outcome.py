@@ -9,7 +9,7 @@ from swarmd.model.ids import ServiceID
 from swarmd.model.sameness import in_one_order, is_same_work
 from swarmd.model.service import CheckState, Service, UpdateState
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.stack import StackRevision
+from swarmd.model.stack import CONVERGED, StackRevision
 from swarmd.model.task import TaskState
 from swarmd.stacks.content import AUTOMATIC_ROLLBACK, changed_in, content_at, is_empty_at, revisions
 from swarmd.store.view import View
@@ -35,7 +35,7 @@ def outcome(view: View, revision: StackRevision) -> str:
                 problems.append(f"{service.name}: {problem}")
     if len(problems) > _NAMED:
         problems[_NAMED:] = [f"{len(problems) - _NAMED} more"]
-    return "; ".join(problems) or "converged"
+    return "; ".join(problems) or CONVERGED
 
 
 def list_superseded(view: View, stack: str, number: int) -> list[str]:

@@ -3,8 +3,6 @@
 So the log carries a spec or a config only once, and both records share it in memory.
 """
 
-from collections.abc import Iterator
-
 from msgspec.structs import replace
 
 from swarmd.model.service import StoredSpec
@@ -40,8 +38,15 @@ def network_names(view: View, spec: ServiceSpec) -> tuple[str, ...]:
     )
 
 
-def list_revised_specs(view: View) -> Iterator[StoredSpec]:
-    """The specs in all revisions whose images and files are kept: not those of expired stacks."""
+def list_revised_specs(view: View) -> list[StoredSpec]:
+    """The specs in the revisions of all stacks that have not expired, oldest first."""
+    dated: list[tuple[int, int, StoredSpec]] = []
     for stack, revisions in view.stacks().items():
+        times = {revision.number: revision.created_at for revision in revisions.values()}
         if list(revisions.values())[-1].action != EXPIRE:
-            yield from (item.service for item in view.stack_objects(stack).values() if item.service)
+            dated += (
+                (times.get(item.number, 0), item.number, item.service)
+                for item in view.stack_objects(stack).values()
+                if item.service
+            )
+    return [stored for *_, stored in sorted(dated, key=lambda entry: entry[:2])]

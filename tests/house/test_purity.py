@@ -75,7 +75,7 @@ IO = {
     "health": "survey",
     "health.doctor": "checks collect echo limits log_files",
     "health.notify": "loop sender sending",
-    "images": "_compression built copies fetch keeping pre_pull renewal sources",
+    "images": "_compression built copies fetch keeping pre_pull prune renewal sources",
     "ingress": "loop",
     "ingress.ipv6_relay": "connections main",
     "ingress.virtual_ips": "loop stale_flows",

@@ -64,13 +64,14 @@ def swarm(monkeypatch: pytest.MonkeyPatch) -> Iterator[Swarm]:
     made.end()
 
 
-def first_task(swarm: Swarm, name: str, image: str, host: str = "h4") -> Task:
+def first_task(swarm: Swarm, name: str, image: str, host: str = "h4", prune_at: str = "") -> Task:
     template = {
         "ContainerSpec": {"Image": image},
         "Placement": {"Constraints": [f"node.hostname=={host}"]},
         "RestartPolicy": {"Condition": "none"},
     }
-    spec = {"Name": name, "Labels": {"swarmd.share-image": "yes"}, "TaskTemplate": template}
+    labels = {"swarmd.share-image": "yes"} | ({"swarmd.prune-images": prune_at} if prune_at else {})
+    spec = {"Name": name, "Labels": labels, "TaskTemplate": template}
     swarm.loop.run_until_complete(post(swarm.first, "service_create", spec))
     swarm.loop.run_until_complete(asyncio.sleep(5))
     view = swarm.first.daemon.view()
@@ -123,7 +124,7 @@ def test_a_reported_digest_does_not_select_a_copy(swarm: Swarm) -> None:
 
 @pytest.mark.parametrize(("used", "is_kept"), [(PINNED.replace("@", ":1@"), True), ("app", False)])
 def test_pruning_knows_a_copy_by_its_digest(swarm: Swarm, used: str, is_kept: bool) -> None:
-    task, machine = first_task(swarm, "a", used), swarm.second
+    task, machine = first_task(swarm, "a", used, prune_at="1%"), swarm.second
     machine.engine.images.add("copy")
     pull = Pull(image=PINNED, version=(task.service_id, task.spec_version), prune_at=1)
     swarm.loop.run_until_complete(

@@ -43,6 +43,7 @@ from swarmd.model.container_options import NO_OPTIONS, ContainerOptions, options
 from swarmd.model.features import (
     CANARY_LEVEL,
     CONTAINER_OPTIONS_LEVEL,
+    DISK_LEVEL,
     GENERATED_SECRETS_LEVEL,
     HOOKS_LEVEL,
     IMAGE_VOLUMES_LEVEL,
@@ -66,7 +67,7 @@ from swarmd.model.routes import is_in_mesh, routes_of, with_traefik
 from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.schedule import overlaps_runs
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import CANARY, PREFER, PUBLISH_ON, STRATEGY, turned_on
+from swarmd.model.settings import CANARY, PREFER, PRUNE_IMAGES, PUBLISH_ON, STRATEGY, turned_on
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec
 from swarmd.model.storage.homes import check_failover_removal
 from swarmd.model.storage.operation import describe_incoming_mount
@@ -243,6 +244,8 @@ def _check_label_levels(view: View, spec: ServiceSpec) -> None:
     if share and is_new:
         check_level(view, CANARY_LEVEL, "canaries")
         check_nodes(view, CANARY_LEVEL, "canaries")  # each node shares out its own connections
+    if spec.labels.get(PRUNE_IMAGES) == "off":
+        check_level(view, DISK_LEVEL, f"the label {PRUNE_IMAGES}=off")
     # These two may predate their meaning.
     kept = {(label, stored.get(label)) for label in (PREFER, STRATEGY)}
     for setting in turned_on(dict(spec.labels.items() - kept)):

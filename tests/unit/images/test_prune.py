@@ -1,0 +1,112 @@
+"""Which images a filling disk gives up, and whole daemons on a small disk."""
+
+from collections.abc import Iterator
+from random import Random
+
+import pytest
+
+from swarmd.dispatcher.images import ImageNeeds
+from swarmd.errors import BadRequestError
+from swarmd.images import prune, sources
+from swarmd.model.names import built_name
+from swarmd.ports import DiskSpace
+from swarmd.sim.fakes.meters import IdleMeters
+from swarmd.sim.workloads.client import Client
+from tests.unit.stacks.simulated import Shop, simulated
+
+OLDEST, OLD, EXPIRED = (built_name("shop", "web", "amd64", digit * 64) for digit in "123")
+HELD = {"id": ("app:1", 85), OLD: (OLD, 85), OLDEST: (OLDEST, 85), EXPIRED: (EXPIRED, 85)}
+LAYER_BYTES = 20_000
+
+
+@pytest.mark.parametrize(
+    ("percent", "thresholds", "disposable"),
+    [
+        (85, {}, []),
+        (86, {}, [EXPIRED, "id", OLDEST, OLD]),
+        (60, {"app": 50}, ["id"]),
+        (100, {"swarmd.invalid/shop/web": 100}, ["id"]),
+        (100, {"swarmd.invalid/blog/web": 100, "app": 100}, [EXPIRED, OLDEST, OLD]),
+    ],
+)
+def test_the_least_useful_go_first(percent: int, thresholds: dict, disposable: list[str]) -> None:
+    needs = ImageNeeds(old=[OLDEST, OLD], thresholds=thresholds)
+    assert needs.list_disposable(HELD, percent) == disposable
+
+
+class SmallDisks(Shop):
+    """Each built image takes a layer's room, beside `other_bytes`."""
+
+    total_bytes, other_bytes = 100 * LAYER_BYTES, 0
+
+    def ship(self, number: int, size: int = LAYER_BYTES, stack: str = "shop") -> str:
+        layer, client = Random(number).randbytes(size), Client(self.swarm.world)
+        return self.swarm.loop.run_until_complete(client.ship(stack, "web", layer))
+
+    def release(self, *images: str, label: str = "") -> None:
+        """Deploy each image, and have the tasks and specs of the former ones forgotten."""
+        labels = {"swarmd.prune-images": label} if label else {}
+        for image in images:
+            deploy = {"labels": labels, "update_config": {"monitor": "1s"}}
+            self.deploy({"web": {"image": image, "deploy": deploy}})
+            self.wait(8)
+
+    def list_held(self, images: list[str]) -> list[str]:
+        machines = self.swarm.world.machines
+        return [image for image in images if any(image in host.engine.images for host in machines)]
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch: pytest.MonkeyPatch) -> Iterator[SmallDisks]:
+    async def disk(meters: IdleMeters, _path: str) -> DiskSpace:
+        hosts = (host for host in made.swarm.world.live() if host.daemon.node)
+        own = [host for host in hosts if host.daemon.node.images._pruner._meters is meters]
+        count = sum(name in host.engine.built for host in own for name in host.engine.images)
+        return DiskSpace(
+            used_bytes=made.other_bytes + count * LAYER_BYTES, total_bytes=made.total_bytes
+        )
+
+    monkeypatch.setattr(prune, "PERIOD_S", 5)
+    monkeypatch.setattr("tests.unit.stacks.simulated.Shop", SmallDisks)
+    with simulated(1, tmp_path) as made:
+        monkeypatch.setattr(IdleMeters, "disk", disk)
+        made.ok("swarm update --task-history-limit 1")
+        yield made
+
+
+@pytest.mark.slow
+def test_old_builds_give_way_and_do_not_come_back(shop: SmallDisks) -> None:
+    images = [shop.ship(number) for number in range(5)]
+    shop.release(*images)
+    shop.other_bytes = 81 * LAYER_BYTES
+    shop.wait(6)
+    assert shop.list_held(images) == images[1:]
+    refused = shop("stack rollback -d shop 1")
+    assert "no node that answers has the image" in refused.err
+    assert shop.specs()["shop_web"].image == images[-1]
+
+    # Five layers fit beside the reserve, and an archive takes twice its size.
+    images.append(shop.ship(5, 12 * LAYER_BYTES // 5))
+    assert shop.list_held(images) == images[2:]
+
+    shop.other_bytes = 95 * LAYER_BYTES
+    shop.wait(35)
+    assert shop.list_held(images) == images[3:], "the last two releases, and one without a spec yet"
+    with pytest.raises(BadRequestError, match="has no old image to remove"):
+        shop.ship(6)
+
+
+@pytest.mark.slow
+def test_pulled_images_give_way_unless_that_is_turned_off(shop: SmallDisks, monkeypatch) -> None:
+    images = [f"app:{number}" for number in range(4)]
+    for host in shop.swarm.world.machines:
+        host.engine.images.add("mine:1")
+    shop.release("mine:1", *images)
+    shop.release(images[-1], label="off")
+    shop.other_bytes = 95 * LAYER_BYTES
+    shop.wait(6)
+    assert shop.list_held(images) == images
+    monkeypatch.setattr(sources, "RANKED", "unknown to a leader before 0.5")
+    shop.release(images[-1])
+    assert shop.list_held(["mine:1", *images])[:1] == ["mine:1"]
+    assert shop.list_held(images) == images[2:]
