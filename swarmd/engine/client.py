@@ -394,6 +394,10 @@ class DockerEngine:
         path = f"/containers/{container_id}/json"
         return bool(await self._inspected(path, volumes.starts_with_engine))
 
+    async def disk_usage(self) -> Mapping[str, int]:
+        """As `Engine.disk_usage`."""
+        return volumes.parse_disk_usage(await self._calls.call("GET", "/system/df"))
+
     async def volume_sizes(self) -> Mapping[str, int]:
         """Bytes by name.  An engine before 23.0 measures its images and containers too."""
         return volumes.sizes(await self._calls.call("GET", "/system/df", {"type": "volume"}))

@@ -42,6 +42,21 @@ class _Volumes(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     volumes: list[_Volume] | None = None
 
 
+class _Sized(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """A container, or a record of the build cache."""
+
+    size: int = 0
+    size_rw: int = 0
+    #: an image has the same layer
+    shared: bool = False
+
+
+class _DiskUsage(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    layers_size: int = 0
+    containers: list[_Sized] | None = None
+    build_cache: list[_Sized] | None = None
+
+
 class _Mount(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     #: of a volume
     name: str = ""
@@ -209,4 +224,15 @@ def sizes(data: bytes) -> dict[str, int]:
         seen.name: seen.usage_data.size
         for seen in decoded(data, _Volumes).volumes or ()
         if seen.usage_data and seen.usage_data.size >= 0
+    }
+
+
+def parse_disk_usage(data: bytes) -> dict[str, int]:
+    """Sum up the response of `GET /system/df`, as `Engine.disk_usage`."""
+    usage = decoded(data, _DiskUsage)
+    return {
+        "images": usage.layers_size,
+        "containers": sum(max(container.size_rw, 0) for container in usage.containers or ()),
+        "volumes": sum(sizes(data).values()),
+        "build cache": sum(record.size for record in usage.build_cache or () if not record.shared),
     }

@@ -9,6 +9,7 @@ from swarmd.dispatcher.scheduler.lost_data import advise_if_lost
 from swarmd.health.problem import CERTAIN, PLANNED, Facts, Finding, Problem, Topic, Undecided
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import quote_word
+from swarmd.model.faults import FaultKind
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.task import VACATED
@@ -19,6 +20,14 @@ from swarmd.wire.times import rfc3339
 
 #: Percent of a disk: below the first it is well again, from the others on a warning, and critical.
 _ROOMY, _FILLING, _FULL = 85, 90, 97
+#: By what takes most of a disk.  Only a person knows which images and volumes may go.
+_DISK_COMMANDS = {
+    "images": "docker image ls",
+    "containers": "docker ps --all --size",
+    "volumes": "swarmd volume ls",
+    "build cache": "docker builder prune --all",
+    "other files": "du -xh --max-depth 4 --threshold 500M /",
+}
 
 
 def node_key(node_id: str) -> str:
@@ -132,14 +141,18 @@ def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
         return
     percent = 100 * disk.used_bytes // disk.total_bytes
     if percent >= _FILLING:
+        faults = report.faults if (report := facts.reports.get(node.id)) else ()
+        usage = next((fault for fault in faults if fault.kind == FaultKind.DISK), None)
+        command = _DISK_COMMANDS.get(usage.subject if usage else "", "docker system df")
+        host = "a manager" if command.startswith("swarmd") else quote_word(_name(node))
         yield Problem(
             key=key,
             topic=Topic.DISK,
             severity=Severity.CRITICAL if percent >= _FULL else Severity.WARNING,
             title=f"the disk of {_name(node)} is {percent}% full",
             cause=f"{size_text(max(0, disk.total_bytes - disk.used_bytes))} are free for images, "
-            "volumes and logs",
-            command=f"docker system df    # on {quote_word(_name(node))}",
+            "volumes and logs" + (f". {usage.detail}" if usage else ""),
+            command=f"{command}    # on {host}",
             node_id=node.id,
         )
     elif percent >= _ROOMY:

@@ -44,6 +44,8 @@ class FaultKind(StrEnum):
     FOREIGN_WRITER = "foreign-writer"
     #: none; the count is how full the pool is, in percent, or 0 if it cannot be used
     POOL = "pool"
+    #: what takes most of a filling disk: a key of `Engine.disk_usage`, or "other files"
+    DISK = "disk"
 
 
 class Fault(Record, frozen=True, kw_only=True):

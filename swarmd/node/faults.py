@@ -1,20 +1,29 @@
-"""Collects the faults of a node's parts for its heartbeats, and looks for foreign writers."""
+"""Collects the faults of a node's parts for its heartbeats, and watches its disk and writers."""
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from swarmd.agent.local import Local
 from swarmd.dataplane.loop import DataPlanes
 from swarmd.errors import EngineError
 from swarmd.health.writer_faults import list_writer_faults
+from swarmd.lib.golang import size_text
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.storage.writers import needs_guard
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.volumes.take_over.runner import TakeOvers
 
+log = logging.getLogger(__name__)
+
 _WRITERS_INTERVAL_S: Seconds = 30.0
+_DISK_INTERVAL_S: Seconds = 30.0
+#: From here on a node finds out what fills its disk, so that the leader's warning at 90% can say it.
+_FILLING_PERCENT = 88
+#: That reads all volumes, so it is repeated only when the disk has changed, or after this time.
+_MAX_USAGE_AGE_S: Seconds = 3600.0
 
 
 class NodeFaults:
@@ -32,6 +41,7 @@ class NodeFaults:
         self._planes, self._take_overs = planes, take_overs
         self._list_pool_faults = list_pool_faults
         self._of_writers: Sequence[Fault] = ()
+        self._of_disk: Fault | None = None
 
     def list_faults(self) -> Iterator[Fault]:
         """All faults at this moment."""
@@ -42,6 +52,38 @@ class NodeFaults:
         yield from self._take_overs.list_faults()
         yield from self._list_pool_faults()
         yield from self._of_writers
+        if self._of_disk:
+            yield self._of_disk
+
+    async def watch_disk(self, get_engine_root: Callable[[], str | None]) -> None:
+        """Tell what fills the engine's disk while it is nearly full, until cancelled."""
+        clock, measured_at = self._ports.clock, 0.0
+        while True:
+            await asyncio.sleep(_DISK_INTERVAL_S)
+            if (root := get_engine_root()) is None:
+                continue
+            try:
+                space = await self._ports.meters.disk(root)
+                percent = 100 * space.used_bytes // (space.total_bytes or 1)
+                is_known = self._of_disk is not None and abs(self._of_disk.count - percent) <= 1
+                if percent < _FILLING_PERCENT:
+                    self._of_disk = None
+                elif not is_known or clock.monotonic() - measured_at > _MAX_USAGE_AGE_S:
+                    self._of_disk = await self._measure_disk(space.used_bytes, percent)
+                    measured_at = clock.monotonic()
+            except OSError as error:
+                log.debug("could not measure the disk", extra={"reason": str(error)})
+
+    async def _measure_disk(self, used_bytes: int, percent: int) -> Fault:
+        try:
+            sizes = dict(await self._ports.engine.disk_usage())
+        except EngineError as error:
+            detail = f"The engine could not measure them: {error.message}"
+            return Fault(kind=FaultKind.DISK, detail=detail, count=percent)
+        sizes["other files"] = max(used_bytes - sum(sizes.values()), 0)
+        names = sorted(sizes, key=lambda name: -sizes[name])
+        parts = ", ".join(f"{size_text(sizes[name])} of {name}" for name in names if sizes[name])
+        return Fault(kind=FaultKind.DISK, subject=names[0], detail=f"It has {parts}", count=percent)
 
     async def watch_writers(self, list_tasks: Callable[[], Sequence[Local]]) -> None:
         """Run until cancelled.  The leader cannot ask a node behind NAT for its containers."""

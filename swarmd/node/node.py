@@ -245,6 +245,7 @@ class Node:
                     ("stamps", partial(self.stamps.run, self.agent.get_engine_root)),
                     ("take-overs", self.take_overs.own.run),
                     ("writers", partial(self._faults.watch_writers, self._tasks)),
+                    ("disk", partial(self._faults.watch_disk, self.agent.get_engine_root)),
                     ("kept logs", self.keeper.run),
                 ):
                     group.create_task(self._ports.supervise(name, run))

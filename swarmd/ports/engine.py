@@ -341,6 +341,10 @@ class Engine(Protocol):
         """
         ...
 
+    async def disk_usage(self) -> Mapping[str, int]:
+        """Bytes by `images`, `containers`, `volumes` and `build cache`.  Reads all their directories."""
+        ...
+
     async def volume_sizes(self) -> Mapping[str, int]:
         """Bytes by name, of the volumes on the engine's own disk.  Reads all their directories."""
         ...

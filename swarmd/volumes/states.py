@@ -1,18 +1,22 @@
 """Tells who uses each volume of a node, and which volumes are left over.  Pure."""
 
+import contextlib
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from datetime import UTC, datetime
 from enum import StrEnum
 from itertools import filterfalse
 from typing import NamedTuple
 
 import msgspec
 
+from swarmd.model.cluster import from_logical_time
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service, is_sticky
+from swarmd.model.spec import SECOND
 from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.operation import KEPT_SUFFIX, Action, Mode, operation_id
 from swarmd.model.storage.stamps import Condition, CopyRole, ExpectedCopy, admits, parse_stamp
@@ -78,6 +82,8 @@ class NodeVolume(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     option_names: tuple[str, ...] = ()
     #: the stack that owns it, if any
     stack: str = ""
+    #: of an old copy: when it was set aside or its slot left; None if that is not known
+    old_since: str | None = None
 
 
 class _Reference(NamedTuple):
@@ -130,8 +136,22 @@ def node_volumes(
                 target=volume.target,
                 option_names=tuple(sorted(volume.options)),
                 stack=_find_owner(view, node, volume),
+                old_since=_find_old_since(view, node, volume.name)
+                if state is State.OLD_COPY
+                else None,
                 tasks=dict(_find_last_tasks(view, volume)),
             )
+
+
+def _find_old_since(view: View, node: Node, name: str) -> str | None:
+    if suffix := KEPT_SUFFIX.search(name):
+        with contextlib.suppress(ValueError):  # anybody can name a volume so
+            at = datetime.strptime(suffix[0], "-before-%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
+            return rfc3339(int(at.timestamp()) * SECOND)
+    record = find_record_on(view, name, node.id)
+    changes = filter(None, map(node.home_changes.get, record.homes if record else ()))
+    left_at = max((change.at for change in changes if not change.is_home), default=0)
+    return rfc3339(from_logical_time(view.cluster, left_at)) if left_at else None
 
 
 def _find_owner(view: View, node: Node, volume: Volume) -> str:

@@ -116,6 +116,8 @@ NETWORK = _only(
     Options=lambda options: {"Count": len(options), "IsEncrypted": "encrypted" in options},
     Labels=_labels,
 )
+#: Their names are the sources of mounts, which are left out.
+VOLUMES = _only(Volumes=_only("NodeID Stack Driver State SizeBytes OldSince"))
 DAEMON = _only(
     "Hostname",
     Versions=_only("swarmd Python Kernel"),

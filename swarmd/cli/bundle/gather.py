@@ -86,6 +86,13 @@ class _Report:
         networks = self._part("networks.json", "the swarm's networks", asked, allowed.NETWORK)
         gist.learn(one["Name"] for one in networks or ())
         self._part("tasks.json", "the tasks", self._get("/tasks"), allowed.task(gist))
+        asked = self._get("/swarmd/volumes", {"sizes": "1"})
+        self._part(
+            "volumes.json",
+            "the sizes of volumes, and the ages of old copies",
+            asked,
+            allowed.VOLUMES,
+        )
         about = "what is wrong now; Follows is the Key of a problem's cause"
         self._part("problems.json", about, self._get("/swarmd/problems"), allowed.problem(gist))
         asked = self._get("/swarmd/history", {"limit": str(_EVENTS)})

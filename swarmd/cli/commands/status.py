@@ -12,10 +12,11 @@ from swarmd.cli.commands.swarms.overview import show_all_swarms
 from swarmd.cli.format.tables import Json, age, json_text, utc_now
 from swarmd.client.http import Client
 from swarmd.client.operations import OPERATIONS
+from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 
 _INCIDENTS, _EFFECTS, _CHANGES = 8, 4, 6
-_MAX_UNSAVED = 5
+_MAX_UNSAVED = _MAX_OLD_COPIES = 5
 _NO_QUORUM = "quorum"
 _COLOURS = {"critical": "red", "warning": "yellow"}
 
@@ -42,6 +43,12 @@ def status(
     else:
         click.echo(_counts(client.list("/nodes"), client.list("/services", {"status": "true"})))
         _print_problems(problems, is_whole=everything)
+        if full := {one["NodeID"] for one in problems if one["Kind"] == "disk"}:
+            volumes = client.get("/swarmd/volumes", {"sizes": "1"})["Volumes"]
+            for node_id in sorted(full):
+                own = [volume for volume in volumes if volume["NodeID"] == node_id]
+                for line in _describe_old_copies(own, is_whole=everything):
+                    click.echo(line)
         if hint := describe_missing_backups(client):
             click.echo(f"\n{hint}")
         query = {"kind": "service,node,swarm", "limit": str(_CHANGES)}
@@ -54,6 +61,22 @@ def status(
 def _print_problems(problems: Sequence[Json], *, is_whole: bool) -> None:
     lines = problem_lines(problems, utc_now(), is_whole=is_whole)
     click.echo("\n".join(lines), color=sys.stdout.isatty() and not os.environ.get("NO_COLOR"))
+
+
+def _describe_old_copies(volumes: Sequence[Json], *, is_whole: bool) -> Iterator[str]:
+    """The old copies among one node's volumes, the largest first."""
+    copies = [volume for volume in volumes if volume["State"] == "old copy"]
+    if not copies:
+        return
+    copies.sort(key=lambda copy: (-(copy["SizeBytes"] or 0), copy["Name"]))
+    yield f"\nOld copies on {one_line(copies[0]['Hostname'])}:"
+    for copy in copies if is_whole else copies[:_MAX_OLD_COPIES]:
+        size = "not measured" if copy["SizeBytes"] is None else size_text(copy["SizeBytes"])
+        since = f", left {age(copy['OldSince'], utc_now()).lower()}" if copy.get("OldSince") else ""
+        yield f"{'':10}{one_line(copy['Name'])}: {size}{since}"
+    if not is_whole and copies[_MAX_OLD_COPIES:]:
+        yield f"{'':10}and {len(copies) - _MAX_OLD_COPIES} more"
+    yield f"{'':10}next: swarmd volume rm --old-copies --node {copies[0]['NodeID']}"
 
 
 def describe_missing_backups(client: Client, stack: str = "") -> str:

@@ -334,6 +334,12 @@ class SimEngine:
         await self._reach()
         self._state.held = self._state.volumes.keys() & set(names)
 
+    async def disk_usage(self) -> Mapping[str, int]:
+        """As `Engine.disk_usage`: only built images have a size."""
+        state = await self._call()
+        blobs = {blob for name in state.images for blob in state.built.get(name, ())}
+        return {"images": sum(map(len, blobs))}
+
     async def volume_sizes(self) -> Mapping[str, int]:
         """As `Engine.volume_sizes`: simulated volumes are empty."""
         return dict.fromkeys((await self._call()).volumes, 0)

@@ -1,5 +1,7 @@
 """A task starts only on the copy that its volume's record names, and the advice gets it there."""
 
+import re
+
 import pytest
 from msgspec.structs import replace
 
@@ -8,6 +10,7 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.homes import MOST_CHANGES, HomeChange, merged
 from swarmd.model.storage.stamps import Condition, CopyRole, encode_stamp, parse_stamp
 from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.ports import DiskSpace
 from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.world import Machine
 from swarmd.store import store
@@ -57,6 +60,23 @@ def test_a_move_leaves_one_current_stamp_and_holds_both_copies(site: Site) -> No
     run(site, "swarmd down --volumes")
     assert not site.swarm.first.daemon.view().volumes()
     run(site, UP)
+
+
+def test_a_full_disk_names_what_fills_it_and_its_old_copies(site: Site, monkeypatch) -> None:
+    async def measure(_path: str) -> DiskSpace:
+        return DiskSpace(used_bytes=92 << 30, total_bytes=100 << 30)
+
+    _, second, third = site.world.machines
+    move_and_write(site, "blog_db")
+    monkeypatch.setattr(second.daemon._ports.meters, "disk", measure)
+    site.user.wait(50)
+    status = read_status(site)
+    assert "the disk of h2 is 92% full" in status
+    assert re.search(r"It has 92GiB of other files\n +next: du -xh .* # on h2", status)
+    assert re.search(r"Old copies on h2:\n +blog_data: 0B, left .* ago", status)
+    run(site, next(command for command in find_commands(status) if "--old-copies" in command))
+    assert "Old copies" not in read_status(site)
+    assert NEW_ROW in read(third)
 
 
 def test_a_start_writes_no_entry_of_its_own(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -154,6 +154,7 @@ def test_a_mark_in_every_place_for_secrets_is_nowhere_in_the_report(
         "GET /version": {"Components": [{"Name": "Engine", "Details": {"a": MARK}}]},
         "GET /info": INFO,
         "GET /networks": [network],
+        "GET /swarmd/volumes": {"Volumes": [{"Name": MARK, "State": "old copy", "SizeBytes": 7}]},
         "GET /swarmd/doctor": marked_findings(),
         "GET /swarmd/nodes/n1/logs": marked_log(tmp_path),
         "GET /swarmd/nodes/n2/logs": Answer({"message": f"node host-n2 is down ({URL})"}, 503),
@@ -176,6 +177,7 @@ def test_a_mark_in_every_place_for_secrets_is_nowhere_in_the_report(
     assert "The clock is not synchronized" in files["doctor.json"]
     assert "backup … db failed" in files["doctor.json"]
     assert '"node.labels.key!=…"' in files["services.json"]
+    assert json.loads(files["volumes.json"])["Volumes"] == [{"State": "old copy", "SizeBytes": 7}]
     assert '"swarmd.managers": "3"' in files["info.json"]
     assert all(f"- {name}: " in files["README.txt"] for name in files.keys() - {"README.txt"})
     assert "- the log of host-n2-n2: … host-n2 … down" in files["README.txt"]

@@ -264,7 +264,7 @@ def test_a_waiting_canary_holds_the_release(laptop, deployed):
 
 
 def problem(severity, command=""):
-    empty = dict.fromkeys(("Follows", "Since", "Cause"), "")
+    empty = dict.fromkeys(("Kind", "Follows", "Since", "Cause"), "")
     return {"Key": "key", "Severity": severity, "Title": "web is down", "Command": command, **empty}
 
 

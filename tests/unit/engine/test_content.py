@@ -11,6 +11,7 @@ from swarmd.agent.actions import Pull
 from swarmd.engine import content
 from swarmd.engine.archive import digest_of
 from swarmd.engine.client import DockerEngine
+from swarmd.engine.volumes import parse_disk_usage
 from swarmd.images.prune import Pruner
 from swarmd.ports import DiskSpace
 from swarmd.ports.engine import EngineImage
@@ -65,6 +66,20 @@ async def test_the_pruner_checks_the_disk_that_has_the_images(
         await pruner.record(EngineImage(id="i"), Pull(image="a", version=("s", 1), prune_at=1))
         await pruner.prune()
     assert meters.measured == folder
+
+
+def test_the_disk_usage_counts_no_layer_twice() -> None:
+    answer = {
+        "LayersSize": 100,
+        "Containers": [{"SizeRw": 2, "SizeRootFs": 102}, {}],
+        "Volumes": [
+            {"Name": "a", "UsageData": {"Size": 30}},
+            {"Name": "nfs", "UsageData": {"Size": -1}},
+        ],
+        "BuildCache": [{"Size": 50, "Shared": True}, {"Size": 4, "Shared": False}],
+    }
+    usage = parse_disk_usage(json.dumps(answer).encode())
+    assert usage == {"images": 100, "containers": 2, "volumes": 30, "build cache": 4}
 
 
 def test_manifests_are_found_under_a_moved_root(config: Path) -> None:
