@@ -381,10 +381,9 @@ class Tables(CopyOnWrite):
 
     def _free_ips(self, network_id: NetworkID, addresses: tuple[str, ...], holder: str) -> None:
         self._unshare("_holders")
-        inner = self._own_inner(self._holders, network_id)
         for address in addresses:
-            if inner.get(address) == holder:
-                del inner[address]
+            if self._holders.get(network_id, {}).get(address) == holder:
+                self._remove(self._holders, network_id, address)
 
     def _free_task_ips(self, task: Task) -> None:
         for attachment in task.held:
