@@ -97,9 +97,9 @@ def servers_not_counted(patch: pytest.MonkeyPatch) -> None:
 def a_round_that_reports_without_copying(patch: pytest.MonkeyPatch) -> None:
     fetch, received = mirror_keeper.fetch_snapshot, []
 
-    async def fetch_once(*args):
+    async def fetch_once(*args, **options):
         if not received:
-            received.append(await fetch(*args))
+            received.append(await fetch(*args, **options))
         return received[0]
 
     patch.setattr(mirror_keeper, "fetch_snapshot", fetch_once)
