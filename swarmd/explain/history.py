@@ -37,6 +37,8 @@ class EventQuery(msgspec.Struct, frozen=True, kw_only=True):
     before: int | None = None
     #: whether the caller may see an event; None: all
     is_seen: Callable[[Event], bool] | None = None
+    #: leave out what a schedule has done
+    skips_routine: bool = False
 
     def matches(self, event: Event) -> bool:
         """Whether the event is selected."""
@@ -88,8 +90,9 @@ def search(view: View, query: EventQuery, limit: int) -> Iterator[list[Event]]:
     """Yield selected events in batches, in no order; the newest `limit` are among them."""
     if query.kinds != {Kind.TASK}:
         yield from _search(view.object_history, query, limit)
-    if not query.kinds or not query.kinds.isdisjoint((Kind.TASK, Kind.NODE)):
-        yield from _search(view.task_history, query, limit)
+    routine = () if query.skips_routine else (Kind.SERVICE, Kind.CLUSTER)
+    if kinds := frozenset(query.kinds or SUMMARIES).intersection((Kind.TASK, Kind.NODE, *routine)):
+        yield from _search(view.task_history, msgspec.structs.replace(query, kinds=kinds), limit)
 
 
 def _search(log: History, query: EventQuery, limit: int) -> Iterator[list[Event]]:
@@ -129,7 +132,7 @@ def _undo(
         for event in chunk.events():
             if event.time <= at:
                 return
-            is_overflow = of_tasks and event.subject.kind == Kind.NODE
+            is_overflow = of_tasks and event.subject.kind != Kind.TASK
             if event.is_access or is_overflow:
                 continue
             subject, before = event.subject, event.before

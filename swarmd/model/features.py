@@ -194,3 +194,5 @@ DRAINS_LEVEL = 10
 RENEWALS_LEVEL = 10
 #: A node lists the slots that have snapshots in its pool, and prunes images by default.
 DISK_LEVEL = 10
+#: The history files what a schedule has done with the events of tasks.
+ROUTINE_EVENTS_LEVEL = 10

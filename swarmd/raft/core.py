@@ -74,6 +74,8 @@ class Core:
         #: connected peers and their role in pysyncobj: "voter", "learner", or "" for a non-member
         self._peer_roles: dict[RaftID, str] = {}
         self._synced_configuration: Configuration | None = None
+        #: the size of the commands that were applied since the start
+        self.applied_bytes = 0
 
     def start(self, now: Seconds, image: bytes | None) -> None:
         """Start from the snapshot `image`, or from an empty state if it is None."""
@@ -301,8 +303,7 @@ class Core:
             return  # a later one was received meanwhile
         self.transfers.took(head)
         self.log.membership.rebase(head.index, head.configuration)
-        # Two entries stay at least: pysyncobj looks at both ends of the log (D16).
-        self.log.deleteEntriesTo(max(0, head.index - self.log.first_index - 1 - keep_entries))
+        self.log.compact(head.index, keep_entries)
 
     # ---- hooks that pysyncobj calls --------------------------------------------------------------
 
@@ -311,6 +312,7 @@ class Core:
 
         After any other exception pysyncobj would apply the entry again, forever (D14).
         """
+        self.applied_bytes += len(command)
         if command[0] != REGULAR:
             return b""
         try:

@@ -24,7 +24,7 @@ def reconcile(log: Log, head: Head | None, keep_entries: int) -> None:
             f"entries {head.index + 1} to {log.first_index - 1} are in neither journal nor snapshot"
         )
     if log.entries and log.term_at(head.index) == head.term:
-        log.deleteEntriesTo(max(0, head.index - log.first_index - 1 - keep_entries))
+        log.compact(head.index, keep_entries)
         return
     log.clear()
     log.add(*head.previous)

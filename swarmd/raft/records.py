@@ -28,6 +28,8 @@ _INDEX_AND_TERM = struct.Struct("<QQ")
 _INDEX = struct.Struct("<Q")
 #: The offset of a proposed command in its entry, after the type byte.
 _BODY_OFFSET = 1
+#: The size limit of the entries that are kept before a snapshot.
+_MAX_KEPT_BYTES = 4 << 20
 
 
 def keys_of(entry: Entry) -> Keys:
@@ -188,6 +190,17 @@ class Log:
     def put_back(self, keys: Keys) -> None:
         """Put the keys that still exist back into the replayed entries."""
         self.entries = [with_keys_of(keys, entry) for entry in self.entries]
+
+    def compact(self, snapshot_index: int, keep_entries: int) -> None:
+        """Drop what a snapshot covers, but for up to `keep_entries` that slow followers may need."""
+        # The snapshot's last two entries stay: pysyncobj looks at both ends of the log (D16).
+        first, size = snapshot_index - self.first_index - 1, 0
+        for command, _, _ in reversed(self.entries[max(0, first - keep_entries) : max(0, first)]):
+            size += len(command)
+            if size > _MAX_KEPT_BYTES:
+                break
+            first -= 1
+        self.deleteEntriesTo(first)
 
     def destroy_keys(self, needed: Collection[str], last: int) -> None:
         """Zero all but the `needed` keys in entries up to `last`, so no other member gets them."""

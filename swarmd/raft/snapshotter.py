@@ -23,6 +23,8 @@ _RETRY_DELAY_S: Seconds = 10.0
 #: How long the snapshot's image stays in memory after a peer last needed it.
 _IMAGE_IDLE_TIMEOUT_S: Seconds = 5.0
 _BATCH_BYTES = 256 << 10
+#: New entries of this size make a snapshot due, however few they are.  The log is in memory.
+_SNAPSHOT_INTERVAL_BYTES = 16 << 20
 
 
 class Snapshotter:
@@ -42,6 +44,8 @@ class Snapshotter:
         self._failure: CorruptError | None = None
         #: when a peer last needed the image in memory
         self._image_used_at: Seconds = 0.0
+        #: the core's `applied_bytes` that the last written snapshot covers
+        self._covered_bytes = 0
 
     def turn(self, now: Seconds) -> None:
         """At the start of a turn, compact the log after a finished snapshot and start the next.
@@ -63,7 +67,9 @@ class Snapshotter:
 
     def _is_snapshot_due(self) -> bool:
         new_entries = self._core.syncobj.applied - self._core.transfers.index
-        return new_entries >= self.config.snapshot_interval and self._finished is None
+        is_large = self._core.applied_bytes - self._covered_bytes >= _SNAPSHOT_INTERVAL_BYTES
+        interval = 1 if is_large else self.config.snapshot_interval
+        return new_entries >= interval and self._finished is None
 
     async def run(self) -> None:
         """Write and load snapshots until cancelled, or until a failure that `turn` will raise."""
@@ -90,6 +96,7 @@ class Snapshotter:
         if snapshot is None:
             return
         head, parts = snapshot
+        applied_bytes = self._core.applied_bytes
         writer, run = self._storage.snapshot_writer(), self._disk.run
         try:
             await run(partial(writer.begin, head))
@@ -111,7 +118,7 @@ class Snapshotter:
             await run(writer.abort)
             raise
         log.info("wrote a snapshot", extra={"index": head.index})
-        self._finished = head
+        self._finished, self._covered_bytes = head, applied_bytes
         self._wake()
 
 

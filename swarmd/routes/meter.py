@@ -28,6 +28,8 @@ MAX_FAILURES_PER_ROUTE, _MAX_FAILURES = 200, 10_000
 _MAX_RATE_LIMITED = 10
 #: Without a word from the leader for this long, ejected tasks get requests again.
 _EJECTION_LEASE_S: Seconds = 30.0
+#: Of the addresses that no routed task has any more, the last so many are remembered.
+_MAX_FORMER_ADDRESSES = 1_000
 
 
 class FailedRequest(msgspec.Struct, frozen=True, gc=False):
@@ -80,9 +82,12 @@ class TrafficMeter:
 
     def note_tasks(self, plane: DataPlane) -> None:
         """Learn the addresses of the routed tasks in this plane."""
+        current: dict[str, str] = {}
         for part in (part for service in plane.services for part in service.networks):
             for backend in part.backends if part.routed_ports else ():
-                self._task_ids |= dict.fromkeys(backend.addresses, backend.task_id)
+                current |= dict.fromkeys(backend.addresses, backend.task_id)
+        former = [item for item in self._task_ids.items() if item[0] not in current]
+        self._task_ids = dict(former[-_MAX_FORMER_ADDRESSES:]) | current
 
     def remove_ejected(self, servers: Servers) -> Servers:
         """The tasks that may get requests."""

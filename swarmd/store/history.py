@@ -18,7 +18,7 @@ from swarmd.model.spec import SECOND
 from swarmd.model.time_reset import TimeReset
 from swarmd.ports import Timestamp
 
-#: Sizes before compression.  Tasks have their own log, so a crash loop evicts no change by a user.
+#: Sizes before compression.  Tasks and schedules have their own log, so they evict no user's change.
 OBJECT_BYTES = 16 << 20
 TASK_BYTES = 32 << 20
 MAX_AGE = 30 * 24 * 3600 * SECOND

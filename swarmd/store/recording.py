@@ -2,6 +2,8 @@
 
 Every manager derives the events from the entries, so the history adds no entry to the Raft log.  A
 change is an event if it changes the summary of its object.  No decision depends on the history.
+
+What a schedule does is routine.  It goes into the log of tasks, so that it evicts no other change.
 """
 
 import hashlib
@@ -12,7 +14,7 @@ import msgspec
 
 from swarmd.lib.golang import duration_text
 from swarmd.model.cluster import Cluster
-from swarmd.model.features import HISTORY_LEVEL, RIGHTS_LEVEL
+from swarmd.model.features import HISTORY_LEVEL, RIGHTS_LEVEL, ROUTINE_EVENTS_LEVEL
 from swarmd.model.history import (
     CertificateSummary,
     ClusterSummary,
@@ -26,9 +28,11 @@ from swarmd.model.history import (
     Summary,
     TaskSummary,
 )
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
+from swarmd.model.spec import ServiceSpec, TaskSpec
 from swarmd.model.storage.operation import Action, Operation, Phase
 from swarmd.model.task import Task, TaskState
 from swarmd.store.entry import (
@@ -50,6 +54,7 @@ ERROR_CHARS = 500
 #: A worker names itself.  With long names, a few of its events would evict all others.
 _MAX_HOSTNAME_CHARS = 253
 
+_SCHEDULED_ACTIONS = (Action.BACKUP, Action.TRIAL, Action.PRUNE)
 _STARTING_STATES = frozenset(
     (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.READY, TaskState.STARTING)
 )
@@ -106,12 +111,26 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
     event = Event(number, tables.time, entry.principal, subject, before, after, reason)
     if is_task:
         tables.task_history = tables.task_history.appended(event)
+    elif reason and reason.cause is Cause.RUN_DUE and entry.feature_level >= ROUTINE_EVENTS_LEVEL:
+        brief = msgspec.structs.replace(event, before=_abridge(before), after=_abridge(after))
+        tables.task_history = tables.task_history.appended(brief)
     elif tables.object_history.is_over_quota(event):
         return
     elif entry.feature_level >= RIGHTS_LEVEL and tables.object_history.is_crowded_by(event):
         tables.task_history = tables.task_history.appended(event)
     else:
         tables.object_history = tables.object_history.appended(event)
+
+
+def _abridge(summary: Summary | None) -> Summary | None:
+    """Keep of a job only its run, and its stack, which decides who may see the event."""
+    if not isinstance(summary, ServiceSummary):
+        return summary
+    spec = summary.spec
+    labels = {key: value for key, value in spec.labels.items() if key == NAMESPACE_LABEL}
+    template = TaskSpec(force_update=0)
+    bare = ServiceSpec(name=spec.name, labels=labels, task_template=template, mode=spec.mode)
+    return ServiceSummary(bare, run=summary.run)
 
 
 def record_time_reset(tables: Tables, entry: Entry, step: int) -> None:
@@ -163,7 +182,12 @@ def _record_operation(tables: Tables, entry: Entry, operation: Operation) -> Non
     summary = OperationSummary(operation.title, operation.phase, operation.problem, backup)
     number, reason = _next_event_number(tables), Reason(Cause.VOLUME, operation.subject)
     event = Event(number, tables.time, entry.principal, subject, summary, summary, reason)
-    tables.object_history = tables.object_history.appended(event)
+    is_scheduled = operation.action in _SCHEDULED_ACTIONS and not operation.is_requested
+    is_routine = is_scheduled and operation.phase is Phase.DONE
+    if is_routine and entry.feature_level >= ROUTINE_EVENTS_LEVEL:
+        tables.task_history = tables.task_history.appended(event)
+    else:
+        tables.object_history = tables.object_history.appended(event)
 
 
 def _record_certificate(tables: Tables, entry: Entry, change: PutCertificate) -> None:

@@ -42,7 +42,7 @@ from swarmd.wire.times import rfc3339
 
 DEFAULT_LIMIT = 100
 MAX_LIMIT = 1_000
-#: The newest runs of a job that are listed, and the events of each kind that are read for that.
+#: The newest runs of a job that are listed, and the events of tasks that are read for that.
 MAX_RUNS, _RUN_EVENTS = 50, 5_000
 #: The events of each kind that are read for a timeline, and how far back its deployments go.
 _MAX_TIMELINE_EVENTS, _DEPLOYMENTS_PERIOD = 2_000, 24 * HOUR
@@ -90,8 +90,12 @@ async def job_runs(call: Call) -> Response:
     """Respond with the newest runs of a job, oldest first.  Another service has none."""
     view = _recording(call.view)
     service = find_service(view, call.request.params["id"])
-    own = EventQuery(object=service.id, kinds=frozenset([Kind.SERVICE]))
-    begun = beginnings(await newest(view, own, _RUN_EVENTS))[-MAX_RUNS:]
+    own = EventQuery(
+        object=service.id,
+        kinds=frozenset([Kind.SERVICE]),
+        is_seen=lambda event: bool(beginnings([event])),
+    )
+    begun = await newest(view, own, MAX_RUNS)
     if not begun:
         return respond.json([])
     query = EventQuery(object=service.id, kinds=frozenset([Kind.TASK]), since=begun[0].time)
@@ -113,7 +117,13 @@ async def _show_timeline(call: Call) -> Response:
         return is_seen and service.id in (event.subject.id, event.subject.service_id)
 
     async def read(kind: Kind, since: Timestamp) -> list[Event]:
-        query = EventQuery(object=service.id, kinds=frozenset([kind]), since=since, is_seen=is_own)
+        query = EventQuery(
+            object=service.id,
+            kinds=frozenset([kind]),
+            since=since,
+            is_seen=is_own,
+            skips_routine=True,
+        )
         return await newest(view, query, _MAX_TIMELINE_EVENTS)
 
     stored = view.tasks_of(service.id)
@@ -266,6 +276,7 @@ def _query(request: Request) -> EventQuery:
         since=read_time(request, "since") or 0,
         until=read_time(request, "until"),
         before=read_number(request, "before"),
+        skips_routine=request.flag("skip-routine"),
     )
 
 

@@ -51,7 +51,7 @@ def status(
                     click.echo(line)
         if hint := describe_missing_backups(client):
             click.echo(f"\n{hint}")
-        query = {"kind": "service,node,swarm", "limit": str(_CHANGES)}
+        query = {"kind": "service,node,swarm", "limit": str(_CHANGES), "skip-routine": "1"}
         if events := client.get("/swarmd/history", query)["Events"]:
             click.echo(f"\nLast changes (more: swarmd history)\n{events_table(events)}")
     if any(one["Severity"] == "critical" for one in problems):

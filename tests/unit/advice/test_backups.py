@@ -150,6 +150,9 @@ def test_backups_follow_each_rename(site: Site, labels: dict[str, str]) -> None:
     operations = run(site, "swarmd volume ps").splitlines()
     assert [line.split()[-1] for line in operations if line.startswith("blog_pg")] == ["done"] * 3
     assert "backup of blog_pg.1 done" not in run(site, "swarmd history blog_pg")
+    routine = "prune of blog_pg.1 done"
+    assert routine in run(site, "swarmd history blog_pg")
+    assert routine not in run(site, "swarmd status")
 
     second.engine.directories[volume_path("blog_data")] = ("a mistake",)
     run(site, "swarmd volume backup blog_pg")

@@ -1,11 +1,14 @@
 """The runs of a job, through the API."""
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.api.extensions import history
 from swarmd.dispatcher.control.passes import control
+from swarmd.explain.event_text import shown
+from swarmd.explain.history import EventQuery, Objects, rewind
 from swarmd.model.task import TaskState, TaskStatus
-from swarmd.store.entry import PatchTask
+from swarmd.store.entry import Kind, PatchTask
 from tests.unit.api.fake_cluster import Api, FakeCluster, service
 
 SECOND = 10**9
@@ -104,3 +107,24 @@ async def test_a_run_whose_events_are_not_all_read_is_unknown(
     assert (found[0], found[-1], set(found)) == ("unknown", "complete", {"unknown", "complete"})
     monkeypatch.setattr(history, "MAX_RUNS", 2)
     assert [one["Number"] for one in await api.get("service_runs", job)] == [2, 3]
+
+
+async def test_scheduled_runs_displace_no_other_change(api: Api) -> None:
+    labels = {"swarmd.schedule": "* * * * *", "com.docker.stack.namespace": "shop", "a": "b"}
+    job = await create_job(api, Labels=labels)
+    await api.cluster.settle()
+    changes, start = api.cluster.view().object_history, api.cluster.now
+    for _ in range(7):
+        api.cluster.now += 60 * SECOND
+        await api.cluster.settle()
+    view = api.cluster.view()
+    assert view.object_history == changes
+    assert await states(api, job) == ["complete"] * 7
+    query = EventQuery(kinds=frozenset([Kind.SERVICE]))
+    created, *begun = await history.newest(view, query, 100)
+    assert [shown(view, event).text for event in begun] == [f"run {n} began" for n in range(1, 8)]
+    assert (begun[0].after.spec.image, list(begun[0].after.spec.labels.values())) == ("", ["shop"])
+    assert await history.newest(view, replace(query, skips_routine=True), 6) == [created]
+    objects: Objects = {}
+    list(rewind(view, start, objects))
+    assert objects[Kind.SERVICE, job][1].spec == created.after.spec

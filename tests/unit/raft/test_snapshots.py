@@ -239,6 +239,20 @@ def test_a_gap_between_snapshot_and_log_is_refused() -> None:
 
 
 @in_virtual_time
+async def test_few_large_entries_leave_the_log_too() -> None:
+    node = Cluster(RaftConfig()).found()
+    await until(lambda: node.leads)
+    node.ledger.snapshot = lambda: [b"small"]  # type: ignore[method-assign]  # a fake
+    sizes, snapshots = [], set()
+    for _ in range(36):
+        await node.member.propose(bytes(1 << 20))
+        await asyncio.sleep(0.1)
+        sizes.append(sum(len(entry[0]) for entry in node.member._core.log.entries) >> 20)
+        snapshots.add(node.member.status().snapshot_index)
+    assert (max(sizes), min(sizes[16:]), len(snapshots - {0})) == (20, 5, 2)
+
+
+@in_virtual_time
 async def test_commands_are_applied_while_a_snapshot_is_being_taken() -> None:
     """No fork, no pause: slices, with the loop running in between (D20)."""
 

@@ -16,6 +16,7 @@ async def test_a_snapshot_on_a_full_disk_is_a_warning(caplog) -> None:
     core = SimpleNamespace(
         syncobj=SimpleNamespace(applied=config.snapshot_interval),
         transfers=SimpleNamespace(index=0, wants_image=False, is_sending=False),
+        applied_bytes=0,
         begin_snapshot=lambda: (None, []),
     )
     full = OSError(errno.ENOSPC, "No space left on device")

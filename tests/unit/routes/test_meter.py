@@ -1,6 +1,7 @@
 """A node's record of requests, while users and the leader ask for it."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
@@ -67,3 +68,12 @@ async def test_a_shared_reading_lacks_no_request_and_outlasts_its_first_caller(i
         if is_cancelled:
             first.cancel()
         assert len(await second) == 1
+
+
+def test_it_forgets_all_but_the_last_addresses_of_former_tasks():
+    meter = TrafficMeter(SlowProxy(), lambda: [ROUTE])
+    for number in range(1_100):
+        backends = [SimpleNamespace(addresses=[name], task_id=name) for name in ("db", f"{number}")]
+        part = SimpleNamespace(backends=backends, routed_ports=[80])
+        meter.note_tasks(SimpleNamespace(services=[SimpleNamespace(networks=[part])]))
+    assert set(meter._task_ids) == {"db", *map(str, range(99, 1_100))}

@@ -157,6 +157,7 @@ def check(view: View, model: Model) -> None:
             if held == net
         }
         assert dict(view.holders(network(net).id)) == expected
+    assert all(view._holders.values()), "a network without addresses leaves nothing"
     for service_id in SERVICES:
         known = service_id if (Kind.SERVICE, service_id) in model.records else None
         assert view.id_by_name("service", f"nAME-{service_id}") == known
