@@ -105,6 +105,7 @@ _OURS = """
     POST   /swarmd/node/vacate                     node_vacate          administer  swarm
     GET    /swarmd/node/leave                      swarm_leave_check    administer  swarm
     GET    /swarmd/nodes/{id}/logs                 node_logs            administer  swarm
+    POST   /swarmd/nodes/{id}/readmit              node_readmit         administer  swarm
     GET    /swarmd/versions                        node_versions        read        own
     GET    /swarmd/volumes                         swarm_volumes        read        own
     POST   /swarmd/volumes/{id}/files              swarm_volume_files   deploy      own

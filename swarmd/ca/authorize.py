@@ -16,7 +16,8 @@ import msgspec
 
 from swarmd.ca.former import is_former_manager, issued_at
 from swarmd.errors import WAS_REMOVED, ErrorCode, NotPermittedError
-from swarmd.model.cluster import HOUR, Cluster, Demoted
+from swarmd.model.cluster import HOUR, Cluster, Demoted, to_logical_time
+from swarmd.model.node import Node
 from swarmd.model.spec import SECOND
 from swarmd.ports import Peer, Timestamp
 
@@ -24,7 +25,7 @@ from swarmd.ports import Peer, Timestamp
 WRITTEN_WITHIN: Timestamp = 60 * SECOND
 
 
-#: For this long after a recovery or restore, nodes may renew expired certificates.
+#: For this long after a recovery, a restore or `node readmit`, expired certificates can be renewed.
 READMITTED_WITHIN: Timestamp = 24 * HOUR
 
 
@@ -35,7 +36,7 @@ class Access(enum.Enum):
     ANYBODY = "anybody"
     #: managers and workers
     NODES = "nodes"
-    #: also nodes with an expired certificate, until `readmits_until`
+    #: also nodes with an expired certificate, while they are readmitted
     RETURNING = "returning nodes"
     MANAGERS = "managers"
 
@@ -72,6 +73,17 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
     role: str
     #: logical time of the newest entry in that copy
     as_of: Timestamp
+    #: an administrator lets it renew an expired certificate
+    is_readmitted: bool = False
+
+
+def read_standing(node: Node | None, cluster: Cluster | None, now: Timestamp) -> Standing:
+    """What a node's record, if it has one, says at the cluster time `now`."""
+    return Standing(
+        role=node.role.value if node else "",
+        as_of=to_logical_time(cluster, now),
+        is_readmitted=node is not None and now < node.readmitted_until,
+    )
 
 
 def access_policy(
@@ -105,7 +117,7 @@ def authorize(
         )
     if access is Access.ANYBODY:
         return
-    is_late = access is Access.RETURNING and now < policy.readmits_until
+    is_late = access is Access.RETURNING and _is_readmitted(policy, now, standing)
     _check_member(peer, policy, now, standing, may_have_ended=is_late)
     if peer.role not in _ROLES[access]:
         role = peer.role or "node without a role"
@@ -141,7 +153,9 @@ def is_manager(peer: Peer, policy: AccessPolicy, standing: Standing | None) -> b
     return standing is None or standing.role == "manager" or _is_newer(peer, standing)
 
 
-def has_ended(peer: Peer, policy: AccessPolicy, now: Timestamp) -> bool:
+def has_ended(
+    peer: Peer, policy: AccessPolicy, now: Timestamp, standing: Standing | None = None
+) -> bool:
     """Whether to close a connection because `peer` was removed or its certificate expired.
 
     A peer that may still renew its expired certificate stays connected.  A certificate from the
@@ -150,8 +164,12 @@ def has_ended(peer: Peer, policy: AccessPolicy, now: Timestamp) -> bool:
     return (
         peer.node_id in policy.removed
         or (peer.node_id != "" and peer.cluster_id != policy.cluster_id)
-        or (_is_expired(peer, now) and now >= policy.readmits_until)
+        or (_is_expired(peer, now) and not _is_readmitted(policy, now, standing))
     )
+
+
+def _is_readmitted(policy: AccessPolicy, now: Timestamp, standing: Standing | None) -> bool:
+    return now < policy.readmits_until or (standing is not None and standing.is_readmitted)
 
 
 def _is_expired(peer: Peer, now: Timestamp) -> bool:

@@ -136,15 +136,13 @@ node = LazyGroup(
             "swarmd.cli.commands.node:ps",
             "List tasks running on one or more nodes, defaults to current node",
         ),
+        "readmit": ("swarmd.cli.commands.node:readmit", "Let a node renew an expired certificate"),
         "reboot": ("swarmd.cli.commands.hosts.rolling:reboot", "Reboot nodes, one at a time"),
         "remove": ("swarmd.cli.commands.node:rm", ""),
         "rm": ("swarmd.cli.commands.node:rm", "Remove one or more nodes from the swarm"),
         "update": ("swarmd.cli.commands.node:update", "Update a node"),
         "upgrade": ("swarmd.cli.commands.hosts.rolling:upgrade", "Upgrade nodes, one at a time"),
-        "vacate": (
-            "swarmd.cli.commands.node:vacate",
-            "Stop this node's tasks before its host stops",
-        ),
+        "vacate": ("swarmd.cli.commands.node:vacate", "Stop this node's tasks before a shutdown"),
     },
     "Manage Swarm nodes",
 )

@@ -85,14 +85,24 @@ def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iter
         problem = replace(problem, cause=cause, command="swarmd doctor")
     if _is_drained(node):
         problem = replace(problem, severity=Severity.WARNING, cause="it is drained", grace=None)
-    if has_expired(node, now):
+    deadline = rfc3339(node.certificate_expires_at)[:10]
+    if now is not None and has_expired(node, now):
         problem = replace(
             problem,
             title=f"{problem.title}, and its certificate has expired",
-            cause=f"it expired on {rfc3339(node.certificate_expires_at)[:10]}, so the managers "
-            "refuse the node even if its host runs",
-            command=f"swarmd doctor    # on {quote_word(name)}",
+            cause=f"it expired on {deadline}, so the managers refuse the node even if its host "
+            "runs. Readmit it only if the host has stayed in trusted hands",
+            command=f"swarmd node readmit {node.id}",
         )
+        if now < node.readmitted_until:
+            cause = "it is readmitted, and returns if its swarmd runs by "
+            cause += rfc3339(node.readmitted_until)[:16].replace("T", " ") + " UTC"
+            problem = replace(
+                problem, cause=cause, command=f"swarmd doctor    # on {quote_word(name)}"
+            )
+    elif is_down and not lacks_engine and node.certificate_expires_at:
+        note = f"It can return by itself until its certificate expires on {deadline}"
+        problem = replace(problem, cause=". ".join(filter(None, (problem.cause, note))))
     slots = list_stranded_slots(view, node) if is_down and not lacks_engine else []
     if advice := advise_if_lost(view, slots, now, hides_names=True):
         problem = replace(problem, cause=". ".join(filter(None, (problem.cause, advice))))

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
+from swarmd.ca.authorize import access_policy, authorize, read_standing
 from swarmd.ca.former import is_former_manager, last_end
 from swarmd.ca.issue import facts_of_node, role_of_token
 from swarmd.errors import (
@@ -142,6 +143,11 @@ class Authority:
                 raise NotPermittedError(f"node {peer.node_id} {WAS_REMOVED}").with_code(
                     ErrorCode.NODE_REMOVED
                 )
+            if peer.expires_at:  # another call may have used the node's readmission up
+                cluster = view.cluster or self._cluster()
+                policy = access_policy(methods.RULES, cluster)
+                standing = read_standing(known, cluster, decided_at)
+                authorize(methods.RENEW, peer, policy, self._issuing.wall(), standing)
             if known.role is not node.role:
                 # The certificate that was made would outlive the role by months.
                 raise UnavailableError("the node's role has changed meanwhile: ask again")
@@ -207,4 +213,6 @@ class Authority:
 def _certified(node: Node, serial: str, end: Timestamp, now: Timestamp) -> Node:
     """With a new certificate.  An earlier one may live longer: the operator shortened their life."""
     last = max(last_end(node, now), end)
-    return msgspec.structs.replace(node, certificate_serial=serial, certificate_expires_at=last)
+    return msgspec.structs.replace(
+        node, certificate_serial=serial, certificate_expires_at=last, readmitted_until=0
+    )

@@ -196,3 +196,5 @@ RENEWALS_LEVEL = 10
 DISK_LEVEL = 10
 #: The history files what a schedule has done with the events of tasks.
 ROUTINE_EVENTS_LEVEL = 10
+#: Adds the readmission of a node whose certificate has expired.
+READMISSION_LEVEL = 10

@@ -199,6 +199,8 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
     nominees: tuple[TaskID, ...] = ()
     #: of its home labels, removed ones too; from `HOME_CHANGES_LEVEL` on
     home_changes: HomeChanges = NO_CHANGES
+    #: it may renew an expired certificate once, until this cluster time; from `READMISSION_LEVEL` on
+    readmitted_until: Timestamp = 0
 
     @property
     def hostname(self) -> str:

@@ -89,6 +89,8 @@ class Cause(StrEnum):
     RECEIVER = "receiver"
     TIME_RESET = "time-reset"
     EXPIRY = "expiry"
+    #: from `features.READMISSION_LEVEL` on
+    READMISSION = "readmission"
 
     @property
     def is_access(self) -> bool:
@@ -108,6 +110,7 @@ class Cause(StrEnum):
             Cause.RECEIVER,
             Cause.TIME_RESET,
             Cause.EXPIRY,
+            Cause.READMISSION,
         )
         return self in reached or self in news
 

@@ -16,6 +16,7 @@ from swarmd.model.cluster import Lock
 from swarmd.model.node import Role
 from swarmd.peers import methods
 from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
+from swarmd.peers.manager_picker import DIRECTORY_CALL_S, Directory
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import CertificateFacts, Peer, Seconds, Timestamp
 from swarmd.ports.bundle import Ports
@@ -59,7 +60,7 @@ class CertificateRenewal:
         self._ports, self._links = ports, links
         #: the leader's address as the agent knows it, empty if it knows none; and the own manager half
         self._leader, self._manager = leader, manager
-        #: the certificate expired before it was renewed, so the node must join again
+        #: the certificate expired before it was renewed, so the node must be readmitted
         self.has_expired = False
         #: the epoch of the swarm in which this process has renewed it
         self._renewed_in: Timestamp = 0
@@ -135,10 +136,21 @@ class CertificateRenewal:
             # come in at its own door.
             own = Peer(node_id=self._identity().node_id, role=Role.MANAGER.value)
             return await manager.authority.renew(own, pack(call))
-        leader = self._leader()
+        leader = await self._find_leader() if self.has_expired else self._leader()
         if not leader:
             raise UnavailableError("no leader is known")
         return await self._links.call(leader, methods.RENEW, pack(call), timeout_s=RENEW_CALL_S)
+
+    async def _find_leader(self) -> str:
+        """Ask the managers who leads.  The agent cannot know, since they refuse its sessions."""
+        for manager in self._identity().managers:
+            with contextlib.suppress(SwarmError):
+                answer = await self._links.call(
+                    manager.address, methods.MANAGERS, b"", timeout_s=DIRECTORY_CALL_S
+                )
+                if leader := unpack(answer, Directory).leader:
+                    return leader
+        return self._leader()
 
 
 def renewed(identity: Identity, issued: Issued, key: str, raft_key: bytes) -> Identity:

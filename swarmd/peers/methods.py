@@ -102,7 +102,7 @@ RULES: Mapping[str, Access] = {
     JOIN: Access.ANYBODY,
     RENEW: Access.RETURNING,
     LOCK: Access.MANAGERS,
-    MANAGERS: Access.NODES,
+    MANAGERS: Access.RETURNING,
     SESSION: Access.NODES,
     HEARTBEAT: Access.NODES,
     GOODBYE: Access.NODES,

@@ -14,9 +14,10 @@ from swarmd.ca.authorize import (
     authorize_server,
     has_ended,
     is_manager,
+    read_standing,
 )
 from swarmd.errors import NotManagerError, NotPermittedError
-from swarmd.model.cluster import Cluster, Demoted, to_logical_time
+from swarmd.model.cluster import Cluster, Demoted
 from swarmd.model.node import Role
 from swarmd.peers import methods
 from swarmd.peers.identity import Identity
@@ -70,7 +71,7 @@ class Trust:
 
     def is_over(self, peer: Peer) -> bool:
         """Whether to close a connection, as for a removed node or an expired certificate."""
-        return has_ended(peer, self._known(), self._clock.wall())
+        return has_ended(peer, self._known(), self._clock.wall(), self._standing(peer))
 
     # ---- who answers
 
@@ -111,9 +112,7 @@ class Trust:
         view = self._view()
         if view is None:
             return None
-        node = view.node(peer.node_id)
-        as_of = to_logical_time(view.cluster, view.time)
-        return Standing(role=node.role.value if node is not None else "", as_of=as_of)
+        return read_standing(view.node(peer.node_id), view.cluster, view.time)
 
     def _own_valid_from(self) -> Timestamp:
         certificate = self._identity().certificate

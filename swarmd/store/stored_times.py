@@ -17,7 +17,7 @@ from swarmd.model.certificate import Certificate
 from swarmd.model.cluster import Cluster
 from swarmd.model.login import Login
 from swarmd.model.meta import Meta
-from swarmd.model.node import NodeStatus
+from swarmd.model.node import Node, NodeStatus
 from swarmd.model.payload import Config, Secret
 from swarmd.model.receiver import Incident, Receiver
 from swarmd.model.service import AnswerCheck, Following, JobStatus, StoredSpec, Trial, UpdateStatus
@@ -61,6 +61,7 @@ _EVENTS: Mapping[type, str] = {
 #: Computed from cluster time, as deadlines are.  They keep their distance from the present.
 _DERIVED: Mapping[type, str] = {
     Cluster: "gossip_keys_since",
+    Node: "readmitted_until",
     Task: "not_before",
     Following: "retry_at",
     Atomic: "deadline",

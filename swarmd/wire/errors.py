@@ -51,7 +51,10 @@ IS_LOCKED = (
     "Swarm is encrypted and needs to be unlocked before it can be used. Please use "
     '"docker swarm unlock" to unlock it.'
 )
-HAS_EXPIRED = "Swarm certificates have expired. To replace them, leave the swarm and join again."
+HAS_EXPIRED = (
+    'Swarm certificates have expired. To replace them, run "swarmd node readmit NODE" for this node '
+    "on a manager. Only if that does not help, leave the swarm and join again."
+)
 #: Docker's advice alone would delete the last copy of the swarm's state.
 MANAGER_HAS_EXPIRED = (
     f"{HAS_EXPIRED} Leaving deletes this copy of the swarm, so first run "

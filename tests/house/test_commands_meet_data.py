@@ -17,7 +17,7 @@ EXEMPT = {
         volume backups, volume ls, volume ps, whatif""",
     "it changes no service, node or volume": """config, secret, network, notify, registry, token,
         user, pull, stack limit, swarm ca, swarm join-token, swarm unlock, swarm unlock-key,
-        swarm update, swarm reset-time, swarm transfer-leadership""",
+        node readmit, swarm update, swarm reset-time, swarm transfer-leadership""",
     "it changes only the user's machine": "context, front, remote",
     "it starts a program, which the simulator cannot": "console, daemon, exec, cp, forward",
     "it works on a host, by ssh or as root; tests/real/install and data run it": """node add,

@@ -1,4 +1,4 @@
-"""`/nodes`: list, inspect, update, remove; and `/swarmd/versions`."""
+"""`/nodes`: list, inspect, update, remove, readmit; and `/swarmd/versions`."""
 
 import contextlib
 from collections.abc import Iterator, Mapping
@@ -67,6 +67,12 @@ async def remove(call: Call) -> Response:
     return respond.empty()
 
 
+async def _readmit(call: Call) -> Response:
+    """Let a node that is down renew an expired certificate (204)."""
+    await call.write(decide_node.readmit(call.request.params["id"]))
+    return respond.empty(204)
+
+
 async def _await_demotion(call: Call) -> None:
     """`node demote` returns before the role has changed, and `node rm` often follows at once."""
 
@@ -123,4 +129,5 @@ HANDLERS: Mapping[str, CallHandler] = {
     "node_inspect": inspect,
     "node_update": update,
     "node_remove": remove,
+    "node_readmit": _readmit,
 }

@@ -8,14 +8,17 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from swarmd.api.cluster import Decide
+from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.transaction import Transaction
+from swarmd.ca.authorize import READMITTED_WITHIN
 from swarmd.ca.former import with_removed
 from swarmd.dispatcher.control.homes import evict_slots
 from swarmd.dispatcher.scheduler.lost_data import advise_if_lost, list_last_mirrors
 from swarmd.errors import PreconditionError, SwarmError
-from swarmd.model.features import LOSSES_LEVEL
+from swarmd.model.features import LOSSES_LEVEL, READMISSION_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeSpec, NodeState, Role
+from swarmd.model.reason import Cause, Reason
 from swarmd.model.settings import (
     STANDBY,
     check_node_settings,
@@ -116,6 +119,25 @@ def _keeps_quorum(view: View, leaving: Node, managers: Managers) -> bool:
     ]
     reachable = sum(managers[i].is_reachable for i in staying if i in managers)
     return reachable >= len(staying) // 2 + 1
+
+
+def readmit(reference: str) -> Decide:
+    """The write that lets a node renew an expired certificate, once and within a day.
+
+    The record's expiry does not matter: the node may never have got its newest certificate.
+    """
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        node = find_node(view, reference)
+        check_level(view, READMISSION_LEVEL, "readmitting a node")
+        if node.status.has_left:
+            raise PreconditionError(f"node {node.id} has left the swarm: join its host again")
+        if node.status.state is NodeState.READY:
+            raise PreconditionError(f"node {node.id} is ready, so it needs no readmission")
+        node = msgspec.structs.replace(node, readmitted_until=now + READMITTED_WITHIN)
+        return [PutNode(record=node, reason=Reason(Cause.READMISSION))]
+
+    return decide
 
 
 def remove(reference: str, *, force: bool) -> Decide:

@@ -245,6 +245,18 @@ def demote(session: Session, args: list[str]) -> None:
     _change_role(session, args, "worker", "Manager {} demoted in the swarm.")
 
 
+@command("readmit", "NODE", count=(1, 1))
+def readmit(session: Session, args: list[str]) -> None:
+    """Let a node whose certificate has expired return, with its role and its data.
+
+    Within a day, the node may renew that certificate once. It must still have the certificate's key.
+    """
+    session.client.post("/swarmd" + path("nodes", args[0], "readmit"))
+    click.echo(
+        f"Node {args[0]} is readmitted. It returns by itself if its swarmd runs within a day."
+    )
+
+
 @plannable
 @command("rm", "NODE [NODE...]", count=(1, None))
 @switch("-f", "--force", text="Force remove a node from the swarm")

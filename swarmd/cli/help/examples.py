@@ -62,6 +62,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "node ls": ("swarmd node ls --filter role=manager",),
     "node ps": ("swarmd node ps node2",),
     "node logs": ("swarmd node logs --since 1h node2",),
+    "node readmit": ("swarmd node readmit node2",),
     "node update": ("swarmd node update --label-add zone=east node2",),
     "node upgrade": ("swarmd node upgrade --all --dry-run",),
     "service create": (

@@ -17,7 +17,7 @@ COMMAND_HEADINGS: Mapping[str, Mapping[str, str]] = {
     },
     "node": {
         "Common commands": "add ls ps inspect logs update rm",
-        "Maintenance": "drain upgrade reboot vacate",
+        "Maintenance": "drain upgrade reboot vacate readmit",
         "Roles": "promote demote",
     },
     "service": {

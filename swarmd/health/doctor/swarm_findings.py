@@ -59,7 +59,10 @@ def down(
         steps = f"{advice}. Then remove the node, and with it all data that has no backup: {forget}"
     first = "start the host, or its swarmd"
     if has_expired:
-        first = "its certificate has expired, so the managers refuse it even if host and swarmd run"
+        first = (
+            "its certificate has expired, so the managers refuse it even if host and swarmd run. "
+            f"`swarmd node readmit {node_id}` lets it return"
+        )
     return Finding(
         severity=Severity.WARNING,
         text=f"{hostname or node_id} is down{held}: {first}. {steps}.",

@@ -26,6 +26,7 @@ TESTED: Mapping[str, str] = {
     "Locked managers": "test_locks.py::test_a_locked_manager_waits_for_the_newest_key_that_it_knew",
     "Another root certificate": "test_rotation.py::test_a_leader_dies_in_a_rotation_and_a_node_is_away_and_all_come_back_in",
     "All certificates have expired": "test_rotation.py::test_all_certificates_have_ended_and_the_nodes_come_back_by_themselves",
+    "A host was off for long": "test_managers.py::test_a_readmitted_node_returns_once_as_itself",
     "A host is lost": "test_operations.py::test_a_lost_manager_is_replaced",
     "Let another manager lead": "test_operations.py::test_the_lead_changes_hands_and_no_write_is_refused",
     "Lost managers are replaced": "test_succession.py::test_a_worker_on_standby_takes_the_place_of_a_lost_manager",

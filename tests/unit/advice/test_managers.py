@@ -2,7 +2,9 @@
 
 import json
 import re
+from collections.abc import Sequence
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
@@ -153,11 +155,37 @@ def test_one_manager_has_an_expired_certificate(site: Site) -> None:
             machine.host.clock.jump(80 * 86_400)
         site.user.wait(70)
     site.start(third)
-    demote, leave, _ = find_commands(site.user.refused(third, "swarmd node ls"), NODE="h3")
+    _, demote, leave, _ = find_commands(site.user.refused(third, "swarmd node ls"), NODE="h3")
     site.user.ok(first, demote)
     site.user.ok(third, leave)
     site.join(third, first, "manager")
     site.check(first, managers=3)
+
+
+def pass_days(site: Site, machines: Sequence[Any], days: int) -> None:
+    """The running nodes renew their certificates."""
+    for machine in machines:
+        machine.host.clock.jump(days * 86_400)
+    site.user.wait(70)
+
+
+@pytest.mark.parametrize("managers", [1, 3])
+def test_a_readmitted_node_returns_once_as_itself(site: Site, managers: int) -> None:
+    first, second, _ = machines = site.form(managers=managers)
+    node_id = second.node_id
+    assert "needs no readmission" in site.user.refused(first, "swarmd node readmit h2")
+    site.lose(second)
+    assert "until its certificate expires on 20" in site.user.run(first, "swarmd status").out
+    for _ in range(2):
+        pass_days(site, machines, 50)
+    site.start(second)
+    readmit, *_ = find_commands(site.user.refused(second, "swarmd node ls"), NODE=node_id)
+    site.user.ok(first, readmit)
+    assert first.daemon.view().node(node_id).readmitted_until
+    site.user.wait_until(lambda: first.daemon.view().node(node_id).is_ready)
+    site.check(first, managers=managers)
+    assert (second.node_id, first.daemon.view().node(node_id).readmitted_until) == (node_id, 0)
+    assert "readmitted" in site.user.ok(first, "swarmd history h2")
 
 
 def test_a_worker_with_data_has_an_expired_certificate(site: Site) -> None:
@@ -183,7 +211,7 @@ def test_all_managers_have_expired_certificates(site: Site) -> None:
     for machine in machines:
         machine.host.clock.jump(HALF_A_YEAR_S)
         site.start(machine)
-    demote, _, recover = find_commands(site.user.refused(first, "swarmd node ls"), NODE="h1")
+    _, demote, _, recover = find_commands(site.user.refused(first, "swarmd node ls"), NODE="h1")
     site.user.refused(second, demote)
     site.user.ok(first, f"{recover} --yes")
     site.check(first, managers=1)

@@ -11,6 +11,7 @@ from swarmd.ca.authorize import (
     authorize,
     authorize_server,
     has_ended,
+    read_standing,
 )
 from swarmd.ca.issue import facts_of_node, role_of_token
 from swarmd.ca.renew import has_expired, renew_at
@@ -18,7 +19,7 @@ from swarmd.ca.tokens import join_token, new_secret
 from swarmd.errors import InvalidArgumentError, NotPermittedError
 from swarmd.model.cluster import HOUR, CAConfig, Cluster, ClusterSpec, JoinSecrets, Removed
 from swarmd.model.ids import ClusterID, NodeID
-from swarmd.model.node import Role
+from swarmd.model.node import Availability, Node, NodeSpec, Role
 from swarmd.ports import Peer, Timestamp
 
 NOW: Timestamp = 1_764_000_000 * 1_000_000_000
@@ -155,14 +156,43 @@ def test_a_certificate_lives_an_hour_at_least() -> None:
 
 
 def test_renewal_falls_between_half_and_four_fifths_of_the_life() -> None:
+    life = 48 * HOUR
     facts = facts_of_node(NodeID("n1"), Role.WORKER, CLUSTER, NOW)
-    life = facts.not_after - facts.not_before
+    facts = msgspec.structs.replace(facts, not_after=facts.not_before + life)
     earliest = renew_at(facts, lambda low, _: low)
     latest = renew_at(facts, lambda _, high: high)
     assert earliest == facts.not_before + life // 2
     assert latest == pytest.approx(facts.not_before + life * 0.8)
     assert not has_expired(facts, facts.not_after - 1)
     assert has_expired(facts, facts.not_after)
+
+
+def test_a_host_may_be_off_for_83_days_whenever_it_is_switched_off() -> None:
+    facts = facts_of_node(NodeID("n1"), Role.WORKER, CLUSTER, NOW)
+    assert facts.not_after - renew_at(facts, lambda _, high: high) >= 83 * 24 * HOUR
+    assert renew_at(facts, lambda low, _: low) - NOW > 4 * 24 * HOUR
+
+
+def test_a_readmission_lets_a_node_of_the_swarm_renew_and_nothing_else() -> None:
+    policy = access_policy({"renew": Access.RETURNING, "work": Access.NODES}, CLUSTER)
+    spec = NodeSpec(labels={}, role=Role.WORKER, availability=Availability.ACTIVE)
+    node = Node(id=NodeID("n1"), spec=spec, readmitted_until=NOW + HOUR)
+    peer = Peer(node_id="n1", role="worker", cluster_id=CLUSTER.id, expires_at=NOW - 1)
+    readmitted, late = (read_standing(node, CLUSTER, at) for at in (NOW, NOW + HOUR))
+    authorize("renew", peer, policy, NOW, readmitted)
+    assert not has_ended(peer, policy, NOW, readmitted)
+    assert has_ended(peer, policy, NOW, late)
+    replace = msgspec.structs.replace
+    for method, caller, known, standing, reason in (
+        ("work", peer, policy, readmitted, "has expired"),
+        ("renew", peer, policy, late, "has expired"),
+        ("renew", peer, policy, read_standing(None, CLUSTER, NOW), "has expired"),
+        ("renew", Peer(), policy, readmitted, "shows no certificate"),
+        ("renew", replace(peer, cluster_id="other"), policy, readmitted, "another swarm"),
+        ("renew", peer, replace(policy, removed=frozenset(["n1"])), readmitted, "removed"),
+    ):
+        with pytest.raises(NotPermittedError, match=reason):
+            authorize(method, caller, known, NOW, standing)
 
 
 def test_an_ended_certificate_only_renews_and_only_for_a_day_after_a_restore() -> None:

@@ -1,16 +1,24 @@
 """Who is admitted, in which role, and who gets another certificate."""
 
 import asyncio
+import contextlib
 from collections.abc import Sequence
 
 import msgspec
 import pytest
 
+from swarmd.api.writes.node import readmit
 from swarmd.ca.former import is_former_manager, with_demoted
 from swarmd.ca.issue import BACK_DATE
 from swarmd.ca.tokens import join_token
 from swarmd.daemon.daemon import Daemon
-from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError, UnavailableError
+from swarmd.errors import (
+    InvalidArgumentError,
+    NotFoundError,
+    NotPermittedError,
+    SwarmError,
+    UnavailableError,
+)
 from swarmd.manager.ca_server import Authority, Issued, JoinCall, RenewCall
 from swarmd.model.cluster import HOUR, CAConfig
 from swarmd.model.ids import RequestID
@@ -102,6 +110,32 @@ def test_a_token_that_was_rotated_away_admits_nobody(scene: Scene) -> None:
         with pytest.raises(InvalidArgumentError, match="A valid join token is necessary"):
             await ca.join(ca.tokens[Role.WORKER][:-25] + "0" * 25, request)
         assert len(ca.daemon.view().nodes()) == 1
+
+    scene.run(story())
+
+
+def test_of_two_calls_with_one_expired_certificate_a_readmission_serves_one(scene: Scene) -> None:
+    async def story() -> None:
+        ca = await desk(scene)
+        issued = await ca.join(ca.tokens[Role.WORKER], ca.crypto.new_request()[0])
+        peer = Peer(
+            node_id=issued.node_id, role="worker", cluster_id=issued.cluster_id, expires_at=1
+        )
+        call = pack(RenewCall(request=ca.crypto.new_request()[0]))
+        with pytest.raises(NotPermittedError, match="has expired"):
+            await ca.authority.renew(peer, call)
+        write = Write(request_id=RequestID(""), principal="root", decide=readmit(issued.node_id))
+        await ca.authority._store.write(write)
+        answers = []
+
+        async def renew() -> None:
+            with contextlib.suppress(NotPermittedError):
+                answers.append(await ca.authority.renew(peer, call))
+
+        async with asyncio.TaskGroup() as group:
+            for _ in range(2):
+                group.create_task(renew())
+        assert len(answers) == 1
 
     scene.run(story())
 
