@@ -283,6 +283,10 @@ class UnreadableSnapshotError(ProgramError):
     """A repository has a snapshot that cannot be read, so its list is incomplete."""
 
 
+class DamagedRepositoryError(ProgramError):
+    """A check has found that backups cannot be read back."""
+
+
 class NotInBackupError(ProgramError):
     """A backup lacks a volume.  The directory that was to get it is gone."""
 

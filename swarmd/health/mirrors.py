@@ -1,4 +1,4 @@
-"""Mirrors that have no recent copy, and pools that fill or cannot be used.  Pure."""
+"""Mirrors that have no recent copy, and pools that fill, fail or are damaged.  Pure."""
 
 from collections.abc import Iterator, Sequence
 
@@ -35,6 +35,9 @@ def find_mirror_problems(
 ) -> Iterator[Problem]:
     """A mirror whose home is away has no problem of its own, unless the slot still takes writes."""
     yield from (_describe_pool(item) for item in reported if item.fault.kind == FaultKind.POOL)
+    yield from (
+        _describe_scrub(item) for item in reported if item.fault.kind == FaultKind.POOL_SCRUB
+    )
     for service, mirror, home in _list_mirrors(view):
         is_undecided = mirror.id in view.losses() or doubt(view, service, mirror.slot)
         if _is_behind(view, service, mirror, now) and not is_undecided:
@@ -89,6 +92,26 @@ def _describe_pool(item: Reported) -> Problem:
         title=title,
         cause=fault.detail + advice,
         command=f"swarmd volume pool show    # on {quote_word(name)}",
+        since=since,
+        grace=REPORTED,
+        node_id=node.id,
+    )
+
+
+def _describe_scrub(item: Reported) -> Problem:
+    node, fault, since = item
+    name = name_of(node)
+    damage = (
+        "a scrub has found data that cannot be read, and the kernel's log names the files. Check "
+        "that disk, and keep all mirrors and backups: they may have the only good copies"
+    )
+    return Problem(
+        key=fault_key(FaultKind.POOL_SCRUB, node.id),
+        topic=Topic.DISK,
+        severity=Severity.CRITICAL if fault.count else Severity.WARNING,
+        title=f"the pool of {name} {'is damaged' if fault.count else 'could not be scrubbed'}",
+        cause=damage if fault.count else f"{fault.detail}. It is tried again every hour",
+        command=f"journalctl --grep BTRFS _TRANSPORT=kernel    # on {quote_word(name)}",
         since=since,
         grace=REPORTED,
         node_id=node.id,

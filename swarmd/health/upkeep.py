@@ -3,13 +3,15 @@
 from collections import Counter
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from swarmd.dispatcher.control.published import find_route_blockers, list_route_ports
 from swarmd.errors import InvalidArgumentError
 from swarmd.health.hosts import node_key
 from swarmd.health.problem import CERTAIN, DAY, SLOW, Problem, Topic, of_service
 from swarmd.lib.printable import quote_word
 from swarmd.model.receiver import Severity
-from swarmd.model.storage.operation import Action
+from swarmd.model.storage.operation import Action, Operation
 from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.dns_settings import find_refusals
 from swarmd.routes.report import certified
@@ -39,8 +41,23 @@ def backups(view: View, now: Timestamp) -> Iterator[Problem]:
             grace=CERTAIN,
             follows=node_key(one.node_id or next((home.id for home in homes), "")),
         )
+        if one.has_found_damage:
+            problem = _describe_damage(one, problem)
         service = view.service_named(one.service)
         yield of_service(view, service, problem) if service else problem
+
+
+def _describe_damage(prune: Operation, problem: Problem) -> Problem:
+    return replace(
+        problem,
+        severity=Severity.CRITICAL,
+        title=f"the backups of {prune.subject} are damaged",
+        cause=f"{problem.cause}. New backups may share that data, and none is pruned. Check the "
+        'storage, delete nothing, and see "A damaged repository" in the manual\'s page on backups',
+        command=f"swarmd volume restore --trial {prune.subject}"
+        if prune.service
+        else problem.command,
+    )
 
 
 def _find_blocked_ports(view: View) -> Iterator[Problem]:

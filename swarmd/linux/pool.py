@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 import sys
+import time
 import uuid
 from collections.abc import Sequence
 from pathlib import Path
@@ -15,8 +16,10 @@ from pathlib import Path
 import msgspec
 
 from swarmd.errors import PoolFullError, ProgramError
+from swarmd.lib.decoding import UNREADABLE
 from swarmd.lib.golang import size_text
 from swarmd.linux import programs
+from swarmd.linux._scrub_speed import limit_scrub_speed
 from swarmd.linux.confinement import OldKernel
 from swarmd.linux.peer_socket import run_connected
 from swarmd.model.storage.pool import (
@@ -30,7 +33,7 @@ from swarmd.model.storage.pool import (
 )
 from swarmd.ports import Connection, Volume
 from swarmd.ports.meters import DiskSpace
-from swarmd.ports.pool import MissingParentError, PoolInfo
+from swarmd.ports.pool import MissingParentError, PoolInfo, Scrub
 from swarmd.ports.volumes import Progress
 
 NO_PROGRAM = "btrfs is not installed: install the package btrfs-progs"
@@ -42,7 +45,9 @@ _DIRECTORY_MODE = 0o701
 #: Before 6.10.1, `btrfs receive` finds no source of a clone in a snapshot that its own host has sent.
 _MISSING_PARENT = re.compile("cannot find parent|did not find source subvol")
 _DISK_FAULT = re.compile("Read-only file system|Input/output error")
-_PROBE_FILE = ".probe"
+_PROBE_FILE, _SCRUB_FILE = ".probe", ".scrub"
+#: The exit status of a scrub that has found uncorrectable errors.
+_DAMAGED = 3
 #: BTRFS_IOC_GET_SUBVOL_INFO, and some fields of its `btrfs_ioctl_get_subvol_info_args`.
 _GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES = 0x81F8943C, 504
 _UUID, _PARENT_UUID, _CTRANSID = slice(296, 312), slice(312, 328), slice(344, 352)
@@ -125,10 +130,14 @@ def _ask(directory: Path, request: int, size: int) -> bytes:
         os.close(descriptor)
 
 
+def _locate_in_sysfs(directory: Path) -> Path:
+    fsid = uuid.UUID(bytes=_ask(directory, _GET_FS_INFO, _FS_INFO_BYTES)[_FSID])
+    return Path(f"/sys/fs/btrfs/{fsid}")
+
+
 def _list_devices(btrfs: Path) -> list[Path]:
     """The directories in /sys of the file system's block devices."""
-    fsid = uuid.UUID(bytes=_ask(btrfs, _GET_FS_INFO, _FS_INFO_BYTES)[_FSID])
-    return list(Path(f"/sys/fs/btrfs/{fsid}/devices").glob("*"))
+    return list(_locate_in_sysfs(btrfs).glob("devices/*"))
 
 
 def bypass_page_cache(pool: Path) -> None:
@@ -200,6 +209,27 @@ class BtrfsPool:
             return await asyncio.to_thread(_count_disk_writes, Path(path))
         except OSError:  # such as a file on ZFS or NFS
             return 0
+
+    async def scrub(self, path: str) -> Scrub:
+        """See `Pool`.  `-f` ignores the status file of a scrub that a crash has ended."""
+        with limit_scrub_speed(await asyncio.to_thread(_locate_in_sysfs, Path(path))):
+            ended = await programs.run(("btrfs", "scrub", "start", "-B", "-f", "-c3", path))
+        if ended.status != _DAMAGED:
+            _check(ended)
+        outcome = Scrub(at=time.time_ns(), has_found_damage=ended.status == _DAMAGED)
+        with contextlib.suppress(OSError):  # a full or read-only pool is reported as such
+            await asyncio.to_thread(
+                Path(path, _SCRUB_FILE).write_bytes, msgspec.json.encode(outcome)
+            )
+        return outcome
+
+    async def read_scrub(self, path: str) -> Scrub:
+        """See `Pool`.  A record that cannot be read counts as none, so the pool is scrubbed."""
+        try:
+            data = await asyncio.to_thread(Path(path, _SCRUB_FILE).read_bytes)
+            return msgspec.json.decode(data, type=Scrub)
+        except (OSError, *UNREADABLE):
+            return Scrub()
 
     async def mount(self, path: str) -> None:
         """See `Pool`."""

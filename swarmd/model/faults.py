@@ -46,6 +46,8 @@ class FaultKind(StrEnum):
     POOL = "pool"
     #: what takes most of a filling disk: a key of `Engine.disk_usage`, or "other files"
     DISK = "disk"
+    #: none; the count is 1 if a scrub has found damage, and 0 if it has failed
+    POOL_SCRUB = "pool-scrub"
 
 
 class Fault(Record, frozen=True, kw_only=True):

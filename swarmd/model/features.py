@@ -198,3 +198,5 @@ DISK_LEVEL = 10
 ROUTINE_EVENTS_LEVEL = 10
 #: Adds the readmission of a node whose certificate has expired.
 READMISSION_LEVEL = 10
+#: A prune first reads a part of its repository, and reports damage.
+REPOSITORY_CHECKS_LEVEL = 10

@@ -10,6 +10,7 @@ from typing import Protocol
 import msgspec
 
 from swarmd.errors import ProgramError
+from swarmd.ports.clock import Timestamp
 from swarmd.ports.meters import DiskSpace
 from swarmd.ports.network import Connection
 from swarmd.ports.volumes import Progress
@@ -30,6 +31,15 @@ class PoolInfo(msgspec.Struct, frozen=True, kw_only=True):
     space: DiskSpace = DiskSpace()
 
 
+class Scrub(msgspec.Struct, frozen=True, kw_only=True):
+    """The outcome of reading all of a pool."""
+
+    #: when it ended, by the host's clock; 0 if there was none
+    at: Timestamp = 0
+    #: it has found blocks that btrfs cannot repair
+    has_found_damage: bool = False
+
+
 class Pool(Protocol):
     """Makes, copies and deletes trees and snapshots.  Each of those is complete, or has another name."""
 
@@ -46,6 +56,14 @@ class Pool(Protocol):
 
     async def count_disk_writes(self, path: str) -> int:
         """How many writes the disk below the pool has completed, for anybody; 0 if unknown."""
+        ...
+
+    async def scrub(self, path: str) -> Scrub:
+        """Verify all checksums at a low priority, which may take hours, and record the outcome."""
+        ...
+
+    async def read_scrub(self, path: str) -> Scrub:
+        """The outcome that the pool has recorded last."""
         ...
 
     async def mount(self, path: str) -> None:

@@ -190,6 +190,13 @@ class Archive(Protocol):
         """Saved bytes of any size, in chunks."""
         ...
 
+    async def check(self, repository: Repository, part: int, parts: int) -> None:
+        """Verify its structure, and read one part of its data, at a low priority.
+
+        The first part is 1.  Raises DamagedRepositoryError.
+        """
+        ...
+
     async def prune(self, repository: Repository, host: str, keep: Mapping[str, int]) -> None:
         """Delete the host's snapshots, except those of its last day and those that `keep` counts.
 

@@ -223,6 +223,17 @@ def _records_as_puts(view: View) -> Iterator[Put]:
             yield row.put(record=record)
 
 
+def verify_snapshot(slices: Iterable[bytes]) -> Iterator[None]:
+    """Decode a snapshot without keeping its records, and yield after each slice.  Raises WireError."""
+    tables, parts = Tables(), iter(slices)
+    if decode_head(next(parts, b"")).has_history:
+        tables.object_history.restored(parts)
+        tables.task_history.restored(parts)
+    for part in parts:
+        decode_slice(part)
+        yield
+
+
 def restore(slices: Iterable[bytes]) -> Tables:
     """Rebuild the tables from a snapshot's slices.  Raises WireError if they are malformed."""
     tables, parts = Tables(), iter(slices)

@@ -59,6 +59,8 @@ class Report(Record, frozen=True, kw_only=True):
     unsaved: str = ""
     #: see `Operation.has_last_round`
     has_last_round: bool = False
+    #: the error is damage that a prune's check has found
+    has_found_damage: bool = False
 
 
 class Round(Record, frozen=True, kw_only=True):

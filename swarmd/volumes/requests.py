@@ -8,7 +8,7 @@ import msgspec
 from swarmd.dispatcher.scheduler.lost_data import describe_loss
 from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError
-from swarmd.model.features import DUMP_FILES_LEVEL
+from swarmd.model.features import DUMP_FILES_LEVEL, REPOSITORY_CHECKS_LEVEL
 from swarmd.model.ids import NO_NODE
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.service import Service
@@ -22,6 +22,7 @@ from swarmd.model.settings import (
 )
 from swarmd.model.storage.coverage import describe_unloadable_dump
 from swarmd.model.storage.operation import (
+    CHECK_PARTS,
     KEPT_SUFFIX,
     Action,
     Backup,
@@ -33,6 +34,7 @@ from swarmd.model.storage.operation import (
 )
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
+from swarmd.store.entry import level_of
 from swarmd.store.find import find_node
 from swarmd.store.homes import is_down_since_restore
 from swarmd.store.losses import find_mirror_copy, find_mirror_node
@@ -83,6 +85,8 @@ def queued(
     )
     if earlier := view.operations().get(operation.id):
         operation = msgspec.structs.replace(operation, earlier_problem=earlier.failure)
+    if action is Action.PRUNE and level_of(view.cluster) >= REPOSITORY_CHECKS_LEVEL:
+        operation = _add_check(operation, earlier)
     last = view.operations().get(operation_id(service, slot, Action.BACKUP))
     if action is Action.BACKUP:
         owed_since = (last and last.owed_since) or now
@@ -91,6 +95,14 @@ def queued(
         backup = last.backup if action is Action.BACKUP else last_good(view, last)
         operation = msgspec.structs.replace(operation, backup=backup)
     return operation
+
+
+def _add_check(prune: Operation, last: Operation | None) -> Operation:
+    """A prune reads the next part of its repository.  After a failure, it reads the same again."""
+    replace = msgspec.structs.replace
+    if last and last.check_part and last.phase is not Phase.DONE:
+        return replace(prune, check_part=last.check_part, has_found_damage=last.has_found_damage)
+    return replace(prune, check_part=(last.check_part if last else 0) % CHECK_PARTS + 1)
 
 
 def requested(view: View, request: Request, run: str, now: Timestamp) -> Operation:

@@ -29,7 +29,13 @@ from typing import Any
 
 import msgspec
 
-from swarmd.errors import NotInBackupError, ProgramError, SwarmError, UnreadableSnapshotError
+from swarmd.errors import (
+    DamagedRepositoryError,
+    NotInBackupError,
+    ProgramError,
+    SwarmError,
+    UnreadableSnapshotError,
+)
 from swarmd.lib.tasks import convert_bugs, expire
 from swarmd.linux import programs
 from swarmd.linux.background import own_command
@@ -50,6 +56,9 @@ _CHUNK_BYTES = 256 << 10
 #: The host labels its files itself, and refuses to remove a label.
 _OWN_LABELS = "--exclude-xattr=security.selinux"
 _SSH = "--option=sftp.args=-oBatchMode=yes -oServerAliveInterval=15"
+#: Not the lowest, since a check holds the repository's lock.
+_LOW_PRIORITY = ("nice", "-n10", "ionice", "--ignore", "-c2", "-n7")
+_DAMAGE = re.compile(r"(?:pack|index|tree|blob|snapshot) <?\S*[0-9a-f]{8}.*|.*LoadIndex.*")
 _SKIPPED_VOLUME = re.compile(r"([^ /]+)/_data .*, skipping")
 _ADVICE = {
     _MISSING: "there is no repository at {}: check the location, and that it is mounted",
@@ -277,6 +286,17 @@ class Restic:
                 with contextlib.suppress(asyncio.CancelledError, ProgramError, OSError):
                     await dumping
 
+    async def check(self, repository: Repository, part: int, parts: int) -> None:
+        """See `Archive`.  restic reads past its cache, and deletes nothing."""
+        _check(repository, await self._quick(repository, OPEN_S, "unlock"))
+        words = ("check", f"--read-data-subset={part}/{parts}")
+        ended = await self._run(repository, *words, wrapper=_LOW_PRIORITY)
+        text = "\n".join(ended.errors)
+        if ended.status == 1 and "repository contains errors" in text:
+            detail = f" ({found[0][:200]})" if (found := _DAMAGE.search(text)) else ""
+            raise DamagedRepositoryError(f"a part of {repository.location} cannot be read{detail}")
+        _check(repository, ended)
+
     async def prune(self, repository: Repository, host: str, keep: Mapping[str, int]) -> None:
         """See `Archive`."""
         _check(repository, await self._quick(repository, OPEN_S, "unlock"))
@@ -336,6 +356,7 @@ class Restic:
         repository: Repository,
         *words: str,
         stdout: int | Callable[[bytes], None] = subprocess.DEVNULL,
+        wrapper: Sequence[str] = (),
         **more: Any,
     ) -> programs.Ended:
         await self._check_version()
@@ -349,7 +370,13 @@ class Restic:
             "RESTIC_REPOSITORY": repository.location,
             "RESTIC_PROGRESS_FPS": "1",
         }
-        argv = ("restic", *self._cache, _SSH, *words)
+        argv = (
+            *wrapper,
+            programs.find("restic") if wrapper else "restic",
+            *self._cache,
+            _SSH,
+            *words,
+        )
         return await programs.run(argv, environment=environment, stdout=stdout, **more)
 
     async def _check_version(self) -> None:

@@ -33,7 +33,7 @@ _ACTION_TEXTS = {
     (Action.IMPORT, Phase.ONLINE): "copying into a new volume",
     (Action.EXPORT, Phase.ONLINE): "reading the volume",
     (Action.EXPORT, Phase.OFFLINE): "reading the volume while no task runs",
-    (Action.PRUNE, Phase.ONLINE): "deleting old backups",
+    (Action.PRUNE, Phase.ONLINE): "checking the repository, and deleting old backups",
 }
 _PHASE_TEXTS = {
     Phase.ONLINE: "reading the backup",

@@ -1,5 +1,6 @@
 """A node's work in one phase of an operation."""
 
+import asyncio
 import contextlib
 from collections.abc import (
     AsyncGenerator,
@@ -13,10 +14,10 @@ from collections.abc import (
 
 import msgspec
 
-from swarmd.errors import NotInBackupError, PreconditionError
+from swarmd.errors import DamagedRepositoryError, NotInBackupError, PreconditionError, WireError
 from swarmd.model.storage.coverage import COVERS_NONE
 from swarmd.model.storage.folders import STORE_SUFFIX, is_store
-from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase
+from swarmd.model.storage.operation import CHECK_PARTS, Action, Backup, Mode, Operation, Phase
 from swarmd.model.storage.volumes import DUMP_COVERS
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
@@ -41,6 +42,8 @@ from swarmd.volumes.repository import (
     tags_of,
 )
 from swarmd.volumes.transfer import Ask, Transfers
+from swarmd.wire.backup_state import State
+from swarmd.wire.packed import unpack
 
 #: While a copy takes longer than this, another one follows before the slot stops, up to a limit.
 _SHORT_COPY_S: Seconds = 30.0
@@ -263,6 +266,8 @@ class Step:
         snapshots = await self._archive.snapshots(repository)
         if order.is_renamed and not snapshots:
             return
+        if self._operation.check_part:  # first, since a prune can make damage worse
+            await self._check(repository, snapshots)
         # Do this first too: a dump without its files must not count as a complete backup.
         await self._delete_fragments(repository, snapshots, host)
         await self._archive.prune(repository, host, order.keep)
@@ -270,6 +275,17 @@ class Step:
         await self._delete_fragments(repository, snapshots, host)
         if self._artifacts:
             await self._artifacts.prune(repository, snapshots)
+
+    async def _check(self, repository: Repository, snapshots: Sequence[Snapshot]) -> None:
+        """Read a part of the repository, and the newest state in it."""
+        states = [] if self._operation.service else list(backups_among(snapshots, ""))
+        try:
+            await self._archive.check(repository, self._operation.check_part, CHECK_PARTS)
+            for state in states[-1:]:
+                await _decode_state(await self._archive.read(repository, state.id), state.id)
+        except DamagedRepositoryError:
+            self.update(has_found_damage=True)
+            raise
 
     async def _delete_fragments(
         self, repository: Repository, snapshots: Sequence[Snapshot], host: str
@@ -409,6 +425,20 @@ class Step:
         doubtful = [] if is_plain_dump else [n for n in loaded if n not in (order.dumped or ())]
         gaps = _describe_gaps(missing, doubtful, saved)
         self.update(warnings=(*gaps, *self._describe_unmounted(files)))
+
+
+async def _decode_state(data: bytes, snapshot_id: str) -> None:
+    """Raise DamagedRepositoryError unless this version can decode the saved state."""
+    from swarmd.store.apply import verify_snapshot  # noqa: PLC0415 - a worker does without it
+
+    try:
+        for _ in verify_snapshot(unpack(data, State).slices):
+            await asyncio.sleep(0)
+    except WireError as error:
+        # The decoder's message may quote the state, which has secrets.
+        raise DamagedRepositoryError(
+            f"the saved state {snapshot_id[:8]} cannot be decoded"
+        ) from error
 
 
 def _describe_gaps(

@@ -86,7 +86,7 @@ IO = {
     "linux": (
         "trees background ca_roots clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
         "netlink nft_batch nft_sockets nftables patching port_users programs rtnetlink thread "
-        "_resets arp exec_guard overlay_sockets peer_socket pool pool_setup sandbox socket_tables tar task_probes"
+        "_resets _scrub_speed arp exec_guard overlay_sockets peer_socket pool pool_setup sandbox socket_tables tar task_probes"
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts gossip_keys "
@@ -110,7 +110,7 @@ IO = {
     "sim.workloads": "application bad_releases client data fleet followers jobs operators outages payloads previews releases repository rivals tenant visitors workload",
     "store": "store",
     "usage": "collector",
-    "volumes": "archives catalog images local loop report runner transfer restic volume_files",
+    "volumes": "archives catalog images local loop report runner steps transfer restic volume_files",
     "volumes.mirrors": "_pool_health keeper pool streams",
     "volumes.stamps": "keeper",
     "volumes.take_over": "installation runner",

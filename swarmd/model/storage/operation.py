@@ -21,6 +21,8 @@ INCOMING_INFIX = "-incoming-"
 KEPT_SUFFIX = re.compile("-before-[0-9]{8}T[0-9]{6}Z$")
 #: What the swarm's own state is called where a slot has its name.
 STATE = "the swarm's state"
+#: Each prune reads one of so many parts of its repository.
+CHECK_PARTS = 30
 
 
 class Action(StrEnum):
@@ -179,6 +181,11 @@ class Operation(Record, frozen=True, kw_only=True):
     new_stamps: tuple[Stamp, ...] = ()
     #: a move: its source is drained once all slots have left; from `features.DRAINS_LEVEL` on
     is_for_drain: bool = False
+    #: a prune: the part of the repository that it reads first, from 1; 0 before
+    #: `features.REPOSITORY_CHECKS_LEVEL`
+    check_part: int = 0
+    #: a prune: a check has found damage, and no prune has succeeded since; likewise
+    has_found_damage: bool = False
 
     @property
     def reads_mirror(self) -> bool:

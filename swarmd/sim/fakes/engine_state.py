@@ -27,6 +27,7 @@ from swarmd.ports import (
 )
 from swarmd.ports.compose import ComposeContainer
 from swarmd.ports.engine import Exec
+from swarmd.ports.pool import Scrub
 from swarmd.ports.registries import Account, Manifest, RegistryError
 from swarmd.sim.fakes.chance import SimClock
 from swarmd.sim.fakes.kernel import KernelState
@@ -202,6 +203,7 @@ class EngineState:
         self.has_pool = False
         #: "frozen", "hung", "read-only" or empty; and the time that a probe of the pool takes
         self.pool_fault, self.pool_delay_s = "", 0.0
+        self.is_pool_damaged, self.last_scrub = False, Scrub()
         #: mountpoint → the directory in the pool to which it leads
         self.links: dict[str, str] = {}
         #: for each snapshot that was sent, whether only its differences were

@@ -9,7 +9,7 @@ from swarmd.errors import ProgramError
 from swarmd.model.storage.pool import PARTIAL_SUFFIX, RECEIVED, SUBVOLUME, make_volume_path
 from swarmd.ports import Connection
 from swarmd.ports.meters import DiskSpace
-from swarmd.ports.pool import MissingParentError, PoolInfo
+from swarmd.ports.pool import MissingParentError, PoolInfo, Scrub
 from swarmd.ports.volumes import Progress
 from swarmd.sim.fakes.engine_state import POOL_PATH
 from swarmd.sim.fakes.volumes import Programs
@@ -45,6 +45,17 @@ class SimPool(Programs):
         """See `Pool`."""
         del path
         return 0 if self._state.pool_fault == "hung" else int(asyncio.get_running_loop().time())
+
+    async def scrub(self, path: str) -> Scrub:
+        """See `Pool`."""
+        state = self._state
+        state.last_scrub = Scrub(at=state.clock.wall(), has_found_damage=state.is_pool_damaged)
+        return await self.read_scrub(path)
+
+    async def read_scrub(self, path: str) -> Scrub:
+        """See `Pool`."""
+        del path
+        return self._state.last_scrub
 
     async def _check_writable(self) -> None:
         while self._state.pool_fault in ("frozen", "hung"):  # noqa: ASYNC110 - nothing announces a thaw

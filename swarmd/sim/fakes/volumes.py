@@ -11,7 +11,12 @@ from typing import TypeVar
 
 import msgspec
 
-from swarmd.errors import NotInBackupError, ProgramError, UnreadableSnapshotError
+from swarmd.errors import (
+    DamagedRepositoryError,
+    NotInBackupError,
+    ProgramError,
+    UnreadableSnapshotError,
+)
 from swarmd.model.storage.folders import STORE_SUFFIX
 from swarmd.ports import Connection, Timestamp
 from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
@@ -33,6 +38,8 @@ class Storage:
         self.snapshots: dict[str, list[Snapshot]] = {}
         #: the ids of damaged snapshots
         self.unreadable: set[str] = set()
+        #: the locations and parts of repositories with damaged data
+        self.damaged_parts: set[tuple[str, int]] = set()
         #: snapshot → volume, or `_DUMP` → content
         self.contents: dict[str, dict[str, tuple[str, ...] | bytes]] = {}
 
@@ -285,6 +292,12 @@ class SimArchive(Programs):
         for start in range(0, len(data), _CHUNK_BYTES):
             await self._work(self._state.copy_s)
             yield data[start : start + _CHUNK_BYTES]
+
+    async def check(self, repository: Repository, part: int, parts: int) -> None:
+        """See `Archive`."""
+        del parts
+        if (repository.location, part) in self._storage.damaged_parts:
+            raise DamagedRepositoryError(f"a part of {repository.location} cannot be read")
 
     async def prune(self, repository: Repository, host: str, keep: Mapping[str, int]) -> None:
         """See `Archive`.  A simulation is too short for any snapshot to expire."""

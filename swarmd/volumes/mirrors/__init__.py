@@ -4,7 +4,7 @@ plan       the leader chooses the node, records its copies, and moves volumes in
 pool       a node's pool: its state, and the volumes that enter it
 streams    both ends of the transfer of one snapshot
 retention  deletes snapshots, and keeps a volume's last copy as an old copy
-_pool_health  finds out whether a pool still takes writes
+_pool_health  finds out whether a pool still takes writes, and scrubs it
 keeper     a node makes the rounds that its session names, and serves moves and restores from them
 starts     small volumes enter the pool before a task starts with them
 """

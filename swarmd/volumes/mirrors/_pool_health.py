@@ -1,16 +1,17 @@
-"""Finds out whether the pool of a node that is a mirror's source still takes writes."""
+"""Finds out whether a node's pool still takes writes, and whether its data can be read."""
 
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 
 from swarmd.errors import SwarmError
+from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.spec import SECOND
-from swarmd.ports import Seconds
+from swarmd.ports import Seconds, Timestamp
 from swarmd.ports.bundle import Ports
-from swarmd.ports.pool import Pool
+from swarmd.ports.pool import Pool, PoolInfo, Scrub
 
 log = logging.getLogger(__name__)
 
@@ -21,6 +22,13 @@ _MAX_SILENCE_S: Seconds = 30.0
 _MAX_BUSY_S: Seconds = 600.0
 #: Errors must last this long, and writes confirm them.
 _MAX_FAILING_S: Seconds = 10.0
+_DAY = 86_400 * SECOND
+_SCRUB_INTERVAL = 30 * _DAY
+#: How often it is checked whether a scrub is due, and the pause after one that has failed.
+_SCRUB_POLL_S: Seconds = 60.0
+_SCRUB_RETRY_S: Seconds = 3600.0
+#: After a start, the tasks need the disk.
+_FIRST_SCRUB_DELAY_S: Seconds = 900.0
 
 
 class PoolHealth:
@@ -108,3 +116,43 @@ class PoolHealth:
             self.problem = f"its pool {reason}: check that disk, and the kernel's log"
             self.failure = int((self._ports.clock.monotonic() - since) * SECOND)
             on_change()
+
+
+def _is_scrub_due(last: Scrub, now: Timestamp) -> bool:
+    """A damaged pool is read daily, so that its problem ends soon after a repair."""
+    return not 0 <= now - last.at < (_DAY if last.has_found_damage else _SCRUB_INTERVAL)
+
+
+class PoolScrubs:
+    """Scrubs the node's pool, unless that is a part of a file system which swarmd does not own."""
+
+    def __init__(self, ports: Ports, get_info: Callable[[], PoolInfo | None]) -> None:
+        self._ports, self._get_info = ports, get_info
+        #: None until it is read from the pool
+        self.last: Scrub | None = None
+        #: why the last attempt has failed; empty if it has not
+        self.error = ""
+
+    async def run(self) -> None:
+        """Scrub whenever it is due, until cancelled."""
+        clock = self._ports.clock
+        not_before = clock.monotonic() + _FIRST_SCRUB_DELAY_S
+        while pool := self._ports.pool:
+            await asyncio.sleep(_SCRUB_POLL_S)
+            info = self._get_info()
+            if info is None or info.problem or not info.is_separate:
+                self.last, self.error = None, ""
+                continue
+            self.last = self.last or await pool.read_scrub(info.path)
+            if clock.monotonic() >= not_before and _is_scrub_due(self.last, clock.wall()):
+                try:
+                    self.last, self.error = await pool.scrub(info.path), ""
+                except (SwarmError, OSError) as error:
+                    self.error, not_before = str(error), clock.monotonic() + _SCRUB_RETRY_S
+
+    def list_faults(self) -> Iterator[Fault]:
+        """Yield the fault of a pool that is damaged, or could not be scrubbed."""
+        if self.last and self.last.has_found_damage:
+            yield Fault(kind=FaultKind.POOL_SCRUB, count=1)
+        elif self.error:
+            yield Fault(kind=FaultKind.POOL_SCRUB, detail=self.error)

@@ -32,7 +32,7 @@ from swarmd.ports.volumes import Progress
 from swarmd.volumes.images import PrePull, StandbyImages
 from swarmd.volumes.local import SPARE_BYTES, LocalVolumes
 from swarmd.volumes.messages import Order, Round
-from swarmd.volumes.mirrors._pool_health import PoolHealth
+from swarmd.volumes.mirrors._pool_health import PoolHealth, PoolScrubs
 from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError
 from swarmd.volumes.mirrors.retention import Retention
 from swarmd.volumes.mirrors.streams import (
@@ -83,6 +83,7 @@ class MirrorKeeper:
         self._info: PoolInfo | None = None
         self._sender = SnapshotSender(ports, lambda: (*(self._mirrors or ()), *self._operations))
         self._health = PoolHealth(ports, self._find_used_pool, self._sender.is_struggling)
+        self._scrubs = PoolScrubs(ports, lambda: self._info)
         self._bell, self._cleanup_bell = Bell(), Bell()
         self._session_changed = Broadcast()
         #: by slot, held while its snapshots are received or read
@@ -131,6 +132,7 @@ class MirrorKeeper:
         """Yield the pool's faults.  The leader itself watches the engine's disk."""
         if (info := self._info) is None:
             return
+        yield from self._scrubs.list_faults()
         used, total = info.space.used_bytes, info.space.total_bytes
         is_filling = 100 * used >= _POOL_FAULT_PERCENT * total or total - used < SPARE_BYTES
         if problem := info.problem or self._health.problem:
@@ -154,6 +156,7 @@ class MirrorKeeper:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch_pool(on_pool_change))
             group.create_task(self._health.run(on_pool_change))
+            group.create_task(self._scrubs.run())
             while True:
                 wanted = {(mirror.id, mirror.run) for mirror in self._list_incoming_mirrors()}
                 for key in [key for key in rounds if key not in wanted or rounds[key].done()]:

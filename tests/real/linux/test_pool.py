@@ -17,6 +17,7 @@ from swarmd.errors import PoolFullError, PreconditionError, ProgramError
 from swarmd.linux import pool_setup
 from swarmd.linux.pool import BtrfsPool, follow_link, inspect_pool
 from swarmd.ports import Volume
+from swarmd.ports.pool import Scrub
 from swarmd.volumes.volume_files import HostVolumeFiles
 from tests.real.linux.test_volume_files import End
 from tests.real.pools import require_btrfs
@@ -85,6 +86,24 @@ async def fill(host: Host) -> None:
     await POOL.create_tree(str(host.tree))
     await POOL.add_volume(str(host.data), "id-aaaaaaaa")
     (host.data / "table").write_bytes(os.urandom(32 << 20))
+
+
+async def test_a_scrub_finds_a_damaged_block_and_the_pool_remembers_it(
+    hosts: tuple[Host, Host],
+) -> None:
+    home, block = hosts[0], os.urandom(1 << 16)
+    path = str(home.pool)
+    assert await POOL.read_scrub(path) == Scrub()
+    (home.pool / "table").write_bytes(block)
+    await POOL.reclaim(path)
+    assert not (await POOL.scrub(path)).has_found_damage
+    with pool_setup.locate_file(home.root).open("r+b") as file:
+        with mmap.mmap(file.fileno(), 128 << 20, access=mmap.ACCESS_READ) as image:
+            offset = image.find(block[:64])
+        os.pwrite(file.fileno(), bytes(64), offset)
+        os.fsync(file.fileno())
+    found = await POOL.scrub(path)
+    assert (found.has_found_damage, await POOL.read_scrub(path)) == (True, found)
 
 
 async def test_only_changes_are_sent_and_a_clone_has_all(hosts: tuple[Host, Host]) -> None:

@@ -10,7 +10,12 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from swarmd.errors import ProgramError, UnavailableError, UnreadableSnapshotError
+from swarmd.errors import (
+    DamagedRepositoryError,
+    ProgramError,
+    UnavailableError,
+    UnreadableSnapshotError,
+)
 from swarmd.linux import programs
 from swarmd.ports.volumes import Repository
 from swarmd.volumes.restic import Restic
@@ -225,13 +230,17 @@ def test_a_backup_that_skips_a_volume_leaves_no_snapshot(
     assert asyncio.run(RESTIC.snapshots(repository)) == []
 
 
-def test_a_restore_from_a_damaged_pack_fails(tmp_path: Path) -> None:
+def test_a_check_finds_a_damaged_pack_in_its_part_and_a_restore_fails(tmp_path: Path) -> None:
     repository = created(tmp_path)
     saved = save_volume(repository, tmp_path)
     pack = max(Path(repository.location).glob("data/*/*"), key=lambda path: path.stat().st_size)
     data = bytearray(pack.read_bytes())
     data[1000] ^= 1
     pack.write_bytes(data)
+    part = int(pack.name[:2], 16) % 30 + 1
+    asyncio.run(RESTIC.check(repository, part % 30 + 1, 30))
+    with pytest.raises(DamagedRepositoryError, match=f"cannot be read .*{pack.name[:8]}"):
+        asyncio.run(RESTIC.check(repository, part, 30))
     with pytest.raises(ProgramError, match="verification failed"):
         restore_volume(repository, saved, tmp_path)
 
