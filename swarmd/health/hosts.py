@@ -154,7 +154,8 @@ def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
         faults = report.faults if (report := facts.reports.get(node.id)) else ()
         usage = next((fault for fault in faults if fault.kind == FaultKind.DISK), None)
         command = _DISK_COMMANDS.get(usage.subject if usage else "", "docker system df")
-        host = "a manager" if command.startswith("swarmd") else quote_word(_name(node))
+        if not command.startswith("swarmd"):
+            command += f"    # on {quote_word(_name(node))}"
         yield Problem(
             key=key,
             topic=Topic.DISK,
@@ -162,7 +163,7 @@ def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
             title=f"the disk of {_name(node)} is {percent}% full",
             cause=f"{size_text(max(0, disk.total_bytes - disk.used_bytes))} are free for images, "
             "volumes and logs" + (f". {usage.detail}" if usage else ""),
-            command=f"{command}    # on {host}",
+            command=command,
             node_id=node.id,
         )
     elif percent >= _ROOMY:
