@@ -155,6 +155,8 @@ def _describe_failed_pool(
 
 def _describe_lost_writes(record: Failover, writes: LostWrites, node: Node) -> Problem:
     host, volumes = name_of(node), ", ".join(writes.volumes)
+    if record.id in node.spec.labels:  # the slot is back there, and has set that copy aside
+        volumes = ", ".join(f"{name}-before-TIME" for name in writes.volumes)
     state = "is down" if node.status.state is NodeState.DOWN else "is back"
     if node.description and node.description.pool_failure:
         state = "has a failed pool"

@@ -85,13 +85,17 @@ def _describe_pool(item: Reported) -> Problem:
     name, percent = name_of(node), min(fault.count, 100)
     title = f"the pool of {name} is {percent}% full" if percent else f"{name} cannot use its pool"
     advice = ". Enlarge it with `swarmd volume pool grow`, or remove old copies" * bool(percent)
+    command = "swarmd volume pool show"
+    if node.description and node.description.pool_failure:
+        command = "journalctl --grep BTRFS _TRANSPORT=kernel"
+        advice = ". If the pool stays read-only after a repair, reboot that host"
     return Problem(
         key=fault_key(FaultKind.POOL, node.id),
         topic=Topic.DISK,
         severity=Severity.WARNING if 0 < percent < _FULL_PERCENT else Severity.CRITICAL,
         title=title,
         cause=fault.detail + advice,
-        command=f"swarmd volume pool show    # on {quote_word(name)}",
+        command=f"{command}    # on {quote_word(name)}",
         since=since,
         grace=REPORTED,
         node_id=node.id,

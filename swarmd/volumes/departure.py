@@ -23,15 +23,14 @@ from swarmd.store.losses import Slot, list_stranded_slots
 from swarmd.store.view import View
 from swarmd.volumes.lookups import name_of
 from swarmd.volumes.messages import Departure
-from swarmd.volumes.phases import failed
+from swarmd.volumes.phases import failed, retry_or_fail
 from swarmd.volumes.requests import Request, planned, requested
 from swarmd.volumes.slots import tasks_in
 from swarmd.volumes.stamps.switches import forecast_switch
 
 #: A hypervisor or a UPS may cut the power soon, and the tasks have yet to stop.
 _MAX_EVACUATION_COPY = 30 * SECOND
-#: Between the end of one move and the start of the next.
-_MAX_PAUSE = 3 * SECOND
+_MAX_BACKUP_WAIT = 10 * SECOND
 #: A move that has been unable to go on for this long is given up.
 _MAX_MOVE_WAIT = 60 * SECOND
 _MAX_LISTED_MOVES = 3
@@ -77,22 +76,17 @@ def plan_evacuation(
 ) -> tuple[Departure, list[Change]]:
     """Move the running slots of a host that is about to stop, where their mirrors make that quick."""
     moves, changes = list[str](), list[Change]()
-    found = [
-        (mirror, view.operations().get(operation_id(mirror.service, mirror.slot, Action.MOVE)))
-        for _, mirror in sorted(view.mirrors().items())
-        if mirror.source == node.id
-    ]
-    # A node moves one slot at a time, and its mirror has another source afterwards.
-    begun = (op for op in view.operations().values() if op.action is Action.MOVE)
-    has_progress = any(
-        op.source == node.id and (op.is_under_way or now - op.since < _MAX_PAUSE) for op in begun
-    )
-    for mirror, move in found:
+    for _, mirror in sorted(view.mirrors().items()):
+        if mirror.source != node.id:
+            continue
+        move = view.operations().get(operation_id(mirror.service, mirror.slot, Action.MOVE))
         own_run = id_from(run, mirror.service, mirror.slot)
         if move and not move.has_ended:
-            if not (reason := _explain_giving_up(move, now, has_progress=has_progress)):
+            if move.has_stopped or now - move.queued_at <= _MAX_EVACUATION_COPY:
                 moves.append(move.subject)
+                changes += _interrupt_backups(view, move, now)
             elif move.run == own_run:
+                reason = move.problem or "its host could wait no longer for the copy"
                 changes += failed(view, move, reason, now)
         elif move and move.run == own_run:
             continue
@@ -102,14 +96,14 @@ def plan_evacuation(
     return Departure(moves=tuple(moves)), changes
 
 
-def _explain_giving_up(move: Operation, now: Timestamp, *, has_progress: bool) -> str:
-    """Why a shutdown waits no longer for a move whose slot still runs; empty if it does."""
-    if move.has_stopped:
-        return ""
-    if move.problem and (move.is_under_way or not has_progress):
-        return move.problem  # such as a backup, or `--min-running`
-    is_late = now - move.queued_at > _MAX_EVACUATION_COPY
-    return "its host could wait no longer for the copy" if is_late else ""
+def _interrupt_backups(view: View, move: Operation, now: Timestamp) -> Iterator[Change]:
+    """End the slot's backup or prune that keeps its move waiting.  The shutdown would end it anyway."""
+    if move.is_under_way or now - move.queued_at < _MAX_BACKUP_WAIT:
+        return
+    for other in view.open_operations().values():
+        is_upkeep = other.action in (Action.BACKUP, Action.PRUNE) and not other.has_stopped
+        if is_upkeep and other.is_under_way and other.subject == move.subject:
+            yield from retry_or_fail(view, other, "its host has shut down", now)
 
 
 def _find_quick_move(view: View, mirror: Mirror, run: str, now: Timestamp) -> Operation | None:

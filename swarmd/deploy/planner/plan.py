@@ -44,6 +44,7 @@ from swarmd.model.project import Source
 from swarmd.model.rollout import PullPolicy
 from swarmd.model.routes import ROUTE
 from swarmd.model.settings import describe_kept_settings
+from swarmd.model.storage.volumes import SHARED_HOME
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -214,9 +215,7 @@ def plan_project(
         started = dict.fromkeys(volumes.adopters & tasks.stopped.keys(), "")
         data, tasks = volumes.plan, replace(tasks, stopped={**tasks.stopped, **started})
     specs = data.specs(data.files.loaded)
-    check_data_nodes(specs.services, data.groups, swarm)
-    check_volume_options(specs, swarm)
-    check_writers(facts, data, specs, warn)
+    _check_data(facts, data, specs, warn)
     check_generated(
         facts, specs, warn, is_take_over=take_over is not None, supplied=request.supplied_secrets
     )
@@ -298,3 +297,27 @@ def _prefer_pulls(
     if request.build or request.pull == PullPolicy.NEVER:
         return loaded
     return prefer_pulls(loaded, stack, swarm.services, facts.look_up_digest)
+
+
+def _check_data(
+    facts: Facts, data: DataPlan, specs: compose.StackSpecs, warn: Callable[[str], None]
+) -> None:
+    check_data_nodes(specs.services, data.groups, data.swarm)
+    check_volume_options(specs, data.swarm)
+    _check_home_owners(specs, data.swarm.services, warn)
+    check_writers(facts, data, specs, warn)
+
+
+def _check_home_owners(
+    specs: compose.StackSpecs, deployed: Mapping[str, api.ServiceSpec], warn: Callable[[str], None]
+) -> None:
+    """Refuse a short name, which shares nothing.  A deployed service may have its data elsewhere."""
+    known = {*specs.services, *specs.left_out}
+    for name, spec in specs.services.items():
+        owner = spec["Labels"].get(SHARED_HOME, "")
+        if not owner or owner in known or (full := name_in(specs.stack, owner)) not in known:
+            continue
+        text = f"{name} does not stay with {full}, because {SHARED_HOME} needs that full name"
+        if name not in deployed or deployed[name]["Labels"].get(SHARED_HOME) != owner:
+            raise PreconditionError(f"{text}: correct the label")
+        warn(f"{text}: see `swarmd volume ls`, and bring their data to one node first")

@@ -382,6 +382,11 @@ def test_a_commit_names_a_missing_file_and_the_steps_of_a_rename(
     assert f"#{branch.head}' -p blog --remove-orphans`" in said
 
 
+def test_a_home_is_not_shared_by_a_short_name(site: Site) -> None:
+    write(db=mount("data"), web=mount("files", sticky="yes", shared_home="db"))
+    assert "blog_web does not stay with blog_db" in run(site, UP, 1)
+
+
 # ---- options that cannot change
 
 

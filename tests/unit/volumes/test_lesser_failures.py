@@ -14,6 +14,7 @@ from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import Action, Phase
 from swarmd.sim.fakes.pool import SimPool
+from swarmd.sim.fakes.volumes import SimArchive
 from swarmd.sim.workloads.client import answer
 from swarmd.volumes.loop import Operations
 from swarmd.volumes.mirrors.streams import SnapshotSender
@@ -418,3 +419,33 @@ def test_a_shutdown_moves_one_slot_after_the_other(story: MirrorStory) -> None:
     vacate(story, story.home)
     moves = [op for op in story.scene.view.operations().values() if op.action is Action.MOVE]
     assert [(move.phase, move.problem) for move in moves] == [(Phase.DONE, "")] * 2
+
+
+@pytest.mark.parametrize(("seconds", "phase"), [(5, Phase.DONE), (600, Phase.FAILED)])
+def test_a_running_backup_does_not_keep_a_slot_on_a_host_that_stops(
+    story: MirrorStory, monkeypatch, seconds: int, phase: Phase
+) -> None:
+    save = SimArchive.save
+
+    async def save_slowly(*args, **options):
+        await asyncio.sleep(seconds)
+        return await save(*args, **options)
+
+    settle(story)
+    monkeypatch.setattr(SimArchive, "save", save_slowly)
+    story.run("swarmd volume backup -d db")
+    story.user.wait(1)
+    vacate(story, story.home)
+    own = (op for op in story.scene.view.operations().values() if op.service == "db")
+    phases = {op.action: op.phase for op in own}
+    assert (phases[Action.MOVE], phases[Action.BACKUP]) == (Phase.DONE, phase)
+
+
+def test_lost_writes_are_not_said_to_be_in_the_live_volume(story: MirrorStory) -> None:
+    settle(story)
+    story.lose(story.home)
+    story.check_runs_on(story.other)
+    story.revive(story.home)
+    story.await_copy(story.home)
+    story.run("swarmd volume move db.1 h2")
+    assert "in its old copy of volume data-1-before-TIME" in story.read_problems()

@@ -54,7 +54,7 @@ def _open_engine_root(session: Session, *words: str, size: int | None = None) ->
     try:
         yield root
     except OSError as error:
-        raise PreconditionError(f"could not change the pool: {error}") from error
+        raise PreconditionError(f"could not read or change the pool: {error}") from error
 
 
 def _format_size(size: int) -> str:
