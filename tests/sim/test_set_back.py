@@ -27,14 +27,15 @@ async def restart(swarm: Swarm, machines: Sequence[Machine]) -> None:
     )
 
 
-def is_well(swarm: Swarm) -> bool:
+def is_well(swarm: Swarm, *, is_spread: bool = True) -> bool:
     """The containers that run are those that are wanted, on all hosts."""
     daemon = swarm.first.daemon
     if daemon is None or not daemon.standing().is_manager:
         return False
     wanted = {task.id for task in daemon.view().tasks() if task.is_wanted and task.is_running}
     found = [running(machine) for machine in swarm.world.machines]
-    return len(wanted) == REPLICAS and set().union(*found) == wanted and all(found)
+    is_exact = len(wanted) == REPLICAS and set().union(*found) == wanted
+    return is_exact and (all(found) or not is_spread)
 
 
 @pytest.mark.parametrize("managers", [1, 3])
@@ -63,7 +64,8 @@ def test_nodes_follow_managers_that_were_all_set_back(managers: int) -> None:
         await asyncio.sleep(5)
         await restart(swarm, restored)
         await create(swarm)
-        assert await world.until(lambda: is_well(swarm), FOLLOWED_S)
+        # A worker may be marked down meanwhile.  It has followed once its former containers are gone.
+        assert await world.until(lambda: is_well(swarm, is_spread=False), FOLLOWED_S)
 
     try:
         swarm.loop.run_until_complete(story())
