@@ -12,7 +12,6 @@
     api_certificates  those of the remote API's servers and clients
     sites       certificates for the hosts of routes
     crypto      the Crypto port: keys, certificates, encryption
-    worker/     the part of that port that a worker needs, in less memory
 
 The CA's key is stored only in the encrypted replicated state.
 """

@@ -12,7 +12,6 @@ from swarmd.api.docker.swarm import SwarmHandlers
 from swarmd.api.extensions.backup import Backups
 from swarmd.api.leader import Forwarder
 from swarmd.api.message import Handler, Request, Response
-from swarmd.ca.worker.deferred import DeferredCrypto
 from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.lifecycle.leave import depart
 from swarmd.linux.thread import run_in_new_thread
@@ -27,12 +26,6 @@ async def load_manager_code() -> None:
 
     await run_in_new_thread("imports", load)
     linecache.clearcache()  # the source that `raft/pinned.py` has checked
-
-
-async def prepare_manager(crypto: DeferredCrypto) -> None:
-    """Load the manager's code.  A manager checks others' certificates with `cryptography`."""
-    await load_manager_code()
-    crypto.load()
 
 
 def make_network_forwarder(daemon: Daemon) -> Forwarder:

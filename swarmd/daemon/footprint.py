@@ -1,7 +1,6 @@
-"""Keeps the daemon's process small: the C library's heap, docstrings, and what aiohttp loads."""
+"""Keeps the daemon's process small: the C library's heap, and what aiohttp loads."""
 
 import asyncio
-import contextlib
 import ctypes
 import gc
 import importlib
@@ -9,7 +8,6 @@ import linecache
 import mimetypes
 import os
 import time
-from types import FunctionType, ModuleType
 
 _LIBC = ctypes.CDLL(None)
 #: musl lacks these calls, and returns free memory by itself.
@@ -51,20 +49,12 @@ async def trim_heap_when_idle() -> None:
 
 
 def compact_loaded_code() -> None:
-    """Free garbage, the docstrings of modules and classes, and the annotations of swarmd's functions.
+    """Free what importing has left over.  Call this only at the start.
 
-    `python -OO` would also remove the assertions and the commands' help.  Call this only at the
-    start: the collector never looks at the present objects again.
+    The collector never looks at the present objects again.
     """
     linecache.clearcache()
     gc.collect()
-    for item in gc.get_objects():
-        kind = type(item)
-        if kind is FunctionType and item.__globals__.get("__name__", "").startswith("swarmd."):
-            del item.__annotations__
-        elif issubclass(kind, (type, ModuleType)) and type(vars(item).get("__doc__")) is str:
-            with contextlib.suppress(TypeError):  # a class of an extension may be immutable
-                item.__doc__ = ""
     gc.freeze()
 
 

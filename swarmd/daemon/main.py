@@ -39,15 +39,15 @@ from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.remote import RemoteApi
 from swarmd.api.server import Guards, Server
 from swarmd.api.socket_activation import FRONT, Inherited, take, turn_away
-from swarmd.ca.worker.deferred import DeferredCrypto
+from swarmd.ca.crypto import X509Crypto
 from swarmd.config import AgentConfig, DaemonConfig
 from swarmd.daemon import footprint, systemd
 from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.deferred import (
     DeferredFollower,
     DeferredHandlers,
+    load_manager_code,
     make_network_forwarder,
-    prepare_manager,
 )
 from swarmd.daemon.import_guard import ImportGuard
 from swarmd.daemon.logs import keeping, set_up
@@ -223,14 +223,13 @@ async def _run(
     upstream, kernel = Upstream(engine_path), LinuxKernel()
     proxy = HAProxy(kernel, proxy_root_for(config.state_dir))
     vrrp = Keepalived(kernel, vrrp_root_for(config.state_dir))
-    crypto = DeferredCrypto()
     await upstream.open()
     try:
         async with DockerEngine(engine_path) as engine:
             ports = Ports(
                 clock=SystemClock(),
                 random=SystemRandom(),
-                crypto=crypto.as_port(),
+                crypto=X509Crypto(),
                 disk=disk,
                 memory_files=memory_files,
                 log_files=log_files,
@@ -254,7 +253,7 @@ async def _run(
                 resolver_sockets=listen,
                 probe=is_answered,
                 standby=Standby(kernel, Path(f"{root_for(config.state_dir)}-names")),
-                load_manager_code=partial(prepare_manager, crypto),
+                load_manager_code=load_manager_code,
             )
             daemon = Daemon(
                 ports, settings, default_advertise_address=config.swarm_default_advertise_addr

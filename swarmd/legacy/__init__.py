@@ -22,4 +22,5 @@ The adapters and removed functions, by subject:
     network    published ports and limits of connections
     parsers    Compose files, imports, templates and the engine's JSON
     sim        the simulator's kernel and ports
+    worker_crypto/  a part of the Crypto port without `cryptography`
 """

@@ -40,7 +40,6 @@ IO = {
     "api.proxy": "events forward hijack remote_containers upstream",
     "artifacts": "backups",
     "autoscale": "loop",
-    "ca.worker": "certificates",
     "cli": "board main registry",
     "apps": "catalogue export install",
     "cli.bundle": "archive gist",
@@ -82,6 +81,7 @@ IO = {
     "keepalived": "check config connections process",
     "kept_logs": "gather keeper lines search",
     "legacy": "cli console daemon",
+    "legacy.worker_crypto": "certificates",
     "lib": "bell tasks timeouts",
     "linux": (
         "trees background ca_roots clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "

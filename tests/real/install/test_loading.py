@@ -8,7 +8,7 @@ import pytest
 from tests import import_trace
 from tests.house.tree import PRODUCT
 from tests.import_trace import format_chain, read_trace
-from tests.real.swarm import SLEEP, DockerError, RealSwarm
+from tests.real.swarm import DockerError, RealSwarm
 from tools.lab.shell import LabError
 
 pytestmark = pytest.mark.real
@@ -32,7 +32,7 @@ UNWANTED = (
     "swarmd.routes.table",
     "swarmd.volumes.phases",
     *("acme", "apprise", "dns", "docker", "lexicon", "prometheus_client", "requests", "yaml"),
-    *("cryptography", "pysyncobj", "tarfile"),
+    *("pysyncobj", "tarfile"),
 )
 #: A manager loads these only when a stack follows a branch.
 BRANCH_MODULES = {
@@ -89,15 +89,6 @@ def test_a_worker_loads_the_managers_code_only_when_it_is_promoted(pair, tmp_pat
         if name.startswith("swarmd.") and name not in idle and thread == "MainThread"
     ]
     assert not stalling, "add these to daemon/manager_code.py:\n" + "\n".join(stalling)
-
-
-def test_a_worker_needs_no_second_openssl_for_a_new_root_and_a_task(pair, tmp_path):
-    pair.docker(1, "swarm", "ca", "--rotate", "--quiet")
-    pair.docker(1, "secret", "create", "password", __file__)
-    options = "--quiet --constraint node.role==worker --secret password --publish 8080:80"
-    pair.docker(1, "service", "create", *options.split(), *SLEEP)
-    trace = read_trace(tmp_path / "trace")
-    assert "cryptography" not in trace, format_chain(trace, "cryptography")
 
 
 def test_a_worker_promoted_after_an_upgrade_stops_and_starts_as_the_new_version(pair, tmp_path):

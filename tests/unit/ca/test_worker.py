@@ -1,4 +1,4 @@
-"""A worker's calls of OpenSSL, judged by `cryptography`."""
+"""The calls of OpenSSL that were released as `ca.worker`, judged by `cryptography`."""
 
 import contextlib
 import ctypes
@@ -10,10 +10,9 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from swarmd.ca.worker import certificates, cipher, libcrypto
-from swarmd.ca.worker.deferred import DeferredCrypto
-from swarmd.daemon.deferred import prepare_manager
 from swarmd.errors import InvalidArgumentError, WireError
+from swarmd.legacy.worker_crypto import certificates, cipher, libcrypto
+from swarmd.legacy.worker_crypto.deferred import DeferredCrypto, prepare_manager
 from swarmd.ports import SINCE
 from tests.fuzz.certificates import with_byte
 from tests.unit.ca.test_crypto import CRYPTO, DAY, NOW, ROOT, facts

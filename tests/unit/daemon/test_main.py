@@ -99,10 +99,8 @@ sys.exit(launch.launch(DaemonConfig(state_dir="state")))
 _COMPACTING = """
 from swarmd.daemon import footprint
 from swarmd.lib import tasks
-def described(number: int): ...
 footprint.compact_loaded_code()
-assert described.__annotations__ == {"number": int}
-assert not (tasks.__doc__ or tasks.leaves.__annotations__)
+assert tasks.__doc__ and tasks.leaves.__annotations__
 """
 
 _CA_BUNDLE = """
@@ -145,7 +143,7 @@ def test_a_refused_import_ends_the_daemon_so_that_systemd_restarts_it(tmp_path: 
     assert "late.py has changed since swarmd started" in ended.stderr
 
 
-def test_compacting_drops_documentation_and_keeps_behaviour() -> None:
+def test_compacting_keeps_docstrings_and_annotations() -> None:
     subprocess.run([sys.executable, "-c", _COMPACTING], check=True)
 
 

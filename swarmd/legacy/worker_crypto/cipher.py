@@ -2,8 +2,8 @@
 
 from ctypes import byref, c_char, c_int, create_string_buffer
 
-from swarmd.ca.worker.libcrypto import NeedsFallbackError, call, owned
 from swarmd.errors import WireError
+from swarmd.legacy.worker_crypto.libcrypto import NeedsFallbackError, call, owned
 from swarmd.ports.crypto import DECRYPTION_FAILED
 
 _KEY_BYTES, _NONCE_BYTES, _TAG_BYTES = 32, 12, 16

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from ctypes import byref, c_char_p, c_size_t, c_void_p, string_at
 from datetime import datetime
 
-from swarmd.ca.worker.libcrypto import NeedsFallbackError, call, capture, owned
+from swarmd.legacy.worker_crypto.libcrypto import NeedsFallbackError, call, capture, owned
 from swarmd.model.spec import SECOND
 from swarmd.ports import SINCE, CertificateFacts, Timestamp
 

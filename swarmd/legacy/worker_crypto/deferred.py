@@ -1,12 +1,13 @@
-"""The daemon's Crypto port, which imports `cryptography` only when it needs it."""
+"""A Crypto port that imports `cryptography` only when it needs it."""
 
 import logging
 from collections.abc import Callable
 from functools import partial
 from typing import cast
 
-from swarmd.ca.worker import certificates, cipher
-from swarmd.ca.worker.libcrypto import NeedsFallbackError
+from swarmd.daemon.deferred import load_manager_code
+from swarmd.legacy.worker_crypto import certificates, cipher
+from swarmd.legacy.worker_crypto.libcrypto import NeedsFallbackError
 from swarmd.ports import Crypto
 
 log = logging.getLogger(__name__)
@@ -50,3 +51,9 @@ class DeferredCrypto:
             except NeedsFallbackError as error:
                 log.info("loading the cryptography package", extra={"reason": str(error)})
         return getattr(self.load(), name)(*arguments, **keywords)
+
+
+async def prepare_manager(crypto: DeferredCrypto) -> None:
+    """Load the manager's code.  A manager checks others' certificates with `cryptography`."""
+    await load_manager_code()
+    crypto.load()
