@@ -1,20 +1,22 @@
-"""Resident memory of an idle manager and an idle worker, and after churn.
+"""Memory of all that swarmd runs on an installed host, and of its daemons after churn.
 
     python -m benchmarks.memory [--updates 3000] [--services 300] [--tasks 60] [--idle 10]
 
-One manager and one worker.  Idle is ten seconds after the worker has joined.  Then come so many
-updates of one service's labels, services created and removed, and containers started and ended on
-both nodes: an hour of a busy cluster in a minute or two.  `peak` is the largest it ever was.  The
-engine in swarm mode is idle only: its figure includes the engine, which swarmd has beside it.
+First the package on Debian 12 with systemd: a manager and a worker, with a route, a published port
+and a floating address.  The figure is the proportional set size of each unit's processes, in which
+a page that several processes share counts once.
 
-`anonymous` leaves out the mapped files, which processes share and the kernel can drop.  The last row
-is a Python that has only loaded the libraries of a worker and made one key.
+Then the resident memory of two daemons from the checkout, idle and after so many updates of one
+service's labels, services created and removed, and containers started and ended on both nodes: an
+hour of a busy cluster in a minute or two.  `peak` is the largest it ever was, and `anonymous` leaves
+out the mapped files.  The figure of the engine in swarm mode includes the engine.
 """
 
 import re
-import subprocess
-import sys
+import tempfile
 import time
+from collections import Counter
+from fnmatch import fnmatch
 from functools import partial
 from pathlib import Path
 
@@ -30,19 +32,16 @@ from benchmarks.peers import (
     swarmd_on,
     until,
 )
+from tests.real.debian_hosts import FLOATING_ADDRESS, DebianHost, boot_site
+from tests.real.packages import newest
+from tests.real.swarm import WEB
+from tools.lab.busybox import busybox_tar
 
 IDLE_S = 10.0
 #: Tasks of a service that comes and goes.
 TASKS = 20
-_ONLY_LIBRARIES = """
-from swarmd.daemon import footprint
-footprint.import_lean_aiohttp()
-import aiohttp.web, click, ctypes, msgspec, uvloop
-from swarmd.ca.worker.certificates import new_request
-ctypes.CDLL("libnftables.so.1")
-new_request()
-print(open("/proc/self/status").read())
-"""
+#: The units of swarmd, and those of the packages that it brings.
+_UNITS = ("swarmd*.service", "haproxy.service", "keepalived.service")
 #: The fields of a process's status that a row shows.
 _COLUMNS = ("VmRSS", "VmHWM", "RssAnon")
 
@@ -90,17 +89,51 @@ def _runs(api: Api, service: str, replicas: int) -> bool:
 
 
 def row(what: str, members: list[Member]) -> None:
-    _print_row(what, *map(_read_status, members))
-
-
-def _print_row(what: str, *statuses: str) -> None:
+    statuses = map(_read_status, members)
     figures = [_field(status, name) for status in statuses for name in _COLUMNS]
     print(f"{what:56}" + "".join(f"{figure:10.1f}" for figure in figures), flush=True)
+
+
+def read_units(host: DebianHost) -> Counter[str]:
+    """The PSS in MiB of each of `_UNITS` that has a process."""
+    sizes = Counter[str]()
+    for line in host.run("ps", "-e", "--no-headers", "-o", "pid,unit:80").splitlines():
+        pid, unit = line.split()
+        if any(fnmatch(unit, pattern) for pattern in _UNITS):
+            is_gone, rollup = host.tried("cat", f"/proc/{pid}/smaps_rollup")
+            sizes[unit] += 0 if is_gone else _field(rollup, "Pss")
+    return sizes
+
+
+def measure_installed(idle_s: float) -> None:
+    """Install a manager and a worker, let them serve, and print their units."""
+    with tempfile.TemporaryDirectory() as folder, boot_site(Path(folder), "bookworm") as site:
+        package, nodes = site.install_command(newest()), site.hosts[:2]
+        site.swarmd("node", "add", "--install-engine", "--package", package, *site.logins[:2])
+        for host in nodes:
+            host.run("docker", "import", "-", "busybox:latest", data=busybox_tar())
+        flags = "--quiet --no-resolve-image --mode=global --route=web.test:80 --publish=8080:80"
+        site.swarmd("network", "create", "web")
+        site.swarmd(
+            "service", "create", *flags.split(), "--network=web", "busybox", "sh", "-c", WEB
+        )
+        site.swarmd("swarm", "update", "--floating-address", FLOATING_ADDRESS)
+        site.await_holder()
+        for host in nodes:
+            route = ("-kf", "--connect-to", f"::{host.address}:", "https://web.test")
+            site.laptop.run("curl", "--retry=30", "--retry-all-errors", "--retry-delay=1", *route)
+        time.sleep(idle_s)
+        manager, worker = map(read_units, nodes)
+    print(f"{'PSS in MiB, installed':56}{'manager':>10}{'worker':>10}")
+    for unit in sorted(manager | worker):
+        print(f"{unit:56}{manager[unit]:10.1f}{worker[unit]:10.1f}")
+    print(f"{'together':56}{manager.total():10.1f}{worker.total():10.1f}\n", flush=True)
 
 
 def main() -> None:
     """Run and print."""
     options = arguments(__doc__, updates=3_000, services=300, tasks=60, idle=IDLE_S)
+    measure_installed(options.idle)
     titles = ("manager", "peak", "anonymous", "worker", "peak", "anonymous")
     print(f"{'MiB':56}" + "".join(f"{title:>10}" for title in titles))
     with hosts(2) as lab:
@@ -123,8 +156,6 @@ def main() -> None:
         form(members, managers=1)
         time.sleep(options.idle)
         row("the engine in swarm mode, idle (the engine included)", members)
-    status = subprocess.check_output([sys.executable, "-c", _ONLY_LIBRARIES], text=True)
-    _print_row("only the libraries", status)
 
 
 if __name__ == "__main__":

@@ -61,6 +61,7 @@ from swarmd.engine.registries import EngineRegistries
 from swarmd.errors import InvalidArgumentError, StateError, SwarmError
 from swarmd.health.doctor.limits import limits
 from swarmd.health.notify.sending import AppriseNotifier
+from swarmd.ingress.ipv6_relay.on_demand import OnDemandRelay
 from swarmd.keepalived.check import check_config
 from swarmd.keepalived.process import Keepalived
 from swarmd.lib.tasks import leaves, supervise
@@ -223,6 +224,7 @@ async def _run(
     upstream, kernel = Upstream(engine_path), LinuxKernel()
     proxy = HAProxy(kernel, proxy_root_for(config.state_dir))
     vrrp = Keepalived(kernel, vrrp_root_for(config.state_dir))
+    relay = OnDemandRelay(kernel)
     await upstream.open()
     try:
         async with DockerEngine(engine_path) as engine:
@@ -254,6 +256,7 @@ async def _run(
                 probe=is_answered,
                 standby=Standby(kernel, Path(f"{root_for(config.state_dir)}-names")),
                 load_manager_code=load_manager_code,
+                idle_relay=relay,
             )
             daemon = Daemon(
                 ports, settings, default_advertise_address=config.swarm_default_advertise_addr
@@ -261,7 +264,8 @@ async def _run(
             stop.would_lock, stop.is_urgent = daemon.would_restart_lock, daemon.needs_quick_restart
             if await _has_started(daemon, stop):
                 await upstream.refresh(_FIRST_LOOK_S)
-                await _serve(config, daemon, upstream, stop, held, follower=follower)
+                async with relay.running():
+                    await _serve(config, daemon, upstream, stop, held, follower=follower)
     finally:
         await upstream.close()
         memory_files.close()

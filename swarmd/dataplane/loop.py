@@ -79,7 +79,7 @@ class DataPlanes:
     ) -> None:
         self._ports, self._links = ports, links
         self._repairs = Repairs()
-        self._mesh = MeshLoop(ports.kernel, repairs=self._repairs)
+        self._mesh = MeshLoop(ports.kernel, repairs=self._repairs, idle_relay=ports.idle_relay)
         self._overlay = OverlayLoop(
             ports.engine,
             ports.kernel,

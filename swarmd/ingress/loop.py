@@ -23,6 +23,7 @@ from swarmd.model.ids import NetworkID, ServiceID, TaskID
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.model.networking.dataplane_diff import changed_services
 from swarmd.ports import Kernel, Seconds
+from swarmd.ports.kernel import IdleRelay
 
 log = logging.getLogger(__name__)
 
@@ -43,13 +44,18 @@ class MeshLoop:
     """The routing mesh of one node."""
 
     def __init__(
-        self, kernel: Kernel, *, period_s: Seconds = PERIOD_S, repairs: Repairs | None = None
+        self,
+        kernel: Kernel,
+        *,
+        period_s: Seconds = PERIOD_S,
+        repairs: Repairs | None = None,
+        idle_relay: IdleRelay | None = None,
     ) -> None:
         self._kernel, self._pace = kernel, Pace(period_s)
         self._repairs = repairs or Repairs()
         self._host = HostMesh(kernel)
         #: the IPv6 relay, which has a loop of its own
-        self.relaying = RelayLoop(kernel)
+        self.relaying = RelayLoop(kernel, idle_relay)
         self._plane: DataPlane | None = None
         #: the plane that the last round wrote completely
         self._converged_plane: DataPlane | None = None

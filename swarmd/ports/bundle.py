@@ -22,6 +22,7 @@ from swarmd.ports import (
 from swarmd.ports.acme import Acme
 from swarmd.ports.echo import Echo
 from swarmd.ports.follower import Follower
+from swarmd.ports.kernel import IdleRelay
 from swarmd.ports.log_files import LogFiles
 from swarmd.ports.notifier import Notifier
 from swarmd.ports.pool import Pool
@@ -78,6 +79,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     load_manager_code: Callable[[], Awaitable[None]] = _import_on_use
     #: None means that `vrrp` accepts every configuration
     check_vrrp_config: CheckVrrpConfig | None = None
+    #: None means that the relay for IPv6 clients always runs
+    idle_relay: IdleRelay | None = None
 
     async def supervise(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
         """Run a loop, and start it again whenever it crashes (`lib.tasks`)."""

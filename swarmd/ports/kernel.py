@@ -112,6 +112,18 @@ class HeldPort(Protocol):
         ...
 
 
+class IdleRelay(Protocol):
+    """Stands in for the relay of IPv6 clients until one arrives.  Its methods raise OSError."""
+
+    async def listen(self) -> None:
+        """Listen at the relay's port, which nobody does."""
+        ...
+
+    async def take_over(self) -> None:
+        """Replace the running relay if it is idle.  It must be of this version."""
+        ...
+
+
 class Kernel(Protocol):
     """Links, routes and rules of this machine and of its containers' network namespaces.
 

@@ -76,7 +76,7 @@ IO = {
     "health.notify": "loop sender sending",
     "images": "_compression built copies fetch keeping pre_pull prune renewal sources",
     "ingress": "loop",
-    "ingress.ipv6_relay": "connections main",
+    "ingress.ipv6_relay": "_sockets connections main on_demand",
     "ingress.virtual_ips": "loop stale_flows",
     "keepalived": "check config connections process",
     "kept_logs": "gather keeper lines search",

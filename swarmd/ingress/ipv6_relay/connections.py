@@ -41,6 +41,8 @@ class Streams:
         self._loop = asyncio.get_running_loop()
         self._sides: set[_Side] = set()
         self._connecting = 0
+        #: how many clients have connected so far
+        self.accepted = 0
         listening.setblocking(False)
         self._resume_accepting()
 
@@ -69,6 +71,7 @@ class Streams:
                 self._loop.remove_reader(self._listener)
                 self._loop.call_later(_ACCEPT_RETRY_DELAY_S, self._resume_accepting)
                 return
+            self.accepted += 1
             self._connecting += 1
             self._group.create_task(self._relay_client(client))
 

@@ -16,6 +16,7 @@ from swarmd.lib.bell import Bell
 from swarmd.linux.background import STOPS_LAST, own_command, start_apart
 from swarmd.linux.table_writer import TableWriter
 from swarmd.ports import Kernel
+from swarmd.ports.kernel import IdleRelay
 
 log = logging.getLogger(__name__)
 
@@ -23,8 +24,9 @@ log = logging.getLogger(__name__)
 class RelayLoop:
     """Keeps published ports reachable on the IPv6 addresses of one node."""
 
-    def __init__(self, kernel: Kernel) -> None:
-        self._kernel = kernel
+    def __init__(self, kernel: Kernel, idle_relay: IdleRelay | None = None) -> None:
+        """Without `idle_relay`, the relay runs whether it has clients or not."""
+        self._kernel, self._idle_relay = kernel, idle_relay
         self._reservations = Reservations(kernel, is_ipv6=True)
         self._bell = Bell()
         #: the newest wanted state, and ports that programs have on IPv4 addresses
@@ -124,14 +126,14 @@ class RelayLoop:
         self._is_up, self._has_started, self._rules = False, False, rules.RelayRules()
 
     async def _ensure_relay(self) -> None:
-        """Start the relay unless ours runs; replace an inherited one, whose version may differ."""
-        if self._has_started and await self._is_listening():
-            return
-        description = "Published ports of the swarm for IPv6 clients"
-        settings = ("Restart=on-failure", *STOPS_LAST)
-        await start_apart(
-            self._kernel, "relay", description=description, settings=settings, name="ipv6-relay"
-        )
+        """Have the relay's port served; replace an inherited relay, whose version may differ."""
+        is_listening = await self._is_listening()
+        if self._idle_relay is not None and not is_listening:
+            await self._idle_relay.listen()
+        elif not (self._has_started and is_listening):
+            await start_relay(self._kernel)
+        elif self._idle_relay is not None:
+            await self._idle_relay.take_over()
         self._has_started = True
 
     async def _is_listening(self) -> bool:
@@ -148,6 +150,15 @@ class RelayLoop:
             return
         for command in rules.firewall_changes(listed, is_wanted=is_wanted):
             await self._kernel.output(*command)
+
+
+async def start_relay(kernel: Kernel, *, is_stopping: bool = False) -> None:
+    """Start a relay, which takes the sockets from whoever has them.  Raises OSError."""
+    description = "Published ports of the swarm for IPv6 clients"
+    settings = ("Restart=on-failure", *(() if is_stopping else STOPS_LAST))
+    await start_apart(
+        kernel, "relay", description=description, settings=settings, name="ipv6-relay"
+    )
 
 
 def _relay_inputs(ports: Published, taken: Taken) -> tuple[object, ...]:

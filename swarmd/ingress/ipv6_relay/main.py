@@ -6,42 +6,24 @@ new destination address encodes the published port, so the relay needs no config
 the mesh like any local program, and need not know about tasks.
 
 The relay keeps running while swarmd is down.  Each swarmd starts a new one, which takes over the
-sockets so that no client is refused.  The old one exits after its last connection.
+sockets so that no client is refused.  The old one exits after its last connection.  A relay without
+clients gives the sockets to the daemon (`on_demand`).
 """
 
 import asyncio
-import errno
 import socket
-import struct
-from contextlib import suppress
-from typing import NamedTuple, cast
 
 import uvloop
 
+from swarmd.ingress.ipv6_relay import _sockets
+from swarmd.ingress.ipv6_relay._sockets import Sockets
 from swarmd.ingress.ipv6_relay.connections import Datagrams, Streams
-from swarmd.ingress.marks import RELAY_PORT
 from swarmd.linux.background import detach
 
-#: An abstract Unix socket: it is local to the network namespace, and vanishes with its process.
-_CONTROL_SOCKET = "\0swarmd-relay"
-_ROOT_UID = 0
-_BACKLOG = 4096
-#: linux/in6.h
-_IPV6_FREEBIND = 78
-#: The commands that a running relay accepts, and how long it may take to answer.
-_HAND_OVER, _END = b"h", b"e"
-_REPLY_TIMEOUT_S = 10.0
-#: How long the relay waits for the command on a new control connection.
-_COMMAND_TIMEOUT_S = 1.0
 #: How often the relay drops idle clients.
 _SWEEP_INTERVAL_S = 5.0
-
-
-class Sockets(NamedTuple):
-    """The relay's listening TCP and UDP sockets."""
-
-    streams: socket.socket
-    datagrams: socket.socket
+#: A relay is idle if no client has come this long after its start, or after the last client.
+_FIRST_CLIENT_TIMEOUT_S, _NEXT_CLIENT_TIMEOUT_S = 60.0, 86_400.0
 
 
 def end() -> None:
@@ -49,80 +31,41 @@ def end() -> None:
 
     Raises OSError.
     """
-    _send_command(_END)
+    _sockets.send_command(_sockets.END)
 
 
 def start() -> None:
     """Daemonize, and take over from the running relay if there is one.  Raises OSError."""
-    sockets = _send_command(_HAND_OVER) or _bind_sockets()
-    control = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    control.bind(_CONTROL_SOCKET)
-    control.listen()
+    sockets = _sockets.send_command(_sockets.HAND_OVER) or _sockets.bind_sockets()
+    control = _sockets.listen_for_commands()
     detach()
     uvloop.run(_serve(sockets, control))
-
-
-def _bind_sockets() -> Sockets:
-    sockets = []
-    for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
-        sock = socket.socket(socket.AF_INET6, kind)
-        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        if kind == socket.SOCK_STREAM:
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        else:
-            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
-            # Replies are sent from addresses that no interface has.
-            sock.setsockopt(socket.IPPROTO_IPV6, _IPV6_FREEBIND, 1)
-        sock.bind(("::", RELAY_PORT))
-        sockets.append(sock)
-    sockets[0].listen(_BACKLOG)
-    return Sockets(*sockets)
-
-
-def _send_command(command: bytes) -> Sockets | None:
-    """Send a command to the running relay, if any; return the sockets that it hands over."""
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as control:
-        control.settimeout(_REPLY_TIMEOUT_S)
-        try:
-            control.connect(_CONTROL_SOCKET)
-        except ConnectionRefusedError:
-            return None
-        if _peer_uid(control) != _ROOT_UID:
-            raise PermissionError(f"a non-root program holds the socket @{_CONTROL_SOCKET[1:]}")
-        control.sendall(command)
-        _, fds, _, _ = socket.recv_fds(control, 1, 2)
-    # A relay that sends no descriptors has just ended.
-    return Sockets(*(socket.socket(fileno=fd) for fd in fds)) if fds else None
-
-
-def _peer_uid(peer: socket.socket) -> int:
-    """Return the user id of the socket's peer; of a listener, as of when it began to listen."""
-    credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-    return cast(int, struct.unpack("3i", credentials)[1])
 
 
 async def _serve(sockets: Sockets, control: socket.socket) -> None:
     """Relay clients until told to end or to hand over, and then until the last one is gone."""
     loop = asyncio.get_running_loop()
-    control.setblocking(False)
-    is_over = False
+    is_over, idle_at, accepted = False, loop.time() + _FIRST_CLIENT_TIMEOUT_S, 0
     async with asyncio.TaskGroup() as group:
         streams = Streams(sockets.streams, group)
         datagrams = Datagrams(sockets.datagrams)
 
+        def note_clients() -> None:
+            nonlocal idle_at, accepted
+            if streams.accepted != accepted or streams.are_there or datagrams.are_there:
+                idle_at, accepted = loop.time() + _NEXT_CLIENT_TIMEOUT_S, streams.accepted
+
         def handle_command() -> None:
             nonlocal is_over
-            caller, _ = control.accept()
-            with caller, suppress(OSError):
-                caller.settimeout(_COMMAND_TIMEOUT_S)
-                if _peer_uid(caller) != _ROOT_UID or not (command := caller.recv(1)):
+            note_clients()
+            with _sockets.accept_command(control) as (command, caller):
+                is_busy = command == _sockets.HAND_OVER_IF_IDLE and loop.time() < idle_at
+                if not command or is_busy:
                     return
                 is_over = True
-                if command == _HAND_OVER:
+                if command != _sockets.END:
                     loop.remove_reader(control)
-                    # Free the socket's name before the new relay binds it.
-                    control.close()
-                    socket.send_fds(caller, [command], [sock.fileno() for sock in sockets])
+                    _sockets.send_sockets(sockets, control, caller)
                     streams.stop()
                     datagrams.stop()
 
@@ -130,12 +73,8 @@ async def _serve(sockets: Sockets, control: socket.socket) -> None:
         while not is_over or streams.are_there or datagrams.are_there:
             was_replaced = control.fileno() < 0
             await asyncio.sleep(_SWEEP_INTERVAL_S)
+            note_clients()
             datagrams.forget_silent()
             # Its successors have ended, so nobody can pass on the port that it still holds.
-            if was_replaced and not _is_any_relay_listening():
+            if was_replaced and not _sockets.has_holder():
                 datagrams.close()
-
-
-def _is_any_relay_listening() -> bool:
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as control:
-        return control.connect_ex(_CONTROL_SOCKET) != errno.ECONNREFUSED

@@ -27,6 +27,7 @@ _JUMP = f"-d {RELAY_NET} ! -i lo -j {CHAIN}"
 #: A line for `ip`: the relay's addresses are local to the host.
 WAY = f"route replace local {RELAY_NET} dev lo"
 NO_WAY = ("ip", "route", "del", "local", RELAY_NET, "dev", "lo")
+SHOW_WAY = ("ip", "-6", "route", "show", "table", "local", RELAY_NET)
 NO_TABLE = Table(f"ip6 {TABLE}")
 _RELAYED_PROTOCOLS = ("tcp", "udp")
 

@@ -69,11 +69,17 @@ def serve_with_the_release(site):
     await_health(site)
 
 
+def read_haproxy_state(host):
+    show = ("systemctl", "show", "--property=ActiveState,UnitFileState", "--value", "haproxy")
+    return sorted(host.run(*show).split())
+
+
 def upgrade(site):
     """It brings what features need, and moves the running helpers into units with names."""
     site.swarmd("node", "upgrade", "--all", "--package", site.install_command(newest()))
     for host in site.hosts:
         host.run("sh", "-ec", "btrfs --version; git --version")
+        assert read_haproxy_state(host) == ["disabled", "inactive"]
         host.eventually(
             "no helper is in a nameless unit",
             lambda host=host: "run-" not in host.run("systemctl", "list-units", "--type=service"),
@@ -151,3 +157,27 @@ def test_no_request_fails_in_updates_and_no_task_is_hurried_in_a_shutdown(tmp_pa
             stop_an_engine_and_a_host(site)
         cut_the_power(site, site.hosts[2])
         purge(site.hosts[2])
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("suite", ["bookworm", "trixie"])
+def test_only_an_haproxy_that_came_with_the_package_is_disabled(tmp_path, suite):
+    with boot_site(tmp_path, suite) as site:
+        package = site.install_command(newest())
+        bare, chosen, configured = site.hosts
+
+        def install(host):
+            if host is not bare:
+                host.apt("install", "haproxy")
+            if host is configured:
+                host.run("sh", "-c", "apt-mark auto haproxy; echo >>/etc/haproxy/haproxy.cfg")
+            host.apt("install", "--no-install-recommends", "docker.io")
+            assert ("disabled haproxy.service" in host.apt("install", package)) is (host is bare)
+
+        site.on_each(install)
+        assert read_haproxy_state(chosen) == read_haproxy_state(configured) == ["active", "enabled"]
+        bare.apt("install", "--reinstall", "haproxy")
+        assert read_haproxy_state(bare) == ["disabled", "inactive"]
+        bare.run("systemctl", "enable", "--now", "haproxy")
+        bare.apt("install", "--reinstall", package)
+        assert read_haproxy_state(bare) == ["active", "enabled"]

@@ -186,3 +186,26 @@ async def test_a_relay_failure_appears_in_the_warnings(
         await told(loop, plane(), is_look=True)
         # The program is on IPv4 addresses alone.
         assert loop.warnings == ()
+
+
+@pytest.mark.parametrize(("is_inherited", "first"), [(False, "listen"), (True, "relay")])
+async def test_the_daemon_listens_itself_and_asks_only_its_own_relay_for_the_sockets(
+    is_inherited: bool, first: str
+) -> None:
+    recorder = SixRecorder()
+    recorder.is_relayed = is_inherited
+
+    class Idle:
+        async def listen(self):
+            recorder.is_relayed = True
+            recorder.done.append("listen")
+
+        async def take_over(self):
+            recorder.done.append("take over")
+
+    loop = RelayLoop(kernel(recorder), Idle())
+    async with asyncio.timeout(5), beside(loop.run()):
+        for _ in range(2):
+            await told(loop, plane(), is_look=True)
+    steps = [step for step in recorder.done if step in ("relay", "listen", "take over")]
+    assert steps == [first, "take over"]
