@@ -8,7 +8,9 @@ from typing import TypeAlias
 
 import msgspec
 
-from swarmd.model.history import Event, Subject, Summary, TaskSummary
+from swarmd.model.history import Event, ServiceSummary, Subject, Summary, TaskSummary
+from swarmd.model.reason import Cause
+from swarmd.model.settings import is_autoscaled
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Kind
 from swarmd.store.history import History
@@ -37,7 +39,7 @@ class EventQuery(msgspec.Struct, frozen=True, kw_only=True):
     before: int | None = None
     #: whether the caller may see an event; None: all
     is_seen: Callable[[Event], bool] | None = None
-    #: leave out what a schedule has done
+    #: leave out what a schedule or the autoscaler has done
     skips_routine: bool = False
 
     def matches(self, event: Event) -> bool:
@@ -125,6 +127,16 @@ def rewind(view: View, at: Timestamp, objects: Objects) -> Iterator[None]:
         yield from _undo(view.task_history, at, objects, of_tasks=True)
 
 
+def _undo_scaling(event: Event, objects: Objects) -> None:
+    """A routine event lacks the spec, so only the autoscaler's decision is taken from it."""
+    key, before = (event.subject.kind, event.subject.id), event.before
+    if event.reason and event.reason.cause is Cause.AUTOSCALED and key in objects:
+        subject, summary = objects[key]
+        if isinstance(summary, ServiceSummary) and isinstance(before, ServiceSummary):
+            scaling = before.scaling if is_autoscaled(summary.spec.labels) else None
+            objects[key] = subject, msgspec.structs.replace(summary, scaling=scaling)
+
+
 def _undo(
     log: History, at: Timestamp, objects: Objects, *, of_tasks: bool = False
 ) -> Iterator[None]:
@@ -133,6 +145,8 @@ def _undo(
             if event.time <= at:
                 return
             is_overflow = of_tasks and event.subject.kind != Kind.TASK
+            if is_overflow:
+                _undo_scaling(event, objects)
             if event.is_access or is_overflow:
                 continue
             subject, before = event.subject, event.before

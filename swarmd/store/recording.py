@@ -3,7 +3,7 @@
 Every manager derives the events from the entries, so the history adds no entry to the Raft log.  A
 change is an event if it changes the summary of its object.  No decision depends on the history.
 
-What a schedule does is routine.  It goes into the log of tasks, so that it evicts no other change.
+What a schedule or the autoscaler does is routine.  It goes into the log of tasks, so that it evicts no other change.
 """
 
 import hashlib
@@ -54,6 +54,7 @@ ERROR_CHARS = 500
 #: A worker names itself.  With long names, a few of its events would evict all others.
 _MAX_HOSTNAME_CHARS = 253
 
+_ROUTINE_CAUSES = (Cause.RUN_DUE, Cause.AUTOSCALED)
 _SCHEDULED_ACTIONS = (Action.BACKUP, Action.TRIAL, Action.PRUNE)
 _STARTING_STATES = frozenset(
     (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.READY, TaskState.STARTING)
@@ -111,7 +112,7 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
     event = Event(number, tables.time, entry.principal, subject, before, after, reason)
     if is_task:
         tables.task_history = tables.task_history.appended(event)
-    elif reason and reason.cause is Cause.RUN_DUE and entry.feature_level >= ROUTINE_EVENTS_LEVEL:
+    elif reason and reason.cause in _ROUTINE_CAUSES and entry.feature_level >= ROUTINE_EVENTS_LEVEL:
         brief = msgspec.structs.replace(event, before=_abridge(before), after=_abridge(after))
         tables.task_history = tables.task_history.appended(brief)
     elif tables.object_history.is_over_quota(event):
@@ -123,14 +124,14 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
 
 
 def _abridge(summary: Summary | None) -> Summary | None:
-    """Keep of a job only its run, and its stack, which decides who may see the event."""
+    """Keep only a service's run, its scaling, and its stack, which decides who may see the event."""
     if not isinstance(summary, ServiceSummary):
         return summary
     spec = summary.spec
     labels = {key: value for key, value in spec.labels.items() if key == NAMESPACE_LABEL}
     template = TaskSpec(force_update=0)
     bare = ServiceSpec(name=spec.name, labels=labels, task_template=template, mode=spec.mode)
-    return ServiceSummary(bare, run=summary.run)
+    return ServiceSummary(bare, run=summary.run, scaling=summary.scaling)
 
 
 def record_time_reset(tables: Tables, entry: Entry, step: int) -> None:

@@ -4,6 +4,8 @@ from typing import Any
 
 import pytest
 
+from swarmd.explain.history import Objects, rewind
+from swarmd.store.entry import Kind
 from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow
@@ -26,8 +28,16 @@ def running(shop: Shop) -> int:
 def test_the_autoscaler_and_deployments_do_not_disturb_each_other(shop: Shop) -> None:
     shop.deploy(autoscaled())
     first, apply = shop.specs(), shop.plan(autoscaled(user="new"))
+    shop.wait(2)
+    before = shop.view.time
     shop.swarm.world.prometheus.results["load"] = 3
     assert running(shop) == 3
+    assert "autoscaled to 3" in shop.ok("history")
+    assert "autoscaled to 3" not in shop("status").out
+    objects: Objects = {}
+    list(rewind(shop.view, before, objects))
+    _, then = objects[Kind.SERVICE, shop.view.service_named("shop_web").id]
+    assert (then.spec, (then.scaling or then.spec).replicas) == (first["shop_web"], 1)
     shop.swarm.world.prometheus.results.clear()
     assert len(shop.view.stacks()["shop"]) == 1
     unchanged = shop(f"stack plan {shop.write(autoscaled())}")
