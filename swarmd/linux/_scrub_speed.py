@@ -18,4 +18,5 @@ def limit_scrub_speed(in_sysfs: Path) -> Iterator[None]:
         yield
     finally:
         for path in limits:
-            path.write_text("0")
+            with contextlib.suppress(OSError):  # the pool was removed
+                path.write_text("0")

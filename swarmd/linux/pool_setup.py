@@ -8,6 +8,7 @@ import os
 import shutil
 import stat
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -25,6 +26,7 @@ _OPTIONS = "noatime,nofail,x-systemd.before=docker.service"
 #: A discard would make the file sparse, and a pool whose disk is full then stops.
 _FILE_OPTIONS = f"loop,nodiscard,X-fstrim.notrim,{_OPTIONS}"
 _DEVICE_OPTIONS = f"{_OPTIONS},x-systemd.device-timeout=20s"
+_SCRUB_END_TRIES = 20
 _PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
@@ -121,10 +123,22 @@ def remove(engine_root: Path, *, is_in_swarm: bool = True) -> None:
             "`btrfs subvolume delete`, and then that directory"
         )
         raise PreconditionError(f"the pool has the mirror of {', '.join(slots)}: {advice}")
-    _run("umount", path)
+    _unmount(path)
     _write_fstab(path, "")
     _remove_mount_point(path)
     locate_file(engine_root).unlink(missing_ok=True)
+
+
+def _unmount(path: Path) -> None:
+    """A scrub keeps the pool busy, and its program does so for a moment after it is cancelled."""
+    with contextlib.suppress(ProgramError):  # none runs
+        _run("btrfs", "scrub", "cancel", path)
+        for _ in range(_SCRUB_END_TRIES):
+            with contextlib.suppress(ProgramError):
+                _run("umount", path)
+                return
+            time.sleep(0.5)
+    _run("umount", path)
 
 
 def _read_links(engine_root: Path) -> dict[str, Path]:

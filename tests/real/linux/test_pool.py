@@ -106,6 +106,26 @@ async def test_a_scrub_finds_a_damaged_block_and_the_pool_remembers_it(
     assert (found.has_found_damage, await POOL.read_scrub(path)) == (True, found)
 
 
+async def test_a_pool_is_removed_during_a_scrub(hosts: tuple[Host, Host], monkeypatch) -> None:
+    def is_scrubbing() -> bool:
+        told = subprocess.run(
+            ["btrfs", "scrub", "status", home.pool], capture_output=True, check=False
+        )
+        return b"running" in told.stdout
+
+    home = hosts[0]
+    monkeypatch.setattr("swarmd.linux._scrub_speed._SCRUB_BYTES_PER_S", 1 << 20)
+    (home.pool / "table").write_bytes(os.urandom(64 << 20))
+    await POOL.reclaim(str(home.pool))
+    scrub = asyncio.get_running_loop().create_task(POOL.scrub(str(home.pool)))
+    while not await asyncio.to_thread(is_scrubbing):
+        assert not scrub.done()
+    await asyncio.to_thread(pool_setup.remove, home.root)
+    assert not pool_setup.locate_file(home.root).exists()
+    with contextlib.suppress(ProgramError):
+        await scrub
+
+
 async def test_only_changes_are_sent_and_a_clone_has_all(hosts: tuple[Host, Host]) -> None:
     home, other = hosts
     await fill(home)
