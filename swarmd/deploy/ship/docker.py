@@ -157,6 +157,21 @@ class Docker:
             if name in self.list_tags(name):
                 raise
 
+    def find_id(self, name: str) -> str:
+        """The id of the image with this name; empty if the engine does not tell one."""
+        with contextlib.suppress(SwarmError, OSError):
+            return str(self._inspect(name)["Id"])
+        return ""
+
+    def remove_if_dangling(self, image_id: str) -> None:
+        """Remove an image and the layers that only it has, unless it has a name or a container."""
+        with contextlib.suppress(SwarmError, OSError):
+            if not self._inspect(image_id).get("RepoTags"):
+                self._ask(
+                    lambda engine: engine.delete(f"/images/{image_id}"),
+                    lambda: _output("image", "rm", "--", image_id),
+                )
+
     def save(self, image_id: str, file: Path) -> None:
         """Write the image's archive."""
         with file.open("wb") as target:

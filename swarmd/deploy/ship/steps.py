@@ -142,6 +142,8 @@ class _Shipper:
         self._client, self._stack, self.docker = client, stack, docker
         self._progress, self._warn = say
         self._known, self._has_new_image = known, False
+        #: the ids of the services' former builds
+        self._replaced: list[str] = []
         #: removes the builds' temporary tags
         self.cleanup = contextlib.ExitStack()
 
@@ -156,12 +158,15 @@ class _Shipper:
         # Another command may build the same service on this engine meanwhile, and take that tag.
         own_tag = tags.make_temporary_tag(tag, _now())
         self.cleanup.callback(tags.remove_temporary_tag, self.docker, own_tag, self._warn)
+        former_id = self.docker.find_id(tag)
         image = self.docker.build(recipe, own_tag, is_quiet=is_quiet)
         if image is None:
             advice = f". A build for {recipe.platform} may need buildx and QEMU" if aside else ""
             raise recipe.at.refusal(
                 f"it failed, so nothing was deployed: see the lines above{advice}"
             )
+        if former_id and former_id != image["Id"]:
+            self._replaced.append(former_id)
         self.tag(image, tag)  # keeps the cache of the builder without buildx
         if (image["Os"], image["Architecture"]) != ("linux", architecture):
             raise recipe.at.refusal(
@@ -177,9 +182,11 @@ class _Shipper:
             self._has_new_image = True
 
     def remove_stale_tags(self) -> None:
-        """Remove the tags of killed commands, unless the builds have changed nothing."""
+        """Remove former builds and the tags of killed commands, unless nothing has changed."""
         if self._has_new_image:
             tags.remove_stale_tags(self.docker, _now(), self._warn)
+        for image_id in self._replaced:
+            self.docker.remove_if_dangling(image_id)
 
     def ship(self, service: str, image: Json, copies: PendingCopies | None) -> str:
         """The image's name in the swarm."""

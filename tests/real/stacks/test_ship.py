@@ -86,7 +86,10 @@ def test_only_the_changed_layers_leave_the_engine(
         swarm.engine_docker(3, "tag", "busybox", left_by_a_kill)
         swarm.engine_docker(3, "tag", "busybox", f"swarmd-build/other/web:tmp-1-{'0' * 16}")
         for buildkit in "01":
+            (former,) = json.loads(swarm.engine_docker(3, "image", "inspect", f"{store}-web"))
             said = up(f"builder {buildkit}", buildkit=buildkit)
+            dangling = swarm.engine_docker(3, "image", "ls", "--no-trunc", "-f", "dangling=true")
+            assert former["Id"] not in dangling
             assert "docker save" not in said, said
             assert "Shipped web: 2 of 3 layers" in said
         assert "`docker save`: your engine does not reach" in up("from afar", on=1)
