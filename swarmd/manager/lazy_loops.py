@@ -53,9 +53,10 @@ def make_lazy_loops(
 
     async def run_expiry() -> None:
         from swarmd.manager.stack_expiry import ExpiryLoop
+        from swarmd.volumes.catalog import Catalog
 
         assert volumes is not None
-        await ExpiryLoop(store, volumes).run()
+        await ExpiryLoop(store, volumes, Catalog(ports)).run()
 
     runs = {_BRANCHES: run_branches, _IMAGES: run_images, _EXPIRY: run_expiry}
     return {name: LazyLoop(run) for name, run in runs.items()}

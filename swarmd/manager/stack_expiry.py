@@ -6,7 +6,14 @@ from collections.abc import Sequence
 from functools import partial
 
 from swarmd.api.cluster import Decide
-from swarmd.api.writes.expired import PRINCIPAL, finish, is_busy, is_disposable
+from swarmd.api.writes.expired import (
+    PRINCIPAL,
+    Inventory,
+    finish,
+    is_busy,
+    is_disposable,
+    list_disposable_backups,
+)
 from swarmd.api.writes.ttl import count_down
 from swarmd.errors import SwarmError, UnavailableError
 from swarmd.model.ids import NodeID, RequestID
@@ -15,6 +22,7 @@ from swarmd.ports import Seconds, Volume
 from swarmd.stacks.expiring import is_suspended
 from swarmd.store.sequencer import Write, nothing
 from swarmd.store.store import Store
+from swarmd.volumes.catalog import Catalog
 from swarmd.volumes.report import VolumeReports
 
 log = logging.getLogger(__name__)
@@ -27,8 +35,10 @@ _MAX_RETRY_INTERVAL_S: Seconds = 60.0
 class ExpiryLoop:
     """Counts TTLs down and deletes volumes, in two tasks so that a slow node delays no count."""
 
-    def __init__(self, store: Store, volumes: VolumeReports) -> None:
-        self._store, self._volumes = store, volumes
+    def __init__(
+        self, store: Store, volumes: VolumeReports, catalog: Catalog | None = None
+    ) -> None:
+        self._store, self._volumes, self._catalog = store, volumes, catalog
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -70,6 +80,7 @@ class ExpiryLoop:
                 for volume in volumes:
                     if is_disposable(self._store.glance(), expiry, node_id, volume, inventory):
                         await self._delete(expiry, node_id, volume)
+            await self._delete_backups(expiry, inventory)
             await self._commit(partial(finish, expiry, inventory, mirrored=mirrored))
 
     async def _delete(self, expiry: Expiry, node_id: NodeID, volume: Volume) -> None:
@@ -83,6 +94,19 @@ class ExpiryLoop:
         except SwarmError as error:
             extra["reason"] = str(error)
             log.info("could not delete a volume of an expired stack, trying again", extra=extra)
+
+    async def _delete_backups(self, expiry: Expiry, inventory: Inventory) -> None:
+        """A repository that cannot be reached does not keep the stack's name taken."""
+        for service in list_disposable_backups(self._store.view(), expiry, inventory):
+            try:
+                await self._write(nothing)
+                view = self._store.view()
+                since = list_disposable_backups(view, expiry, inventory).get(service)
+                if self._catalog and since:
+                    await self._catalog.delete_since(view, service, since)
+            except SwarmError as error:
+                extra = {"service": service, "reason": str(error)}
+                log.warning("the backups of an expired stack stay", extra=extra)
 
     async def _commit(self, decide: Decide) -> None:
         try:

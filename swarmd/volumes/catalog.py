@@ -11,6 +11,7 @@ from swarmd.model.setting_types import LOCATION
 from swarmd.model.settings import BACKUP_TO
 from swarmd.model.storage.operation import Backup
 from swarmd.model.storage.volumes import home_slot
+from swarmd.ports import Timestamp
 from swarmd.ports.bundle import Ports
 from swarmd.ports.volumes import Snapshot
 from swarmd.store.view import View
@@ -26,7 +27,7 @@ from swarmd.volumes.slots import find_slot, split_slot
 
 
 class Catalog:
-    """Creates and lists backup repositories.  Every method raises SwarmError."""
+    """Creates, lists and empties backup repositories.  Every method raises SwarmError."""
 
     def __init__(self, ports: Ports) -> None:
         self._archive, self._crypto = ports.archive, ports.crypto
@@ -62,6 +63,14 @@ class Catalog:
             backups += list_backups_until(await self._list_snapshots(view, name), name, last_id)
         backups.sort(key=lambda backup: backup.at)
         return service, [backup for backup in backups if slot in (0, backup.slot)]
+
+    async def delete_since(self, view: View, service: str, since: Timestamp) -> None:
+        """Delete the backups that a service has made from this time on."""
+        async with self._restic_limit:
+            repository = repository_of(view, self._crypto, service)
+            snapshots = await self._archive.snapshots(repository)
+            if ids := [snapshot.id for snapshot in snapshots if snapshot.at >= since]:
+                await self._archive.delete(repository, ids)
 
     async def _list_snapshots(self, view: View, service: str) -> Sequence[Snapshot]:
         async with self._restic_limit:

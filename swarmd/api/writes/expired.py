@@ -15,10 +15,10 @@ from swarmd.model.node import NodeState
 from swarmd.model.settings import home_service
 from swarmd.model.stack import Expiry
 from swarmd.model.storage.folders import STORE_SUFFIX, is_store
-from swarmd.model.storage.operation import KEPT_SUFFIX
+from swarmd.model.storage.operation import KEPT_SUFFIX, Action
 from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.ports import Timestamp, Volume
-from swarmd.stacks.content import EXPIRE, KINDS, everything
+from swarmd.stacks.content import EXPIRE, KINDS, content_at, everything, revisions
 from swarmd.stacks.expiring import end_expiry
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change, Delete, Kind, PutNode
@@ -149,6 +149,32 @@ def finish(
         *_forget_homes(view, stack, now),
         end_expiry(stack, "was removed with its volumes"),
     ]
+
+
+def _had_predecessor(view: View, stack: str) -> bool:
+    """Whether some revisions are of an earlier stack with this name, which may have been permanent."""
+    has_services = [
+        any(one.service for one in content_at(view, stack, revision.number).values())
+        for revision in revisions(view, stack)
+    ]
+    return has_services != sorted(has_services, reverse=True)
+
+
+def list_disposable_backups(
+    view: View, expiry: Expiry, inventory: Inventory
+) -> dict[str, Timestamp]:
+    """By service, the time from which on its backups hold only data that the expiry has deleted."""
+    stack = expiry.id
+    if view.expiries().get(stack) != expiry or expiry.has_outside_data or expiry.shared:
+        return {}
+    if _list_kept(view, expiry, inventory) != [] or _had_predecessor(view, stack):
+        return {}
+    return {
+        operation.service: first.created_at
+        for first in revisions(view, stack)[:1]
+        for operation in view.operations().values()
+        if operation.action is Action.BACKUP and _is_removed_service(view, stack, operation.service)
+    }
 
 
 def _list_kept(view: View, expiry: Expiry, inventory: Inventory) -> list[str] | None:

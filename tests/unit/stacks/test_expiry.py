@@ -26,6 +26,10 @@ YEAR = 365 * 86_400 * SECOND
 
 @pytest.fixture(autouse=True)
 def _list_volumes(shop: Shop, monkeypatch) -> None:
+    serve_volumes(shop, monkeypatch)
+
+
+def serve_volumes(shop: Shop, monkeypatch) -> None:
     monkeypatch.setattr(
         simulated,
         "_no_volumes",
@@ -243,3 +247,13 @@ def test_a_route_can_have_the_name_of_its_preview(shop: Shop) -> None:
     assert "https://pr-12.preview.test" in shop.ok(
         f"up -d -p pr-12 --ttl 3d --pull never -f {file}"
     )
+
+
+def test_the_revisions_of_an_earlier_stack_outlive_an_expiry(shop: Shop) -> None:
+    shop.deploy({"web": {}})
+    shop.ok("stack rm --detach=false shop")
+    up(shop, "--ttl 5s")
+    shop.wait(30)
+    assert not shop.view.expiries()
+    shop.ok("stack rollback -d shop 1")
+    assert list(shop.specs()) == ["shop_web"]
