@@ -49,6 +49,7 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     swarmd_version: str = ""
     pool: PoolState = PoolState.NONE
     pool_failure: int = 0
+    is_disk_filling: bool = False
 
 
 def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
@@ -96,6 +97,7 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
         swarmd_version=facts.swarmd_version,
         pool=facts.pool,
         pool_failure=facts.pool_failure,
+        is_disk_filling=facts.is_disk_filling,
     )
 
 

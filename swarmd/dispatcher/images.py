@@ -5,23 +5,32 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 import msgspec
 
 from swarmd.dispatcher.control.logins import login_for
-from swarmd.model.features import BUILT_IMAGES_LEVEL
+from swarmd.model.features import BUILT_IMAGES_LEVEL, DISK_LEVEL
 from swarmd.model.ids import NodeID
-from swarmd.model.names import built_parts, is_mutable, registry_of, short_image
+from swarmd.model.names import NAMESPACE_LABEL, built_parts, is_mutable, registry_of, short_image
 from swarmd.model.node import Node, NodeState
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import DEFAULT_PRUNE_AT, prune_threshold
+from swarmd.model.settings import (
+    DEFAULT_PRUNE_AT,
+    NEVER_PRUNE,
+    PRE_PULL,
+    pre_pull_timeout,
+    prune_threshold,
+)
+from swarmd.model.spec import SECOND
 from swarmd.model.stack import CONVERGED
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation
 from swarmd.model.task import Task, TaskState
-from swarmd.store.entry import Change, PutService
+from swarmd.store.entry import Change, PutService, level_of
 from swarmd.store.stacks import list_revised_specs
 from swarmd.store.view import View
 
 #: Nodes that keep each built image.
 COPIES = 3
+#: Of a pre-pull that no label has asked for.
+DEFAULT_PRE_PULL_TIMEOUT = 1800 * SECOND
 _BEFORE_IMAGE = (TaskState.ASSIGNED, TaskState.ACCEPTED, TaskState.PREPARING)
 
 
@@ -34,6 +43,12 @@ class ImageNeeds(msgspec.Struct, frozen=True, kw_only=True):
     old: Sequence[str] = ()
     #: percent of the disk, by `_family`; the highest of the services that share one
     thresholds: Mapping[str, int] = {}
+    #: those of `spared` that only stacks with a TTL need, unless their pruning is off
+    expiring: Sequence[str] = ()
+
+    def is_pruned(self, reference: str) -> bool:
+        """Whether it is a version of some service's image, whose pruning is not off."""
+        return self.thresholds.get(_family(reference), NEVER_PRUNE) < NEVER_PRUNE
 
     def list_disposable(self, held: Mapping[str, tuple[str, int]], percent: float) -> list[str]:
         """The keys of the images that a disk this full gives up, the least useful first.
@@ -48,6 +63,20 @@ class ImageNeeds(msgspec.Struct, frozen=True, kw_only=True):
             if percent > (threshold and self.thresholds.get(_family(reference), threshold))
         }
         return sorted(due, key=due.__getitem__)
+
+
+def needs_pre_pull(view: View, service: Service) -> bool:
+    """Whether an update first has its image pulled: if asked to, or if a new one may not fit."""
+    spec = view.spec(service)
+    if PRE_PULL in spec.labels or level_of(view.cluster) < DISK_LEVEL:
+        return pre_pull_timeout(spec.labels) > 0
+    version = service.previous_spec_version
+    previous = view.stored_spec(service.id, version) if version else None
+    return (previous is not None and previous.spec.image != spec.image) and any(
+        node.description and node.description.is_disk_filling
+        for node in view.nodes().values()
+        if node.status.state is NodeState.READY
+    )
 
 
 def is_pre_pulling(service: Service) -> bool:
@@ -159,8 +188,13 @@ def rank_images(view: View, short_names: Container[str]) -> ImageNeeds:
 
     specs = _list_spared_specs(view)
     spared = {stored.spec.image for stored in specs if stored.spec.image.startswith("sha256:")}
+    expiring: set[str] = set()
     for stored in filter(is_asked, specs):
-        spared.update(references(stored), stored.local_images.values())
+        has_ttl = stored.spec.labels.get(NAMESPACE_LABEL) in view.expiries()
+        names = expiring if has_ttl and _get_threshold(stored) < NEVER_PRUNE else spared
+        names.update(references(stored), stored.local_images.values())
+    expiring -= spared
+    spared |= expiring
     revised = list(filter(is_asked, list_revised_specs(view)))
     # An image is as old as its last use.
     newest_first = dict.fromkeys(stored.spec.image for stored in reversed(revised))
@@ -170,7 +204,9 @@ def rank_images(view: View, short_names: Container[str]) -> ImageNeeds:
         filter(is_asked, map(view.current, view.services().values())), key=_get_threshold
     )
     thresholds |= {_family(stored.spec.image): _get_threshold(stored) for stored in current}
-    return ImageNeeds(spared=sorted(spared), old=old, thresholds=thresholds)
+    return ImageNeeds(
+        spared=sorted(spared), old=old, thresholds=thresholds, expiring=sorted(expiring)
+    )
 
 
 def list_spared_builds(view: View) -> list[str]:

@@ -1,5 +1,6 @@
 """Problems of nodes, managers and disks.  Pure."""
 
+import re
 from collections.abc import Iterator
 
 from msgspec.structs import replace
@@ -20,6 +21,8 @@ from swarmd.wire.times import rfc3339
 
 #: Percent of a disk: below the first it is well again, from the others on a warning, and critical.
 _ROOMY, _FILLING, _FULL = 85, 90, 97
+#: A worker's text becomes a part of a command.
+_IMAGE_IDS = re.compile(r"\w[\w:]*( \w[\w:]*)*", re.ASCII)
 #: By what takes most of a disk.  Only a person knows which images and volumes may go.
 _DISK_COMMANDS = {
     "images": "docker image ls",
@@ -154,6 +157,12 @@ def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
         faults = report.faults if (report := facts.reports.get(node.id)) else ()
         usage = next((fault for fault in faults if fault.kind == FaultKind.DISK), None)
         command = _DISK_COMMANDS.get(usage.subject if usage else "", "docker system df")
+        cause = f". {usage.detail}" if usage else ""
+        old = next((fault for fault in faults if fault.kind == FaultKind.UNRECORDED), None)
+        if old and _IMAGE_IDS.fullmatch(old.detail):
+            cause += f". Old images of services that swarmd has no record of pulling: {old.count}"
+            if usage and usage.subject == "images":
+                command = f"docker image rm {old.detail}"
         if not command.startswith("swarmd"):
             command += f"    # on {quote_word(_name(node))}"
         yield Problem(
@@ -162,7 +171,7 @@ def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
             severity=Severity.CRITICAL if percent >= _FULL else Severity.WARNING,
             title=f"the disk of {_name(node)} is {percent}% full",
             cause=f"{size_text(max(0, disk.total_bytes - disk.used_bytes))} are free for images, "
-            "volumes and logs" + (f". {usage.detail}" if usage else ""),
+            "volumes and logs" + cause,
             command=command,
             node_id=node.id,
         )

@@ -10,5 +10,6 @@ arrivals  the archives in which they have lately arrived, to pass on without an 
 _compression  decompresses those archives
 keeping   a manager keeps each of them on several nodes
 renewal   the leader renews the swarm's logins with credential programs
-prune     frees a filling disk of pulled and built images, the least useful first
+prune     frees a filling disk of images and kept logs, the least useful first
+room      how much of a disk images may take; ends a pull that does not fit
 """

@@ -25,6 +25,7 @@ from swarmd.errors import (
 from swarmd.images._compression import decompress
 from swarmd.images.arrivals import MOST_BYTES, Arrivals
 from swarmd.images.copies import Wanted, in_time, load_verified
+from swarmd.images.room import count_room
 from swarmd.images.sources import Source
 from swarmd.lib.bell import Bell
 from swarmd.lib.golang import size_text
@@ -32,7 +33,7 @@ from swarmd.model.names import BUILT, Built, built_parts
 from swarmd.net.caller import RpcConnection
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
-from swarmd.ports import Seconds
+from swarmd.ports import DiskSpace, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.wire.packed import pack, unpack
 
@@ -43,8 +44,6 @@ PERIOD_S: Seconds = 300.0
 _PRUNE_DELAY_S: Seconds = 3.0
 #: How long an unneeded image stays.  It arrives before its spec, and a saved plan waits an hour.
 GRACE_S: Seconds = 7200.0
-#: No image may take this much of a disk's last free space, or a tenth of a small disk.
-_RESERVE_BYTES = 2 << 30
 #: A manager keeps large uploads in this part of its host's free memory, up to the limit.
 _UPLOADS_SHARE, _MAX_UPLOADS_BYTES = 8, 512 << 20
 
@@ -72,7 +71,7 @@ class BuiltImages:
         self._image_dir = ""
         #: set by the pruner: is told of each image that arrives
         self.on_arrival: Callable[[str], None] | None = None
-        #: likewise: removes one image for a load with this prefix, and returns whether it could
+        #: likewise: frees something for a load with this prefix, and returns whether it could
         self.make_room: Callable[[str], Awaitable[bool]] | None = None
 
     def is_loading(self, image: str, besides: str = "") -> bool:
@@ -238,10 +237,12 @@ class BuiltImages:
 
     async def _measure_room(self) -> int:
         """The bytes of the engine's disk that images may still take."""
+        return count_room(await self.measure_disk())
+
+    async def measure_disk(self) -> DiskSpace:
+        """The disk that images fill.  Raises EngineError or OSError."""
         self._image_dir = self._image_dir or (await self._engine.info()).image_dir
-        space = await self._ports.meters.disk(self._image_dir)
-        reserve = min(_RESERVE_BYTES, space.total_bytes // 10)
-        return space.total_bytes - space.used_bytes - reserve
+        return await self._ports.meters.disk(self._image_dir)
 
     async def run(self) -> None:
         """Prune once a period while there are built images, until cancelled."""

@@ -26,6 +26,7 @@ from swarmd.images.copies import Copies, Offer
 from swarmd.images.keeping import Keeping
 from swarmd.images.on_nodes import NodeImage, list_digests
 from swarmd.images.prune import Pruner
+from swarmd.images.room import NoRoomError, PullGuard
 from swarmd.images.sources import Search, Source
 from swarmd.model.features import ROLLOUT_LEVEL
 from swarmd.model.login import Login
@@ -78,6 +79,9 @@ class Images:
         self.built = BuiltImages(ports, peers, needed, self.copies.arrivals)
         self._pruner = Pruner(ports.engine, ports.disk, ports.meters, needed)
         self._pruner.manage(self.built)
+        self._guard = PullGuard(self.built.measure_disk, self._pruner.free_for_pull)
+        self.manage_logs = self._pruner.manage_logs
+        self.list_unrecorded = self._pruner.list_unrecorded
         self.keeping = Keeping(self.built, identity, peers, self.offer_on)
         #: on a manager: whether the swarm's backups have a built image.  Raises SwarmError
         self.is_backed_up: Callable[[str], Awaitable[bool]] | None = None
@@ -114,7 +118,13 @@ class Images:
         if is_mutable(pull.image):  # the task runs it if the pull fails
             await self._pruner.keep(pull.image)
         before = await self._engine.list_images()
-        pulled = await self._pull_or_copy(pull, answered)
+        get = partial(self._pull_or_copy, pull, answered)
+        try:
+            pulled = await self._guard.run(get)
+        except NoRoomError:
+            if is_mutable(pull.image) or not await self._engine.inspect_image(pull.image):
+                raise
+            pulled = await get()  # it takes no more room
         image = await self._engine.inspect_image(pulled.image_id or pull.image)
         if image and image.id not in before:
             await self._pruner.record(image, pull, is_expected=True)

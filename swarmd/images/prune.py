@@ -1,4 +1,4 @@
-"""Frees the engine's disk of the images that swarmd has brought, as `ImageNeeds` decides.
+"""Frees the engine's disk of what swarmd has brought: images as `ImageNeeds` decides, then kept logs.
 
 Only built images and those in this node's own list are candidates.  If the list is lost, they stay.
 The list also has the names by which the node keeps local images for rollbacks.  Those go as soon as
@@ -6,9 +6,10 @@ no spec needs their image.
 """
 
 import asyncio
+import contextlib
 import itertools
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Container, Mapping
 
 import msgspec
 
@@ -17,7 +18,9 @@ from swarmd.dispatcher.images import ImageNeeds, short_name
 from swarmd.engine.archive import pinned_digest
 from swarmd.errors import SwarmError, WireError
 from swarmd.images.built import GRACE_S, BuiltImages
+from swarmd.images.room import is_exhausted
 from swarmd.images.sources import RANKED
+from swarmd.kept_logs.keeper import Keeper
 from swarmd.lib.bell import Bell
 from swarmd.model.names import built_parts
 from swarmd.model.settings import DEFAULT_PRUNE_AT, NEVER_PRUNE
@@ -30,6 +33,8 @@ log = logging.getLogger(__name__)
 PERIOD_S: Seconds = 60.0
 #: A node with room asks the leader only once in so many periods.
 _REVIEW_PERIODS = 10
+#: What waits for room waits no longer for the leader.
+_MAX_WAIT_S: Seconds = 30.0
 #: Among the agent's files, which are deleted when the node leaves.
 _FILE = "agent/images"
 
@@ -42,6 +47,13 @@ class _Entry(msgspec.Struct, frozen=True, kw_only=True):
     tags: tuple[str, ...]
     #: percent of the disk; 0 for a name from `Engine.keep_image`
     prune_at: int
+    #: only stacks with a TTL have used it
+    is_disposable: bool = False
+
+    @property
+    def threshold(self) -> int:
+        """The percent of the disk above which it goes, once no spec needs it."""
+        return 0 if self.is_disposable else self.prune_at
 
 
 class Pruner:
@@ -58,6 +70,7 @@ class Pruner:
         #: by image id or kept name, oldest first
         self._pulled: dict[str, _Entry] = {}
         self._built: BuiltImages | None = None
+        self._logs: Keeper | None = None
         self._may_have_built = True
         #: by image id or built name: until when an image that has just arrived waits for its spec
         self._expected: dict[str, Seconds] = {}
@@ -68,6 +81,10 @@ class Pruner:
     def manage(self, built: BuiltImages) -> None:
         """Prune these images too, and make room for those that arrive."""
         self._built, built.on_arrival, built.make_room = built, self._expect, self._make_room
+
+    def manage_logs(self, logs: Keeper) -> None:
+        """Have these logs give way when no image is left to remove."""
+        self._logs, logs.free_images = logs, self._prune_briefly
 
     def _expect(self, key: str) -> None:
         """Spare an image for a while, or until a spec has named it."""
@@ -116,12 +133,51 @@ class Pruner:
         while True:
             space = await self._meters.disk(root)
             percent = 100 * space.used_bytes / (space.total_bytes or 1)
-            lowest = min([self._lowest_threshold, *(e.prune_at for e in self._pulled.values())])
+            lowest = min([self._lowest_threshold, *(e.threshold for e in self._pulled.values())])
             if percent <= lowest or not await self._remove_one(percent):
                 return
 
+    async def _prune_briefly(self) -> None:
+        with contextlib.suppress(SwarmError, OSError):  # `run` reports it
+            async with asyncio.timeout(_MAX_WAIT_S):
+                await self.prune()
+
+    async def free_for_pull(self) -> bool:
+        """Remove the least useful thing.  False if there is none, or the leader does not answer."""
+        with contextlib.suppress(SwarmError, OSError):
+            async with asyncio.timeout(_MAX_WAIT_S):
+                return await self._remove_one(NEVER_PRUNE) or await self._drop_logs(is_pull=True)
+        return False
+
     async def _make_room(self, prefix: str) -> bool:
-        return await self._remove_one(NEVER_PRUNE, prefix)
+        return await self._remove_one(NEVER_PRUNE, prefix) or await self._drop_logs()
+
+    async def _drop_logs(self, *, is_pull: bool = False) -> bool:
+        """Logs cannot be fetched again, so they go only for an image that would be refused."""
+        if not (self._logs and self._built):
+            return False
+        space = await self._built.measure_disk()
+        return (is_exhausted(space) or not is_pull) and await self._logs.drop_oldest(space)
+
+    async def list_unrecorded(self) -> list[EngineImage]:
+        """The services' former images from a registry that are not in the list, the largest first.
+
+        Raises SwarmError.
+        """
+        listed = [i for i in await self._engine.list_images() if i not in self._pulled]
+        found = [await self._engine.inspect_image(image_id) for image_id in listed]
+        images = {
+            image.id: image
+            for image in found
+            if image and image.repo_digests and not any(map(built_parts, image.tags))
+        }
+        held = {key: (image.repo_digests[0], DEFAULT_PRUNE_AT) for key, image in images.items()}
+        if not held:
+            return []
+        needs = await self._fetch_needs(held)
+        keys = held.keys() - await self._find_spared(needs.spared, held)
+        former = [images[key] for key in keys if needs.is_pruned(held[key][0])]
+        return sorted(former, key=lambda image: (-image.size_bytes, image.id))
 
     async def _remove_one(self, percent: float, loading: str = "") -> bool:
         """The leader is asked before each removal, because a rollback may have begun."""
@@ -151,7 +207,7 @@ class Pruner:
         return image is None or not entry.prune_at or set(image.tags) <= set(entry.tags)
 
     async def _list_disposable(self, percent: float) -> list[str]:
-        """Ask the leader.  One before 0.5 spares all that it needs."""
+        """Ask the leader."""
         now = asyncio.get_running_loop().time()
         self._expected = {key: until for key, until in self._expected.items() if until > now}
         held = {key: (entry.reference, entry.prune_at) for key, entry in self._pulled.items()}
@@ -160,24 +216,44 @@ class Pruner:
         held |= {name: (name, DEFAULT_PRUNE_AT) for name in names}
         if not held:
             return []
-        asked = sorted({RANKED, *(short_name(reference) for reference, _ in held.values())})
-        answer = await self._ask(pack(asked))
-        is_old = isinstance(unpack(answer, object), list)
-        needs = (
-            ImageNeeds(spared=unpack(answer, list[str])) if is_old else unpack(answer, ImageNeeds)
-        )
+        needs = await self._fetch_needs(held)
         self._lowest_threshold = min([DEFAULT_PRUNE_AT, *needs.thresholds.values()])
-        for key in await self._find_spared(needs, held):
+        lasting = await self._find_spared(set(needs.spared).difference(needs.expiring), held)
+        expiring = await self._find_spared(needs.expiring, held) if needs.expiring else set()
+        await self._mark_disposable(expiring, lasting)
+        held |= {key: (e.reference, e.threshold) for key, e in self._pulled.items() if key in held}
+        for key in lasting | expiring:
             self._expected.pop(key, None)
             held.pop(key, None)
         return needs.list_disposable(held, percent)
 
+    async def _fetch_needs(self, held: Mapping[str, tuple[str, int]]) -> ImageNeeds:
+        """A leader before 0.5 spares all that it needs."""
+        asked = sorted({RANKED, *(short_name(reference) for reference, _ in held.values())})
+        answer = await self._ask(pack(asked))
+        if isinstance(unpack(answer, object), list):
+            return ImageNeeds(spared=unpack(answer, list[str]))
+        return unpack(answer, ImageNeeds)
+
+    async def _mark_disposable(self, expiring: Container[str], lasting: Container[str]) -> None:
+        """An image is disposable if it came for a stack with a TTL, until another stack uses it."""
+        changed = {}
+        for key, entry in self._pulled.items():
+            is_new = key in self._expected and key in expiring
+            if (
+                is_so := (entry.is_disposable or is_new) and key not in lasting
+            ) != entry.is_disposable:
+                changed[key] = msgspec.structs.replace(entry, is_disposable=is_so)
+        if changed:
+            self._pulled |= changed
+            await self._save()
+
     async def _find_spared(
-        self, needs: ImageNeeds, held: Mapping[str, tuple[str, int]]
+        self, references: Collection[str], held: Mapping[str, tuple[str, int]]
     ) -> set[str]:
-        """The keys of the images that the spared references name on this node."""
-        spared = set(filter(built_parts, needs.spared))
-        for reference in sorted(set(needs.spared) - spared):
+        """The keys of the images that these references name on this node."""
+        spared = set(filter(built_parts, references))
+        for reference in sorted(set(references) - spared):
             if found := await self._engine.inspect_image(reference):
                 spared.add(found.id)
             else:  # a copy from another node has no name in the engine

@@ -7,9 +7,10 @@ agent waits for a copy only before it removes that container, and not for long.
 
 import asyncio
 import contextlib
+import itertools
 import logging
 import zlib
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 
 from swarmd.agent.local import Local
 from swarmd.config import KeptLogsConfig
@@ -19,7 +20,7 @@ from swarmd.kept_logs.parts import PART_BYTES, Part, lacking_bytes, oldest_kept,
 from swarmd.kept_logs.query import Origin, origin_of
 from swarmd.lib.bell import Bell
 from swarmd.model.ids import ClusterID, TaskID
-from swarmd.ports import Seconds
+from swarmd.ports import DiskSpace, Seconds
 from swarmd.ports.bundle import Ports
 
 log = logging.getLogger(__name__)
@@ -32,6 +33,8 @@ WHOLE_S, LAST_S = 15.0, 10.0
 LAST_LINES = 1_000
 #: Interval of looks at the free space.
 TIDY_S: Seconds = 10.0
+#: On a disk with room, the files are gone through only once in so many intervals.
+_REVIEW_INTERVALS = 60
 _AT_ONCE = 2
 _ENDED = ("exited", "dead")
 #: zlib's setting for the format of gzip.
@@ -61,6 +64,8 @@ class Keeper:
         #: held while files are listed, written or deleted
         self._changing = asyncio.Lock()
         self._bell = Bell()
+        #: set by the pruner: removes old images, which go before any log
+        self.free_images: Callable[[], Awaitable[None]] | None = None
 
     def look(self) -> None:
         """Note that a container may have ended."""
@@ -109,6 +114,15 @@ class Keeper:
     async def parts(self) -> Mapping[TaskID, Sequence[Part]]:
         """The parts of each task, in their order.  Raises OSError."""
         return {i: [own[n] for n in sorted(own)] for i, own in (await self._known()).items()}
+
+    async def drop_oldest(self, disk: DiskSpace) -> bool:
+        """Drop the oldest logs, if there are any on this disk.  Raises OSError."""
+        known = await self._known()
+        if not known or (await self._ports.log_files.space()).total_bytes != disk.total_bytes:
+            return False
+        async with self._changing:
+            await self._make_room(known, None, PART_BYTES)
+        return True
 
     async def erase(self) -> None:
         """Delete all kept logs; `run` must have ended.  Raises OSError."""
@@ -204,11 +218,14 @@ class Keeper:
                     _forget(known, part)
                     raise
 
-    async def _make_room(self, known: dict[TaskID, dict[int, Part]], new: Part | None) -> bool:
+    async def _make_room(
+        self, known: dict[TaskID, dict[int, Part]], new: Part | None, at_least: int = 0
+    ) -> bool:
         """Drop what must go; False if `new` is among that.  Call with `changing` held."""
         files = self._ports.log_files
         parts = [*(part for own in known.values() for part in own.values()), *filter(None, [new])]
         lacking = lacking_bytes(await files.space()) + (new.size_bytes if new else 0)
+        lacking = max(lacking, at_least) if at_least else lacking
         dropped = to_drop(parts, self._config, self._ports.clock.wall(), lacking)
         if lacking > 0:
             log.warning(
@@ -224,9 +241,13 @@ class Keeper:
 
     async def _keep_tidy(self) -> None:
         has_failed = False
-        while True:
+        for count in itertools.count():
             try:
-                if known := await self._known():
+                known = await self._known()
+                is_full = bool(known) and lacking_bytes(await self._ports.log_files.space()) > 0
+                if is_full and self.free_images:
+                    await self.free_images()
+                if is_full or (known and count % _REVIEW_INTERVALS == 0):
                     async with self._changing:
                         await self._make_room(known, None)
                 has_failed = False

@@ -7,7 +7,9 @@ says all that a search must know of it, so there is no index:
 """
 
 import re
+from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Sequence
+from operator import attrgetter
 
 import msgspec
 
@@ -21,6 +23,8 @@ from swarmd.ports import DiskSpace, Timestamp
 PART_BYTES = 4 << 20
 #: A file counts as at least this, which limits the number of files and the memory for their names.
 LEAST_BYTES = 64 << 10
+#: Of one service, such as a frequent job, a node keeps the logs of so many tasks.
+MAX_TASKS = 2_000
 #: Kept logs leave a twentieth of their disk free, but no more than this.
 _RESERVE_BYTES = 1 << 30
 _DAY = 86_400 * SECOND
@@ -102,14 +106,16 @@ def to_drop(
 ) -> list[Part]:
     """The parts that must go.
 
-    First those that are too old.  Then the oldest, until the disk no longer lacks anything.  Then,
+    First those that are too old, or beyond `MAX_TASKS`.  Then the oldest, until the disk no longer lacks anything.  Then,
     while the budget is exceeded, the oldest of the largest service in the largest stack.  A service
     without a stack counts as a stack.  Both count by their names, so one that is created again gets
     no second share.
     """
     dropped, kept, oldest = [], [], oldest_kept(config, now)
-    for part in sorted(parts, key=lambda part: (part.last, part.number)):
-        if part.last < oldest or lacking > 0:
+    ordered = sorted(parts, key=attrgetter("last", "number"))
+    surplus = _list_surplus_tasks(ordered)
+    for part in ordered:
+        if part.last < oldest or lacking > 0 or part.origin.task_id in surplus:
             dropped.append(part)
             lacking -= part.size_bytes
         else:
@@ -122,6 +128,13 @@ def to_drop(
             if (excess := excess - part.cost_bytes) <= 0:
                 break
     return dropped
+
+
+def _list_surplus_tasks(oldest_first: Sequence[Part]) -> set[TaskID]:
+    newest_first: defaultdict[str, dict[TaskID, None]] = defaultdict(dict)
+    for part in reversed(oldest_first) if len(oldest_first) > MAX_TASKS else ():
+        newest_first[part.origin.service][part.origin.task_id] = None
+    return {task_id for tasks in newest_first.values() for task_id in list(tasks)[MAX_TASKS:]}
 
 
 def _largest_first(parts: Sequence[Part], group_of: Callable[[Origin], Hashable]) -> list[Part]:

@@ -46,6 +46,8 @@ class FaultKind(StrEnum):
     POOL = "pool"
     #: what takes most of a filling disk: a key of `Engine.disk_usage`, or "other files"
     DISK = "disk"
+    #: none; the detail has the ids of the largest former images that swarmd may not remove itself
+    UNRECORDED = "unrecorded-images"
     #: none; the count is 1 if a scrub has found damage, and 0 if it has failed
     POOL_SCRUB = "pool-scrub"
 

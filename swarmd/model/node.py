@@ -134,6 +134,8 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     pool: PoolState = PoolState.NONE
     #: 0, or the nanoseconds that it took to find that the pool takes no writes; from `RENEWALS_LEVEL` on
     pool_failure: int = 0
+    #: a new image may not fit, so updates pull first; from `DISK_LEVEL` on
+    is_disk_filling: bool = False
 
 
 class NodeStatus(Record, frozen=True, kw_only=True):

@@ -3,27 +3,35 @@
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
+from msgspec.structs import replace
+
+from swarmd.agent.description import NodeFacts
 from swarmd.agent.local import Local
 from swarmd.dataplane.loop import DataPlanes
-from swarmd.errors import EngineError
+from swarmd.errors import EngineError, SwarmError
 from swarmd.health.writer_faults import list_writer_faults
 from swarmd.lib.golang import size_text
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.storage.writers import needs_guard
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
+from swarmd.ports.engine import EngineImage
 from swarmd.volumes.take_over.runner import TakeOvers
 
 log = logging.getLogger(__name__)
 
 _WRITERS_INTERVAL_S: Seconds = 30.0
 _DISK_INTERVAL_S: Seconds = 30.0
+#: Updates pull first from the second percentage on, until the disk is below the first.
+_ROOMY_PERCENT, _PULL_FIRST_PERCENT = 70, 75
 #: From here on a node finds out what fills its disk, so that the leader's warning at 90% can say it.
 _FILLING_PERCENT = 88
 #: That reads all volumes, so it is repeated only when the disk has changed, or after this time.
 _MAX_USAGE_AGE_S: Seconds = 3600.0
+_UNRECORDED_TIMEOUT_S: Seconds = 60.0
+_MAX_NAMED_IMAGES = 10
 
 
 class NodeFaults:
@@ -36,12 +44,20 @@ class NodeFaults:
         planes: DataPlanes,
         take_overs: TakeOvers,
         list_pool_faults: Callable[[], Iterable[Fault]] = tuple,
+        list_unrecorded: Callable[[], Awaitable[Sequence[EngineImage]]] | None = None,
     ) -> None:
         self._ports, self._cluster_id = ports, cluster_id
         self._planes, self._take_overs = planes, take_overs
         self._list_pool_faults = list_pool_faults
         self._of_writers: Sequence[Fault] = ()
+        self._list_unrecorded = list_unrecorded
         self._of_disk: Fault | None = None
+        self._of_images: Fault | None = None
+        self._is_disk_filling = False
+
+    def add_facts(self, facts: NodeFacts) -> NodeFacts:
+        """The node's facts with that of its disk."""
+        return replace(facts, is_disk_filling=self._is_disk_filling)
 
     def list_faults(self) -> Iterator[Fault]:
         """All faults at this moment."""
@@ -53,7 +69,7 @@ class NodeFaults:
         yield from self._list_pool_faults()
         yield from self._of_writers
         if self._of_disk:
-            yield self._of_disk
+            yield from filter(None, (self._of_disk, self._of_images))
 
     async def watch_disk(self, get_engine_root: Callable[[], str | None]) -> None:
         """Tell what fills the engine's disk while it is nearly full, until cancelled."""
@@ -65,11 +81,14 @@ class NodeFaults:
             try:
                 space = await self._ports.meters.disk(root)
                 percent = 100 * space.used_bytes // (space.total_bytes or 1)
+                limit = _ROOMY_PERCENT if self._is_disk_filling else _PULL_FIRST_PERCENT
+                self._is_disk_filling = percent >= limit
                 is_known = self._of_disk is not None and abs(self._of_disk.count - percent) <= 1
                 if percent < _FILLING_PERCENT:
                     self._of_disk = None
                 elif not is_known or clock.monotonic() - measured_at > _MAX_USAGE_AGE_S:
                     self._of_disk = await self._measure_disk(space.used_bytes, percent)
+                    self._of_images = await self._find_unrecorded()
                     measured_at = clock.monotonic()
             except OSError as error:
                 log.debug("could not measure the disk", extra={"reason": str(error)})
@@ -84,6 +103,15 @@ class NodeFaults:
         names = sorted(sizes, key=lambda name: -sizes[name])
         parts = ", ".join(f"{size_text(sizes[name])} of {name}" for name in names if sizes[name])
         return Fault(kind=FaultKind.DISK, subject=names[0], detail=f"It has {parts}", count=percent)
+
+    async def _find_unrecorded(self) -> Fault | None:
+        with contextlib.suppress(SwarmError, TimeoutError):
+            async with asyncio.timeout(_UNRECORDED_TIMEOUT_S):
+                images = await self._list_unrecorded() if self._list_unrecorded else ()
+            ids = [image.id.removeprefix("sha256:")[:12] for image in images[:_MAX_NAMED_IMAGES]]
+            if ids:
+                return Fault(kind=FaultKind.UNRECORDED, detail=" ".join(ids), count=len(images))
+        return None
 
     async def watch_writers(self, list_tasks: Callable[[], Sequence[Local]]) -> None:
         """Run until cancelled.  The leader cannot ask a node behind NAT for its containers."""

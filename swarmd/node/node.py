@@ -118,15 +118,15 @@ class Node:
         files, remove, slots = ports.volume_files, self.stamps.remove, self._mirrors.list_slots
         self.volumes = VolumeReports(ports.engine, own, self.peers, files, remove, slots)
         self.take_overs = TakeOverCalls(ports, own, self.peers, remove)
-        self._faults = NodeFaults(
-            ports, identity.cluster_id, self.planes, self.take_overs.own, self._mirrors.list_faults
-        )
+        parts = self.planes, self.take_overs.own, self._mirrors.list_faults
+        self._faults = NodeFaults(ports, identity.cluster_id, *parts, self.images.list_unrecorded)
         self._listing = InventorySource(ports.engine)
         self.inventory = InventoryCache(own, self._records, self.peers)
         self.checker = Checker(
             ports, own, self.peers, self.gossip.alive, self.planes, settings.state_dir
         )
         self.keeper = Keeper(ports, settings.kept_logs, identity.cluster_id, self._tasks)
+        self.images.manage_logs(self.keeper)
         self.log_search = Gatherer(ports, own, self.peers, self.keeper)
         self.agent = self._new_agent()
         self._role_watcher = self._new_role_watcher()
@@ -285,7 +285,7 @@ class Node:
 
     def _facts(self) -> NodeFacts:
         written, crypto = self._writer.written, self._ports.crypto
-        fixed = self._mirrors.add_facts(self._settings.facts)
+        fixed = self._faults.add_facts(self._mirrors.add_facts(self._settings.facts))
         return current_facts(fixed, self.identity, written, self.planes, crypto)
 
     def keep(self, identity: Identity) -> None:

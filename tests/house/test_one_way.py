@@ -19,7 +19,8 @@ OWN_LOOPS = {
 }
 #: Modules that read the messages of other software, which has no codes.  `old_errors` reads swarmd's.
 FOREIGN_MESSAGES = {
-    "the engine": "agent.files agent.node_local agent.outcome engine.client dataplane.overlay.apply",
+    "the engine": "agent.files agent.node_local agent.outcome engine.client "
+    "dataplane.overlay.apply images.room",
     "a registry": "engine.tags",
     "nft": "ingress.udp_flows",
     "msgspec": "api.read",

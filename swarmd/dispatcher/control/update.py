@@ -46,6 +46,7 @@ from swarmd.dispatcher.control.step import (
     update_config,
 )
 from swarmd.dispatcher.control.versions import canary_count, canary_share, last_good, way_back
+from swarmd.dispatcher.images import DEFAULT_PRE_PULL_TIMEOUT, needs_pre_pull
 from swarmd.dispatcher.scheduler.place import needs_room_of
 from swarmd.dispatcher.scheduler.quota import is_shut_out
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
@@ -91,8 +92,8 @@ def update(view: View, service: Service, now: Timestamp) -> Step:
     if status is None or not status.state.is_under_way:
         if not (work.dirty_count or _needs_watching(view, service, now)):
             return NOTHING
-        timeout = pre_pull_timeout(view.spec(service).labels) if work.dirty_count else 0
-        pulls = timeout > 0 and level_of(view.cluster) >= IMAGES_LEVEL
+        may_pull = work.dirty_count > 0 and level_of(view.cluster) >= IMAGES_LEVEL
+        pulls = may_pull and needs_pre_pull(view, service)
         status = UpdateStatus(
             state=UpdateState.UPDATING,
             started_at=now,
@@ -167,7 +168,8 @@ class _Update:
         if failed := self._check_failures(status, work, now):
             return failed
         if status.is_pulling:
-            until = status.started_at + pre_pull_timeout(self._view.spec(self._service).labels)
+            timeout = pre_pull_timeout(self._view.spec(self._service).labels)
+            until = status.started_at + (timeout or DEFAULT_PRE_PULL_TIMEOUT)
             if now < until:
                 return Step(changes=self._put_status(status, self._reason), wake_at=until)
             status = status.after_pull()

@@ -168,6 +168,22 @@ async def test_our_bridges_are_hidden_and_spared(
     await direct.ok("network", "rm", "swarmd-n1")
 
 
+async def test_the_disk_usage_has_images_containers_and_volumes(
+    engine_socket: str, docker: Cli
+) -> None:
+    fill = "head -c 3000000 /dev/zero >/layer; head -c 5000000 /dev/zero >/data/file"
+    async with DockerEngine(engine_socket) as engine:
+        before = await engine.disk_usage()
+        await docker.ok(
+            "run", "--name=full", "--net=none", "-v", "/data", "busybox", "sh", "-c", fill
+        )
+        after = await engine.disk_usage()
+        await engine.remove_container("full")
+        assert after["images"] >= (await engine.inspect_image("busybox")).size_bytes // 2 > 0
+    grown = {name: (after[name] - before[name]) // 10**6 for name in after}
+    assert grown == {"images": 0, "containers": 3, "volumes": 5, "build cache": 0}
+
+
 async def test_the_engines_port_drives_a_real_container(engine_socket: str, docker: Cli) -> None:
     """What the agent does with a task, call by call."""
     del docker  # only for its cleaning up

@@ -31,6 +31,7 @@ from tests.unit.cli.commands.test_node_logs import entry
 from tests.unit.cli.conftest import Cli
 from tests.unit.health.doctor.test_log_files import write
 
+OLD_COPY = {"State": "old copy", "SizeBytes": 7, "OldSince": "2026-01-02T03:04:05Z"}
 MARK = "sesame"
 URL = f"https://u:{MARK}@example.org/{MARK}"
 LABELS = {"traefik.basicauth.users": MARK, f"only.{MARK}": ""}
@@ -154,7 +155,7 @@ def test_a_mark_in_every_place_for_secrets_is_nowhere_in_the_report(
         "GET /version": {"Components": [{"Name": "Engine", "Details": {"a": MARK}}]},
         "GET /info": INFO,
         "GET /networks": [network],
-        "GET /swarmd/volumes": {"Volumes": [{"Name": MARK, "State": "old copy", "SizeBytes": 7}]},
+        "GET /swarmd/volumes": {"Volumes": [{"Name": MARK, **OLD_COPY}]},
         "GET /swarmd/doctor": marked_findings(),
         "GET /swarmd/nodes/n1/logs": marked_log(tmp_path),
         "GET /swarmd/nodes/n2/logs": Answer({"message": f"node host-n2 is down ({URL})"}, 503),
@@ -177,7 +178,7 @@ def test_a_mark_in_every_place_for_secrets_is_nowhere_in_the_report(
     assert "The clock is not synchronized" in files["doctor.json"]
     assert "backup … db failed" in files["doctor.json"]
     assert '"node.labels.key!=…"' in files["services.json"]
-    assert json.loads(files["volumes.json"])["Volumes"] == [{"State": "old copy", "SizeBytes": 7}]
+    assert json.loads(files["volumes.json"])["Volumes"] == [OLD_COPY]
     assert '"swarmd.managers": "3"' in files["info.json"]
     assert all(f"- {name}: " in files["README.txt"] for name in files.keys() - {"README.txt"})
     assert "- the log of host-n2-n2: … host-n2 … down" in files["README.txt"]

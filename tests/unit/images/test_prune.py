@@ -1,5 +1,7 @@
 """Which images a filling disk gives up, and whole daemons on a small disk."""
 
+import asyncio
+import json
 from collections.abc import Iterator
 from random import Random
 
@@ -8,10 +10,13 @@ import pytest
 from swarmd.dispatcher.images import ImageNeeds
 from swarmd.errors import BadRequestError
 from swarmd.images import prune, sources
+from swarmd.kept_logs.keeper import Keeper
 from swarmd.model.names import built_name
 from swarmd.ports import DiskSpace
+from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.fakes.meters import IdleMeters
 from swarmd.sim.workloads.client import Client
+from tests.unit.stacks import test_expiry
 from tests.unit.stacks.simulated import Shop, simulated
 
 OLDEST, OLD, EXPIRED = (built_name("shop", "web", "amd64", digit * 64) for digit in "123")
@@ -75,7 +80,13 @@ def shop(tmp_path, monkeypatch: pytest.MonkeyPatch) -> Iterator[SmallDisks]:
 
 
 @pytest.mark.slow
-def test_old_builds_give_way_and_do_not_come_back(shop: SmallDisks) -> None:
+def test_old_builds_give_way_and_do_not_come_back(shop: SmallDisks, monkeypatch) -> None:
+    async def drop_logs(_keeper: Keeper, _disk: DiskSpace) -> bool:
+        held_at_drops.append(shop.list_held(images))
+        return False
+
+    held_at_drops: list[list[str]] = []
+    monkeypatch.setattr(Keeper, "drop_oldest", drop_logs)
     images = [shop.ship(number) for number in range(5)]
     shop.release(*images)
     shop.other_bytes = 81 * LAYER_BYTES
@@ -94,6 +105,7 @@ def test_old_builds_give_way_and_do_not_come_back(shop: SmallDisks) -> None:
     assert shop.list_held(images) == images[3:], "the last two releases, and one without a spec yet"
     with pytest.raises(BadRequestError, match="has no old image to remove"):
         shop.ship(6)
+    assert held_at_drops == [images[3:]], "kept logs go last"
 
 
 @pytest.mark.slow
@@ -110,3 +122,79 @@ def test_pulled_images_give_way_unless_that_is_turned_off(shop: SmallDisks, monk
     shop.release(images[-1])
     assert shop.list_held(["mine:1", *images])[:1] == ["mine:1"]
     assert shop.list_held(images) == images[2:]
+
+
+def list_running(shop: Shop) -> set[str]:
+    return {task.id for task in shop.view.tasks() if task.is_wanted and task.is_running}
+
+
+@pytest.mark.slow
+def test_a_pull_that_does_not_fit_stops_no_task(shop: SmallDisks, monkeypatch) -> None:
+    async def pull_large(*_arguments: object) -> str:
+        shop.other_bytes += 20 * LAYER_BYTES
+        try:
+            return await asyncio.Future()
+        finally:
+            shop.other_bytes -= 20 * LAYER_BYTES
+
+    shop.other_bytes = 80 * LAYER_BYTES
+    shop.release("app:1")
+    shop.wait(55)
+    running = list_running(shop)
+    with monkeypatch.context() as patch:
+        patch.setattr(SimEngine, "pull_image", pull_large)
+        refused = shop("service update --no-resolve-image --image app:2 shop_web")
+    assert refused.code == 1
+    assert "does not fit into the 390.6KiB that are free" in refused.out + refused.err
+    assert list_running(shop) == running != set()
+    shop.ok("service update --force shop_web")
+    assert list_running(shop).isdisjoint(running)
+
+
+@pytest.mark.slow
+def test_status_names_only_former_images_without_a_record(shop: SmallDisks, monkeypatch) -> None:
+    async def usage(_engine: SimEngine) -> dict[str, int]:
+        return {"images": shop.other_bytes}
+
+    engine, names = shop.swarm.first.engine, ("app:0", "app:1", "mine:1")
+    engine.images |= {*names, "app:built"}
+    engine.digests |= {name: engine.registry.digest(name) for name in names}
+    shop.release("app:1")
+    monkeypatch.setattr(SimEngine, "disk_usage", usage)
+    shop.other_bytes = 92 * LAYER_BYTES
+    shop.wait(50)
+    status = shop("status").out
+    assert "no record of pulling: 1" in status
+    assert "docker image rm app:0    # on h1" in status
+    assert "app:0" in engine.images
+
+
+@pytest.mark.slow
+def test_a_service_is_not_rolled_back_to_a_lost_build(shop: SmallDisks) -> None:
+    images = [shop.ship(number) for number in range(2)]
+    shop.release(*images)
+    running = list_running(shop)
+    for host in shop.swarm.world.machines:
+        host.engine.images.discard(images[0])
+    assert "Nothing was changed" in shop("service rollback -d shop_web").err
+    shop.wait(2)
+    assert (shop.specs()["shop_web"].image, list_running(shop)) == (images[1], running)
+
+
+@pytest.mark.slow
+def test_an_expired_stack_takes_only_its_own_pulled_images(shop: SmallDisks, monkeypatch) -> None:
+    test_expiry.serve_volumes(shop, monkeypatch)
+    shop.other_bytes, file = LAYER_BYTES, shop.folder / "compose.yaml"
+    # The simulated engine would take a tag and its digest for two images.
+    own, shared = images = [f"{name}:1@sha256:{name * 64}" for name in "ab"]
+    services = {image[0]: {"image": image, "deploy": {"mode": "global"}} for image in images}
+    file.write_text(json.dumps({"services": services}))
+    shop.ok(f"up -d -p shop -f {file} --ttl 1h")
+    shop.wait(15)
+    shop.ok(f"service create -d --no-resolve-image --name lasting {shared}")
+    shop.wait(10)
+    shop.ok("service rm lasting")
+    assert shop.list_held(images) == [own, shared]
+    shop.ok("stack ttl shop 1s")
+    shop.wait(45)
+    assert shop.list_held(images) == [shared]

@@ -17,7 +17,7 @@ from swarmd.kept_logs.query import Query
 from swarmd.linux import programs
 from swarmd.linux.disk import FileDisk
 from swarmd.model.spec import SECOND
-from swarmd.ports import LogChunk
+from swarmd.ports import DiskSpace, LogChunk
 from tests.unit.kept_logs.host import NOW, Host
 
 BEGIN = NOW - 3600 * SECOND
@@ -268,3 +268,31 @@ async def test_a_node_runs_only_so_many_searches(host: Host) -> None:
     for one in searches:
         await one.aclose()
     assert await host.texts() == []
+
+
+async def test_a_frequent_job_keeps_only_its_last_runs(host: Host, monkeypatch) -> None:
+    monkeypatch.setattr("swarmd.kept_logs.parts.MAX_TASKS", 2)
+    for number, service in enumerate(["web", "job", "job", "job", "job"]):
+        host.ran(f"t{number}", {number: str(number)}, service)
+        await host.remove(f"t{number}")
+    assert await host.texts() == ["0", "3", "4"]
+
+
+async def test_logs_give_way_after_images_and_only_on_their_disk(host: Host) -> None:
+    async def free_images() -> None:
+        host.files.free_bytes = 1 << 39
+        freed.set()
+
+    freed = asyncio.Event()
+    host.ran("t1", {0: "crash"})
+    await host.remove("t1")
+    host.files.free_bytes, host.keeper.free_images = 0, free_images
+    async with asyncio.TaskGroup() as group:
+        running = group.create_task(host.keeper.run())
+        await freed.wait()
+        assert not await host.keeper.drop_oldest(DiskSpace(total_bytes=1 << 30))
+        assert await host.texts() == ["crash"]
+        running.cancel()
+    assert await host.keeper.drop_oldest(await host.files.space())
+    assert await host.texts() == []
+    assert not await host.keeper.drop_oldest(await host.files.space())

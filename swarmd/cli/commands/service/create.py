@@ -22,6 +22,7 @@ from swarmd.client.http import ApiError, Client, path
 from swarmd.client.payload_refs import name_of, named, with_ids
 from swarmd.client.services import is_scheduled
 from swarmd.errors import InvalidArgumentError
+from swarmd.model.names import BUILT, NAMESPACE_LABEL
 from swarmd.model.settings import FOLLOW_IMAGE, updates_image
 
 
@@ -125,8 +126,13 @@ def _warn_of_following(spec: Json, typed_image: str) -> None:
 def _roll_back(client: Client, service: Json) -> Json:
     """Roll back, and return the restored spec."""
     query = {"registryAuthFrom": "spec", "rollback": "previous"}
-    show_warnings(post_update(client, service, service["Spec"], query), "")
     restored: Json = service.get("PreviousSpec") or {}
+    image = restored.get("TaskTemplate", {}).get("ContainerSpec", {}).get("Image", "")
+    if image.startswith(BUILT) and (stack := restored.get("Labels", {}).get(NAMESPACE_LABEL)):
+        from swarmd.cli.commands.stack.history import check_built  # noqa: PLC0415 - slow to import
+
+        check_built(client, stack, image)
+    show_warnings(post_update(client, service, service["Spec"], query), "")
     return restored
 
 

@@ -139,7 +139,7 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     return 0
 
 
-def _check_built(client: Client, stack: str, image: str) -> None:
+def check_built(client: Client, stack: str, image: str) -> None:
     """The swarm tells only of the stack's own images."""
     if not image.startswith(built_prefix(stack)):
         return
@@ -156,7 +156,7 @@ def _check_images(client: Client, stack: str, images: Sequence[str]) -> None:
     missing = []
     for image in images:
         if image.startswith(BUILT):
-            _check_built(client, stack, image)
+            check_built(client, stack, image)
             continue
         try:
             client.call(

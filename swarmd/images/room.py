@@ -1,0 +1,103 @@
+"""How much of a disk images may take, and the watch over a pull.
+
+Nobody knows beforehand what a pull will write: a manifest has only compressed sizes, also of layers
+that the engine has.  So the disk is measured while the pull runs.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import TypeVar
+
+from swarmd.errors import EngineError
+from swarmd.lib.golang import size_text
+from swarmd.ports import DiskSpace, Seconds
+
+_T = TypeVar("_T")
+
+#: Old images go before a new one takes this much of a disk's last space, or a tenth of a small disk.
+_RESERVE_BYTES = 2 << 30
+#: A pull may use the reserve, since a fail-over may depend on it, but not this last part of it.
+_FLOOR_SHARE = 8
+_WATCH_INTERVAL_S: Seconds = 0.25
+#: After nothing could be freed, the leader is asked again only after so many intervals.
+_RETRY_INTERVALS = 40
+_NO_SPACE = "no space left on device"
+_INSUFFICIENT_STORAGE = 507
+
+
+class NoRoomError(EngineError):
+    """An image does not fit, although the node has freed what it may."""
+
+
+def _count_reserve(space: DiskSpace) -> int:
+    return min(_RESERVE_BYTES, space.total_bytes // 10)
+
+
+def count_room(space: DiskSpace) -> int:
+    """The bytes that images may still take; negative within the reserve."""
+    return space.total_bytes - space.used_bytes - _count_reserve(space)
+
+
+def is_exhausted(space: DiskSpace) -> bool:
+    """Whether a pull must leave the rest to the node's data."""
+    return space.total_bytes - space.used_bytes < _count_reserve(space) // _FLOOR_SHARE
+
+
+class PullGuard:
+    """Frees room for pulls.  `free` removes one thing, and returns whether there was any."""
+
+    def __init__(
+        self, measure: Callable[[], Awaitable[DiskSpace]], free: Callable[[], Awaitable[bool]]
+    ) -> None:
+        self._measure, self._free = measure, free
+
+    async def run(self, pull: Callable[[], Coroutine[None, None, _T]]) -> _T:
+        """Return what `pull` does.  Raises EngineError, also if the image does not fit."""
+        try:
+            before = await self._make_room()
+        except OSError:  # such as the folder of an engine in another mount namespace
+            return await pull()
+        if is_exhausted(before):
+            raise _make_refusal(before)
+        try:
+            async with asyncio.timeout(None) as limit, asyncio.TaskGroup() as group:
+                watching = group.create_task(self._watch(limit))
+                try:
+                    return await pull()
+                except Exception as error:
+                    failure = error
+                finally:
+                    watching.cancel()
+        except TimeoutError:
+            raise _make_refusal(before) from None
+        raise _make_refusal(before) if _NO_SPACE in str(failure) else failure
+
+    async def _watch(self, limit: asyncio.Timeout) -> None:
+        """End the pull when the disk is exhausted."""
+        pause = 0
+        while True:
+            await asyncio.sleep(_WATCH_INTERVAL_S)
+            pause -= 1
+            with contextlib.suppress(EngineError, OSError):
+                space = await self._measure()
+                if count_room(space) < 0 and (pause <= 0 or is_exhausted(space)):
+                    space = await self._make_room()
+                    pause = _RETRY_INTERVALS if count_room(space) < 0 else 0
+                if is_exhausted(space):
+                    limit.reschedule(0)
+                    return
+
+    async def _make_room(self) -> DiskSpace:
+        while count_room(space := await self._measure()) < 0 and await self._free():
+            pass
+        return space
+
+
+def _make_refusal(space: DiskSpace) -> NoRoomError:
+    free = size_text(max(space.total_bytes - space.used_bytes, 0))
+    return NoRoomError(
+        _INSUFFICIENT_STORAGE,
+        f"the image does not fit into the {free} that are free on this node's disk: free more "
+        "there (see `docker system df`), and deploy again",
+    )
