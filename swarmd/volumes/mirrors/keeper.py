@@ -7,8 +7,8 @@ older than the one that the leader has recorded.
 import asyncio
 import contextlib
 import logging
-from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
@@ -87,7 +87,7 @@ class MirrorKeeper:
         self._bell, self._cleanup_bell = Bell(), Bell()
         self._session_changed = Broadcast()
         #: by slot, held while its snapshots are received or read
-        self._receiving = defaultdict[str, asyncio.Lock](asyncio.Lock)
+        self._receiving = WeakValueDictionary[str, asyncio.Lock]()
         #: mount only once after a start, so that an administrator can unmount the pool
         self._may_mount = True
         self._failures: dict[str, int] = {}
@@ -195,15 +195,18 @@ class MirrorKeeper:
                 on_change()
             await self._cleanup_bell.wait(_INSPECT_INTERVAL_S)
 
+    def _get_lock(self, subject: str) -> asyncio.Lock:
+        return self._receiving.setdefault(subject, asyncio.Lock())
+
     async def _clean_up(self, pool: LocalPool) -> None:
         """Delete the snapshots of ended mirrors, and unused trees."""
         for subject in await pool.port.list_names(f"{pool.path}/{SNAPSHOTS}"):
-            if not self._receiving[subject].locked():
-                async with self._receiving[subject]:
+            if not self._get_lock(subject).locked():
+                async with self._get_lock(subject):
                     await self._end_mirror(pool, subject)
         async with self.rearranging:
             await pool.tidy(
-                lambda subject: self.is_busy(subject) or self._receiving[subject].locked()
+                lambda subject: self.is_busy(subject) or self._get_lock(subject).locked()
             )
 
     async def _end_mirror(self, pool: LocalPool, subject: str) -> None:
@@ -288,7 +291,7 @@ class MirrorKeeper:
         source = Source(mirror.subject, *home, mirror.volumes, is_whole=failures == _MAX_FAILURES)
         report = Round(id=mirror.id, run=mirror.run)
         try:
-            async with self._receiving[mirror.subject]:
+            async with self._get_lock(mirror.subject):
                 received = await fetch_snapshot(self._ports, self._peers, source, lambda _: None)
         except (SwarmError, OSError) as error:
             if isinstance(error, PoolFullError) and not failures:
@@ -316,7 +319,7 @@ class MirrorKeeper:
             mirror.subject, mirror.run, mirror.source, mirror.source_address, mirror.volumes
         )
         try:
-            async with asyncio.timeout(_LAST_ROUND_S), self._receiving[mirror.subject]:
+            async with asyncio.timeout(_LAST_ROUND_S), self._get_lock(mirror.subject):
                 await fetch_snapshot(
                     self._ports, self._peers, source, lambda _: None, is_urgent=True
                 )
@@ -340,7 +343,7 @@ class MirrorKeeper:
         local, pool = LocalVolumes(self._ports), await LocalPool.open(self._ports)
         may_run = None if is_move else operation.task_prefixes
         await local.check_unused(operation, may_run=may_run)
-        async with self._receiving[operation.subject]:
+        async with self._get_lock(operation.subject):
             for _ in range(_MAX_COPIES if is_move else 0):
                 started_at = clock.monotonic()
                 await fetch_snapshot(self._ports, self._peers, source, progress)

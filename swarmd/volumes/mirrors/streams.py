@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
+from weakref import WeakValueDictionary
 
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.golang import size_text
@@ -110,7 +111,7 @@ class SnapshotSender:
 
     def __init__(self, ports: Ports, list_work: Callable[[], Sequence[Mirror | Operation]]) -> None:
         self._ports, self._list_work, self._local = ports, list_work, LocalVolumes(ports)
-        self._locks = defaultdict[str, asyncio.Lock](asyncio.Lock)
+        self._locks = WeakValueDictionary[str, asyncio.Lock]()
         #: by slot and receiver: the snapshot that it had, and the one that it was sent last
         self._needed = defaultdict[str, dict[str, list[Snapshot]]](dict)
         #: the slots whose last snapshot has failed, or is being taken
@@ -130,7 +131,7 @@ class SnapshotSender:
                 while not (work := self._find_work(request.run, node_id, receiver)):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_INTERVAL_S)
             pool = await LocalPool.open(self._ports)
-            async with self._locks[work.subject]:
+            async with self._locks.setdefault(work.subject, asyncio.Lock()):
                 answer = await self._take_snapshot(pool, work, request, receiver)
         except (SwarmError, OSError) as error:
             reason = str(error) or "the leader has not told it of this copy"
@@ -197,6 +198,8 @@ class SnapshotSender:
         numbers = (old.number + 1 for old in (*local, *known) if old.number < _MAX_SNAPSHOT_NUMBER)
         number = max(now_s, *numbers, 0)
         snapshot = Snapshot(number, tree.lineage, pool.make_id())
+        for subject in self._needed.keys() - {one.subject for one in self._list_work()}:
+            del self._needed[subject]
         needed, receivers = self._needed[work.subject], set(map(_find_receiver, self._list_work()))
         needed[receiver] = [*common[-1:], snapshot]  # a full stream may fail, too
         kept = {old for node, snapshots in needed.items() if node in receivers for old in snapshots}
