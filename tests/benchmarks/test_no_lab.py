@@ -22,6 +22,7 @@ RUNS = {
     "raft_commits": ("--members=3 --clients=2 --seconds=0.2 --failovers=1", "max # s, 1 kills"),
     "stack_speed": ("--nodes=5 --tasks=1 --updates=2", "in no stack #"),
     "stall": ("--nodes=5 --services=2 --tasks=3", "everything is looked at # # # #"),
+    "year": ("--releases=2 --samples=1", "0 of # counts grow"),
 }
 
 

@@ -9,6 +9,7 @@ pytestmark = pytest.mark.real
 RUNS = {
     "failover": ("--rounds=1", "the leader's power-off to replacements # # #"),
     "moves": ("--rounds=1 --gaps=0 --replicas=2", "# s # asked 0 lost"),
+    "releases": ("--releases=3 --layer=1", "the engine's descriptors # # # #"),
     "route_moves": ("--rounds=1", "0 lost in 1 moves"),
     "surge": ("--seconds=6 --rate=1", "to steady answers: # s"),
     "twenty_hosts": (
