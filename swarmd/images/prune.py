@@ -31,6 +31,8 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 PERIOD_S: Seconds = 60.0
+#: After a build has arrived, the engine first starts its task.
+_ARRIVAL_DELAY_S: Seconds = 3.0
 #: A node with room asks the leader only once in so many periods.
 _REVIEW_PERIODS = 10
 #: What waits for room waits no longer for the leader.
@@ -80,11 +82,16 @@ class Pruner:
 
     def manage(self, built: BuiltImages) -> None:
         """Prune these images too, and make room for those that arrive."""
-        self._built, built.on_arrival, built.make_room = built, self._expect, self._make_room
+        self._built, built.on_arrival, built.make_room = built, self._on_arrival, self._make_room
 
     def manage_logs(self, logs: Keeper) -> None:
         """Have these logs give way when no image is left to remove."""
         self._logs, logs.free_images = logs, self._prune_briefly
+
+    def _on_arrival(self, name: str) -> None:
+        """Ask the leader soon: within a period, specs may name a build and replace it again."""
+        self._expect(name)
+        asyncio.get_running_loop().call_later(_ARRIVAL_DELAY_S, self._bell.ring)
 
     def _expect(self, key: str) -> None:
         """Spare an image for a while, or until a spec has named it."""
@@ -107,7 +114,7 @@ class Pruner:
             self._bell.ring()
 
     async def run(self) -> None:
-        """Prune after each pull and once a period, until cancelled."""
+        """Prune after each new image and once a period, until cancelled."""
         try:
             if data := await self._disk.run(lambda: self._disk.read(_FILE)):
                 self._pulled = unpack(data, dict[str, _Entry]) | self._pulled

@@ -109,6 +109,15 @@ def test_old_builds_give_way_and_do_not_come_back(shop: SmallDisks, monkeypatch)
 
 
 @pytest.mark.slow
+def test_builds_that_were_replaced_within_a_period_give_way(shop: SmallDisks, monkeypatch) -> None:
+    monkeypatch.setattr(prune, "PERIOD_S", 3600)
+    shop.wait(5)
+    shop.other_bytes = 83 * LAYER_BYTES
+    for number in range(7):
+        shop.release(shop.ship(number))
+
+
+@pytest.mark.slow
 def test_pulled_images_give_way_unless_that_is_turned_off(shop: SmallDisks, monkeypatch) -> None:
     images = [f"app:{number}" for number in range(4)]
     for host in shop.swarm.world.machines:
