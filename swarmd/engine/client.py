@@ -7,6 +7,7 @@ Leave a stream before its end with `contextlib.aclosing`; otherwise its connecti
 generator is collected.
 """
 
+import asyncio
 import contextlib
 import re
 from collections.abc import (
@@ -31,6 +32,7 @@ from swarmd.engine.log_settings import sets_no_size
 from swarmd.engine.streams import Lines, LogSplitter
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
+from swarmd.linux.free_space import commit_deletions, is_nearly_full
 from swarmd.linux.pool import follow_link
 from swarmd.model.names import short_image
 from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL
@@ -47,6 +49,9 @@ _STOP_TIMEOUT_S = 3600.0
 _LOADED = re.compile(rf"{DIGEST.pattern}|(?<=Loaded image: )[\w./:-]+")
 #: How the line of a pull's progress begins that tells what was pulled.
 _DIGEST = "Digest: "
+#: The filter of a prune that removes no image.
+_NO_IMAGE = "swarmd.matches-no-image"
+_DISCARD_TIMEOUT_S = 5.0
 
 _T = TypeVar("_T")
 
@@ -238,6 +243,27 @@ class DockerEngine:
         self, reference: str, registry_auth: str, answered: Callable[[], None]
     ) -> str:
         """Pull an image and return its digest.  Raises EngineError with the registry's message."""
+        try:
+            return await self._pull(reference, registry_auth, answered)
+        except asyncio.CancelledError:
+            with contextlib.suppress(EngineError, TimeoutError):
+                async with asyncio.timeout(_DISCARD_TIMEOUT_S):
+                    await self._discard_partial_pulls()
+            raise
+
+    async def _discard_partial_pulls(self) -> None:
+        """From 27.4 on, the containerd store keeps a cancelled pull for 8 hours, or until a prune.
+
+        A prune may also fail the pulls that are under way, so only a nearly full disk gets one.
+        """
+        if not observe.has_containerd_store(await self._calls.call("GET", "/info")):
+            return
+        folder = (await self.info()).image_dir
+        if await asyncio.to_thread(is_nearly_full, folder):
+            await self._calls.call("POST", "/images/prune", _label_filter(_NO_IMAGE))
+            await asyncio.to_thread(commit_deletions, folder)
+
+    async def _pull(self, reference: str, registry_auth: str, answered: Callable[[], None]) -> str:
         digest = ""
         headers = {"X-Registry-Auth": registry_auth} if registry_auth else {}
         lines = Lines()
@@ -288,6 +314,8 @@ class DockerEngine:
             if error.status == 409:
                 return False
             raise
+        with contextlib.suppress(EngineError):
+            await asyncio.to_thread(commit_deletions, (await self.info()).image_dir)
         return True
 
     async def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:

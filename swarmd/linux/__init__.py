@@ -17,6 +17,7 @@
     peer_socket   gives a program a socket that leads to another node
     arp           asks who has an address
     pool          the Pool port: btrfs
+    free_space    tells whether a disk is nearly full, and makes deletions count
     _scrub_speed  limits how fast a pool is scrubbed
     pool_setup    makes, enlarges and removes a pool
     tar           packs and unpacks a volume

@@ -13,6 +13,7 @@ from pathlib import Path
 from swarmd.errors import BadRequestError
 from swarmd.linux import programs
 from swarmd.linux.disk import LOGS_FOLDER, replace_file
+from swarmd.linux.free_space import commit_deletions, is_nearly_full
 from swarmd.linux.thread import CallThread
 from swarmd.ports import DiskSpace
 
@@ -65,6 +66,8 @@ class HostLogFiles:
                 with contextlib.suppress(OSError):
                     for folder in Path(name).parents[:-1]:
                         (self._root / folder).rmdir()
+            if is_nearly_full(self._root):
+                commit_deletions(self._root)
 
         await self._thread.run(unlink)
 

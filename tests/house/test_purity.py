@@ -68,7 +68,7 @@ IO = {
     "dispatcher": "down_checks host_watch logs server wakeups",
     "dispatcher.control": "loop",
     "dispatcher.feed": "digest_loop",
-    "engine": "calls content log_settings registries tags",
+    "engine": "calls client content log_settings registries tags",
     "entrance": "_reach draining floating",
     "gossip": "loop",
     "health": "survey",
@@ -86,7 +86,7 @@ IO = {
     "linux": (
         "trees background ca_roots clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
         "netlink nft_batch nft_sockets nftables patching port_users programs rtnetlink thread "
-        "_resets _scrub_speed arp exec_guard overlay_sockets peer_socket pool pool_setup sandbox socket_tables tar task_probes"
+        "_resets _scrub_speed arp exec_guard free_space overlay_sockets peer_socket pool pool_setup sandbox socket_tables tar task_probes"
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts gossip_keys "

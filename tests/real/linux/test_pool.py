@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 import mmap
 import os
 import shutil
@@ -13,14 +14,17 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.engine.client import DockerEngine
 from swarmd.errors import PoolFullError, PreconditionError, ProgramError
 from swarmd.linux import pool_setup
+from swarmd.linux.log_files import HostLogFiles
 from swarmd.linux.pool import BtrfsPool, follow_link, inspect_pool
 from swarmd.ports import Volume
 from swarmd.ports.pool import Scrub
 from swarmd.volumes.volume_files import HostVolumeFiles
 from tests.real.linux.test_volume_files import End
 from tests.real.pools import require_btrfs
+from tests.unit.engine.fake import FakeEngine, says
 
 pytestmark = pytest.mark.real
 
@@ -413,3 +417,30 @@ async def test_outside_a_swarm_nobody_is_told_to_move_a_slot(hosts: tuple[Host, 
     subprocess.run(["btrfs", "subvolume", "delete", f"{other.locate('1')}/data"], check=True)  # noqa: ASYNC221
     shutil.rmtree(other.pool / "snapshots")
     pool_setup.remove(other.root, is_in_swarm=False)
+
+
+def allocate(file: Path, size: int) -> int:
+    """Returns the bytes that are used then."""
+    with file.open("wb") as opened:
+        os.posix_fallocate(opened.fileno(), 0, size)
+    subprocess.run(["sync", "--file-system", file], check=True)
+    return shutil.disk_usage(file).used
+
+
+async def test_a_removed_image_is_free_space_at_once(hosts: tuple[Host, Host]) -> None:
+    fake, disk = FakeEngine(), hosts[0].pool
+    before = allocate(disk / "layer", 100 << 20)
+    fake.on("GET /info", lambda: says(json.dumps({"DockerRootDir": str(disk)})))
+    fake.on("DELETE /images/old", lambda: (disk / "layer").unlink() or says("[]"))
+    async with fake.at(hosts[0].root / "e") as socket, DockerEngine(socket) as engine:
+        assert await engine.remove_image("old")
+    assert shutil.disk_usage(disk).used < before - (90 << 20)
+
+
+async def test_dropped_logs_are_free_space_at_once(hosts: tuple[Host, Host]) -> None:
+    disk = hosts[0].pool
+    with contextlib.closing(HostLogFiles(disk)) as files:
+        await files.write("old.gz", os.urandom(8 << 20))
+        before = allocate(disk / "data", shutil.disk_usage(disk).free - (60 << 20))
+        await files.delete(["old.gz"])
+    assert shutil.disk_usage(disk).used < before - (7 << 20)

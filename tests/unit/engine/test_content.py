@@ -6,9 +6,10 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from aiohttp import web
 
 from swarmd.agent.actions import Pull
-from swarmd.engine import content
+from swarmd.engine import client, content
 from swarmd.engine.archive import digest_of
 from swarmd.engine.client import DockerEngine
 from swarmd.engine.volumes import parse_disk_usage
@@ -89,3 +90,34 @@ def test_manifests_are_found_under_a_moved_root(config: Path) -> None:
     blob.parent.mkdir(parents=True)
     blob.write_bytes(b"{}")
     assert asyncio.run(content.read_manifests("/nowhere", digest)) == [b"{}"]
+
+
+@pytest.mark.parametrize(
+    ("status", "is_full", "prunes"),
+    [(SNAPSHOTTER, True, 1), (SNAPSHOTTER, False, 0), (None, True, 0)],
+)
+async def test_a_cancelled_pull_does_not_stay_on_a_full_disk(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, status: object, is_full: bool, prunes: int
+) -> None:
+    fake, has_begun = FakeEngine(), asyncio.Event()
+
+    async def stall(request: web.BaseRequest) -> web.StreamResponse:
+        await (answer := web.StreamResponse()).prepare(request)
+        await answer.write(b"{}\n")
+        await asyncio.Event().wait()
+        return answer
+
+    monkeypatch.setattr(client, "is_nearly_full", lambda _folder: is_full)
+    fake.on("GET /info", lambda: says(json.dumps({"DriverStatus": status})))
+    fake.on("POST /images/create", lambda: stall)
+    async with (
+        fake.at(tmp_path / "e") as socket,
+        DockerEngine(socket) as engine,
+        asyncio.TaskGroup() as group,
+    ):
+        pulling = group.create_task(engine.pull_image("app:1", "", has_begun.set))
+        await has_begun.wait()
+        pulling.cancel()
+    assert pulling.cancelled()
+    queries = [asked.query for asked in fake.asked if asked.path.endswith("/images/prune")]
+    assert queries == [{"filters": '{"label":["swarmd.matches-no-image"]}'}] * prunes
