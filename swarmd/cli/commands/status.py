@@ -43,7 +43,7 @@ def status(
     else:
         click.echo(_counts(client.list("/nodes"), client.list("/services", {"status": "true"})))
         _print_problems(problems, is_whole=everything)
-        if full := {one["NodeID"] for one in problems if one["Kind"] == "disk"}:
+        if full := _list_full_nodes(problems):
             volumes = client.get("/swarmd/volumes", {"sizes": "1"})["Volumes"]
             for node_id in sorted(full):
                 own = [volume for volume in volumes if volume["NodeID"] == node_id]
@@ -61,6 +61,14 @@ def status(
 def _print_problems(problems: Sequence[Json], *, is_whole: bool) -> None:
     lines = problem_lines(problems, utc_now(), is_whole=is_whole)
     click.echo("\n".join(lines), color=sys.stdout.isatty() and not os.environ.get("NO_COLOR"))
+
+
+def _list_full_nodes(problems: Sequence[Json]) -> set[str]:
+    """The nodes whose old copies may go.  Beside a failing pool, any may be the last good copy."""
+    of_disks = [one for one in problems if one["Kind"] == "disk"]
+    if all(one["Title"].endswith("% full") for one in of_disks):
+        return {one["NodeID"] for one in of_disks}
+    return set()
 
 
 def _describe_old_copies(volumes: Sequence[Json], *, is_whole: bool) -> Iterator[str]:

@@ -5,6 +5,7 @@ import re
 import pytest
 from msgspec.structs import replace
 
+from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.features import STAMPS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.homes import MOST_CHANGES, HomeChange, merged
@@ -74,6 +75,13 @@ def test_a_full_disk_names_what_fills_it_and_its_old_copies(site: Site, monkeypa
     assert "the disk of h2 is 92% full" in status
     assert re.search(r"It has 92GiB of other files\n +next: du -xh .* # on h2", status)
     assert re.search(r"Old copies on h2:\n +blog_data: 0B, left .* ago", status)
+    with monkeypatch.context() as patch:  # the old copy may be the last that can be read
+        damage = Fault(kind=FaultKind.POOL_SCRUB, count=1)
+        patch.setattr(third.daemon.node._faults, "_list_pool_faults", lambda: [damage])
+        site.user.wait(30)
+        warning = read_status(site)
+        assert ("is damaged" in warning, "--old-copies" in warning) == (True, False)
+    site.user.wait(30)
     run(site, next(command for command in find_commands(status) if "--old-copies" in command))
     assert "Old copies" not in read_status(site)
     assert NEW_ROW in read(third)
