@@ -158,6 +158,8 @@ class Expiry(Record, frozen=True, kw_only=True):
     shared: tuple[str, ...] = ()
     #: it could write to a host's path, or to a volume without its name
     has_outside_data: bool = False
+    #: when the stack first got its TTL; 0 before `features.DISK_LEVEL`
+    created_at: Timestamp = 0
 
     @property
     def has_expired(self) -> bool:

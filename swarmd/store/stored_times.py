@@ -49,7 +49,7 @@ _EVENTS: Mapping[type, str] = {
     Config: "ahead_since",
     StackRevision: "created_at changed_at",
     Atomic: "failed_at",
-    Expiry: "counted_at",
+    Expiry: "counted_at created_at",
     Operation: "queued_at since owed_since",
     Failover: "served_until cold_start_at pool_failed_at",
     LostWrites: "copied_at down_at fenced_at",

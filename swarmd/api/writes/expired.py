@@ -18,7 +18,7 @@ from swarmd.model.storage.folders import STORE_SUFFIX, is_store
 from swarmd.model.storage.operation import KEPT_SUFFIX, Action
 from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.ports import Timestamp, Volume
-from swarmd.stacks.content import EXPIRE, KINDS, content_at, everything, revisions
+from swarmd.stacks.content import EXPIRE, KINDS, everything, revisions
 from swarmd.stacks.expiring import end_expiry
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change, Delete, Kind, PutNode
@@ -78,6 +78,8 @@ def is_disposable(
     """
     name = KEPT_SUFFIX.sub("", volume.name)
     is_copy = name != volume.name
+    if is_copy and inventory is not None and _has_unlisted_data(view, expiry.id, inventory):
+        return False
     if is_copy and not all(
         is_disposable(view, expiry, other_id, original)
         for other_id, volumes in (inventory or {}).items()
@@ -99,6 +101,12 @@ def is_disposable(
     without_containers = Volume(name=volume.name, driver=volume.driver)
     actual, by_specs = node_volumes(view, {node_id: [volume, without_containers]})
     return not (actual.foreign_containers or by_specs.used_by)
+
+
+def _has_unlisted_data(view: View, stack: str, inventory: Inventory) -> bool:
+    """Whether a node that has not answered may have the original of a copy."""
+    silent = (node for node in view.nodes().values() if node.id not in inventory)
+    return any(any(list_data_labels(view, stack, node.spec.labels)) for node in silent)
 
 
 def remove_objects(
@@ -152,12 +160,9 @@ def finish(
 
 
 def _had_predecessor(view: View, stack: str) -> bool:
-    """Whether some revisions are of an earlier stack with this name, which may have been permanent."""
-    has_services = [
-        any(one.service for one in content_at(view, stack, revision.number).values())
-        for revision in revisions(view, stack)
-    ]
-    return has_services != sorted(has_services, reverse=True)
+    """Whether some revisions may be of an earlier, permanent stack with this name."""
+    since = view.expiries()[stack].created_at
+    return not since or any(revision.created_at < since for revision in revisions(view, stack))
 
 
 def list_disposable_backups(
@@ -169,11 +174,12 @@ def list_disposable_backups(
         return {}
     if _list_kept(view, expiry, inventory) != [] or _had_predecessor(view, stack):
         return {}
+    members = {item.name for item in view.stack_objects(stack).values() if item.service}
     return {
-        operation.service: first.created_at
-        for first in revisions(view, stack)[:1]
+        operation.service: expiry.created_at
         for operation in view.operations().values()
-        if operation.action is Action.BACKUP and _is_removed_service(view, stack, operation.service)
+        if operation.action is Action.BACKUP and operation.service in members
+        if _is_removed_service(view, stack, operation.service)
     }
 
 

@@ -12,7 +12,7 @@ from swarmd.api.writes.expired import Inventory, is_stack_volume, list_data_labe
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError
 from swarmd.lib.golang import lifetime_text
-from swarmd.model.features import PREVIEWS_LEVEL
+from swarmd.model.features import DISK_LEVEL, PREVIEWS_LEVEL
 from swarmd.model.names import dns_name_problem
 from swarmd.model.node import Node
 from swarmd.model.spec import SECOND
@@ -27,7 +27,7 @@ from swarmd.stacks.expiring import (
     make_reason,
     note_mounts,
 )
-from swarmd.store.entry import Change, PutExpiry
+from swarmd.store.entry import Change, PutExpiry, level_of
 from swarmd.store.view import View
 
 _MAX_TTL_DAYS = 3650
@@ -53,7 +53,8 @@ def set_ttl(
         raise BadRequestError(f"give a TTL of at least a second, and at most {_MAX_TTL_DAYS} days")
     if expiry is None:
         _check_new(view, stack, inventory)
-        expiry = note_mounts(Expiry(id=stack), map(view.spec, view.services().values()))
+        expiry = Expiry(id=stack, created_at=now if level_of(view.cluster) >= DISK_LEVEL else 0)
+        expiry = note_mounts(expiry, map(view.spec, view.services().values()))
     check_not_expired(expiry)
     clean_nodes = {*expiry.clean_nodes} | {
         node_id

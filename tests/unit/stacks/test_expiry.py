@@ -257,3 +257,15 @@ def test_the_revisions_of_an_earlier_stack_outlive_an_expiry(shop: Shop) -> None
     assert not shop.view.expiries()
     shop.ok("stack rollback -d shop 1")
     assert list(shop.specs()) == ["shop_web"]
+
+
+def test_a_copy_waits_for_the_node_that_has_its_original(shop: Shop) -> None:
+    home, copy = shop.swarm.third, "shop_manual-before-20260101T000000Z"
+    up(shop, f"--ttl 1h --node {home.name}")
+    home.engine.volume("shop_manual", {})
+    shop.swarm.first.engine.volume(copy, {})
+    shop.swarm.world.kill(home, power=True)
+    shop.wait(20)
+    shop.ok("stack ttl shop 1s")
+    shop.wait(20)
+    assert copy in list_remains(shop)

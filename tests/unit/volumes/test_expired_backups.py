@@ -5,6 +5,10 @@ import json
 import pytest
 from msgspec.structs import replace
 
+from swarmd.api.writes import ttl
+from swarmd.model.features import DISK_LEVEL
+from swarmd.model.spec import SECOND
+from swarmd.ports.volumes import Snapshot
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from tests.unit.stacks.conftest import shop  # noqa: F401
@@ -35,3 +39,62 @@ def test_backups_go_with_the_data(shop: Shop, has_outside_data: bool) -> None:  
     shop.wait(40)
     assert not shop.view.expiries()
     assert world.storage.snapshots[location] == [earlier, *own * has_outside_data]
+
+
+def back_up(shop: Shop, flags: str = "") -> list[Snapshot]:  # noqa: F811
+    """Deploy a database, and return the content of its repository after a backup."""
+    world = shop.swarm.world
+    shop.swarm.loop.run_until_complete(set_up_backups(Client(world), shop.swarm.first))
+    labels = {"swarmd.backup": "@yearly", "swarmd.backup-mode": "live"}
+    db = {"image": "busybox", "volumes": ["data:/data"], "deploy": {"labels": labels}}
+    file = shop.folder / "compose.yaml"
+    file.write_text(json.dumps({"services": {"db": db}, "volumes": {"data": {}}}))
+    shop.ok(f"up -d -p shop --pull never -f {file} {flags}")
+    shop.wait(10)
+    shop.ok("volume backup shop_db")
+    return list(list_snapshots(shop, "shop_db"))
+
+
+def list_snapshots(shop: Shop, service: str) -> list[Snapshot]:  # noqa: F811
+    repositories = shop.swarm.world.storage.snapshots
+    return next(own for name, own in repositories.items() if name.endswith(f"/{service}"))
+
+
+def test_a_preview_that_never_starts_spares_the_backups_of_an_earlier_stack(shop: Shop) -> None:  # noqa: F811
+    saved = back_up(shop)
+    shop.ok("stack rm --detach=false shop")
+    shop.wait(10)
+    for host in shop.swarm.world.machines:
+        host.engine.volumes.clear()
+    for node in shop.view.nodes().values():
+        for label in node.spec.labels:
+            shop.ok(f"node update --label-rm {label} {node.id}")
+    # As `up --ttl` does before a build, which may fail.
+    shop.call("POST", "/swarmd/stacks/shop/expiry", body={"TTL": 5 * SECOND})
+    shop.wait(30)
+    assert not shop.view.expiries()
+    assert list_snapshots(shop, "shop_db") == saved
+    assert shop.view.stacks()["shop"]
+
+
+def test_a_service_outside_the_stack_keeps_its_backups(shop: Shop) -> None:  # noqa: F811
+    back_up(shop, "--ttl 1h")
+    flags = "--sticky --backup @yearly --backup-mode live --mount src=ledger,dst=/data"
+    shop.ok(f"service create -d --name shop_ledger {flags} busybox")
+    shop.wait(10)
+    shop.ok("volume backup shop_ledger")
+    shop.ok("service rm shop_ledger")
+    shop.ok("stack ttl shop 1s")
+    shop.wait(40)
+    assert not shop.view.expiries()
+    assert [len(list_snapshots(shop, name)) for name in ("shop_db", "shop_ledger")] == [0, 1]
+
+
+def test_a_preview_from_a_mixed_swarm_keeps_its_backups(shop: Shop, monkeypatch) -> None:  # noqa: F811
+    with monkeypatch.context() as patch:
+        patch.setattr(ttl, "level_of", lambda _cluster: DISK_LEVEL - 1)
+        saved = back_up(shop, "--ttl 1h")
+    shop.ok("stack ttl shop 1s")
+    shop.wait(40)
+    assert not shop.view.expiries()
+    assert list_snapshots(shop, "shop_db") == saved
