@@ -18,9 +18,9 @@ from swarmd.model.storage.folders import STORE_SUFFIX, is_store
 from swarmd.model.storage.operation import KEPT_SUFFIX, Action
 from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.ports import Timestamp, Volume
-from swarmd.stacks.content import EXPIRE, KINDS, everything, revisions
+from swarmd.stacks.content import EXPIRE, KINDS, everything, forked, revisions
 from swarmd.stacks.expiring import end_expiry
-from swarmd.stacks.recording import Author, recorded
+from swarmd.stacks.recording import Author, purged, recorded
 from swarmd.store.entry import Change, Delete, Kind, PutNode
 from swarmd.store.homes import relabelled
 from swarmd.store.view import View
@@ -155,6 +155,7 @@ def finish(
     return [
         *changes,
         *_forget_homes(view, stack, now),
+        *(() if _had_predecessor(view, stack) else purged(forked(view, changes, now), stack)),
         end_expiry(stack, "was removed with its volumes"),
     ]
 

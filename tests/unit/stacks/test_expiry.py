@@ -68,7 +68,7 @@ def test_a_stack_expires_with_all_that_it_made_and_frees_its_name(shop: Shop) ->
     assert list_remains(shop) == {"shop_db", "shop_data", "shop_key", "shop_default"}
     shop.wait(20)
     assert list_remains(shop) == set()
-    assert (shop.history("Action")[-1], shop.history("Outcome")[-1]) == ("expire", "removed")
+    assert not shop.view.stacks()
     history = shop.ok("history")
     for event in ("expires 20s after its last `up`", "has expired", "was removed with its volumes"):
         assert f"stack shop {event}" in history
