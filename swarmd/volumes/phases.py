@@ -166,10 +166,10 @@ def _advance_operation(
 
 
 def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> Operation:
-    """Assign the operation's nodes and phases.  A service and its repository run one at a time."""
+    """Assign the operation's nodes and phases."""
     running = [other for other in view.open_operations().values() if other.is_under_way]
     for other in running:
-        if other.service == operation.service or other.action is operation.action is Action.PRUNE:
+        if _excludes(view, other, operation, now):
             raise _make_wait_error(operation, other)
     if not operation.service:
         return replace(operation, node_id=leader, mode=Mode.DUMP, ahead=(Phase.ONLINE,))
@@ -192,6 +192,16 @@ def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
         if shares_node and other.service and (is_same_kind or not operation.is_requested):
             raise _make_wait_error(operation, other)
     return replace(with_stamps(view, operation, now), ahead=_list_phases(operation))
+
+
+def _excludes(view: View, running: Operation, operation: Operation, now: Timestamp) -> bool:
+    """A service and its repository run one operation at a time, and the swarm one prune."""
+    if running.service != operation.service:
+        return running.action is operation.action is Action.PRUNE
+    # A prune and its check may take hours, and a mirror's copy needs no repository.
+    if running.action is Action.PRUNE and operation.action is Action.RESTORE:
+        return not _plan(view, operation, now).reads_mirror
+    return True
 
 
 def _plan(view: View, operation: Operation, now: Timestamp) -> Operation:

@@ -449,3 +449,19 @@ def test_lost_writes_are_not_said_to_be_in_the_live_volume(story: MirrorStory) -
     story.await_copy(story.home)
     story.run("swarmd volume move db.1 h2")
     assert "in its old copy of volume data-1-before-TIME" in story.read_problems()
+
+
+def test_a_long_check_of_the_repository_does_not_delay_a_failover(
+    story: MirrorStory, monkeypatch
+) -> None:
+    def is_checking() -> bool:
+        operations = story.scene.view.open_operations().values()
+        return any(op.action is Action.PRUNE and op.is_under_way for op in operations)
+
+    monkeypatch.setattr(SimArchive, "check", lambda *_: asyncio.sleep(3600))
+    story.run("swarmd service update -d --label-add swarmd.backup=@hourly db")
+    story.run("swarmd volume backup db")
+    story.user.wait_until(is_checking, 300)
+    settle(story)
+    story.home.engine.pool_fault = "read-only"
+    assert await_failover(story) < 50
