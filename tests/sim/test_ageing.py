@@ -1,5 +1,6 @@
 """Releases, previews, jobs and backups, again and again on full disks: all that is kept levels off."""
 
+from collections import Counter
 from itertools import pairwise
 from pathlib import Path
 
@@ -32,14 +33,19 @@ BOUNDED = (
 )
 
 
-def list_growing(site: Site, rounds: int) -> list[str]:
-    """What grows with each of these rounds of a release and a preview."""
-    counts = []
+def release_and_count(site: Site, rounds: int) -> Counter[str]:
+    """The counts after these rounds of a release and a preview, once the expiries have caught up."""
     for _ in range(rounds):
         site.release(has_preview=True)
-        counts.append(site.count_all(BOUNDED))
+    site.user.wait_until(lambda: len(site.user.swarm.second.daemon.view().expiries()) == 1, 180)
+    site.user.wait(10)
+    return site.count_all(BOUNDED)
+
+
+def list_growing(counts: list[Counter[str]]) -> list[str]:
+    """What has grown by at least one for each of the two rounds between all counts."""
     pairs = list(pairwise(counts))
-    return sorted(key for key in counts[-1] if all(old[key] < new[key] for old, new in pairs))
+    return sorted(key for key in counts[-1] if all(old[key] + 2 <= new[key] for old, new in pairs))
 
 
 def test_everything_levels_off_and_a_leak_is_found(
@@ -49,6 +55,9 @@ def test_everything_levels_off_and_a_leak_is_found(
     monkeypatch.setattr(cleanup, "REMOVED_STACKS", 2)
     with open_site(tmp_path, DISK_BYTES * 80 // 100) as site:
         site.ok("swarm update --task-history-limit 1")
-        assert list_growing(site, 7) == []
+        counts = [release_and_count(site, rounds) for rounds in (3, 2, 2, 2)]
+        assert list_growing(counts) == []
         monkeypatch.setattr(cleanup, "REMOVED_STACKS", 1000)
-        assert "swarmd.store.view.View._stacks" in list_growing(site, 3)
+        monkeypatch.setattr("swarmd.api.writes.expired.purged", lambda *_: [])
+        counts = [counts[-1], release_and_count(site, 2)]
+        assert "swarmd.store.view.View._stacks" in list_growing(counts)
