@@ -22,7 +22,7 @@ from swarmd.images.room import is_exhausted
 from swarmd.images.sources import RANKED
 from swarmd.kept_logs.keeper import Keeper
 from swarmd.lib.bell import Bell
-from swarmd.model.names import built_parts
+from swarmd.model.names import built_parts, familiar_image
 from swarmd.model.settings import DEFAULT_PRUNE_AT, NEVER_PRUNE
 from swarmd.ports import Disk, Engine, Meters, Seconds
 from swarmd.ports.engine import EngineImage
@@ -183,7 +183,12 @@ class Pruner:
             return []
         needs = await self._fetch_needs(held)
         keys = held.keys() - await self._find_spared(needs.spared, held)
-        former = [images[key] for key in keys if needs.is_pruned(held[key][0])]
+        repositories = set(map(_get_repository, needs.spared))
+        former = [
+            images[key]
+            for key in keys
+            if needs.is_pruned(held[key][0]) and _get_repository(held[key][0]) in repositories
+        ]
         return sorted(former, key=lambda image: (-image.size_bytes, image.id))
 
     async def _remove_one(self, percent: float, loading: str = "") -> bool:
@@ -283,6 +288,11 @@ class Pruner:
             await self._disk.run(lambda: self._disk.write(_FILE, data))
         except OSError as error:  # a full disk must not stop the pruning
             log.warning("could not write the list of pulled images", extra={"reason": str(error)})
+
+
+def _get_repository(reference: str) -> str:
+    folder, slash, name = familiar_image(reference).partition("@")[0].rpartition("/")
+    return folder + slash + name.partition(":")[0]
 
 
 def _is_same(one: str, other: str) -> bool:

@@ -19,6 +19,7 @@ from swarmd.kept_logs import lines
 from swarmd.kept_logs.parts import PART_BYTES, Part, lacking_bytes, oldest_kept, part_named, to_drop
 from swarmd.kept_logs.query import Origin, origin_of
 from swarmd.lib.bell import Bell
+from swarmd.model.cluster import HOUR
 from swarmd.model.ids import ClusterID, TaskID
 from swarmd.ports import DiskSpace, Seconds
 from swarmd.ports.bundle import Ports
@@ -35,6 +36,8 @@ LAST_LINES = 1_000
 TIDY_S: Seconds = 10.0
 #: On a disk with room, the files are gone through only once in so many intervals.
 _REVIEW_INTERVALS = 60
+#: Logs that are younger than this do not give way to an image.
+_SPARED_FOR_IMAGES = 24 * HOUR
 _AT_ONCE = 2
 _ENDED = ("exited", "dead")
 #: zlib's setting for the format of gzip.
@@ -116,13 +119,24 @@ class Keeper:
         return {i: [own[n] for n in sorted(own)] for i, own in (await self._known()).items()}
 
     async def drop_oldest(self, disk: DiskSpace) -> bool:
-        """Drop the oldest logs, if there are any on this disk.  Raises OSError."""
+        """Drop the oldest logs on this disk, for an image.  Returns whether there were any.
+
+        Those of the last day stay: the image may be one that can never fit.  Raises OSError.
+        """
         known = await self._known()
         if not known or (await self._ports.log_files.space()).total_bytes != disk.total_bytes:
             return False
         async with self._changing:
-            await self._make_room(known, None, PART_BYTES)
-        return True
+            now = self._ports.clock.wall()
+            parts = (part for own in known.values() for part in own.values())
+            old = [part for part in parts if part.last < now - _SPARED_FOR_IMAGES]
+            dropped = to_drop(old, self._config, now, PART_BYTES)
+            await self._delete(known, dropped)
+        if dropped:
+            log.warning(
+                "dropped kept logs to make room for an image", extra={"files": len(dropped)}
+            )
+        return bool(dropped)
 
     async def erase(self) -> None:
         """Delete all kept logs; `run` must have ended.  Raises OSError."""
@@ -218,14 +232,11 @@ class Keeper:
                     _forget(known, part)
                     raise
 
-    async def _make_room(
-        self, known: dict[TaskID, dict[int, Part]], new: Part | None, at_least: int = 0
-    ) -> bool:
+    async def _make_room(self, known: dict[TaskID, dict[int, Part]], new: Part | None) -> bool:
         """Drop what must go; False if `new` is among that.  Call with `changing` held."""
         files = self._ports.log_files
         parts = [*(part for own in known.values() for part in own.values()), *filter(None, [new])]
         lacking = lacking_bytes(await files.space()) + (new.size_bytes if new else 0)
-        lacking = max(lacking, at_least) if at_least else lacking
         dropped = to_drop(parts, self._config, self._ports.clock.wall(), lacking)
         if lacking > 0:
             log.warning(
@@ -233,11 +244,14 @@ class Keeper:
                 extra={"files": len(dropped)},
             )
         old = [part for part in dropped if part is not new]
-        if old:
-            await files.delete([part.name for part in old])
-        for part in old:
-            _forget(known, part)
+        await self._delete(known, old)
         return len(old) == len(dropped)
+
+    async def _delete(self, known: dict[TaskID, dict[int, Part]], parts: list[Part]) -> None:
+        if parts:
+            await self._ports.log_files.delete([part.name for part in parts])
+        for part in parts:
+            _forget(known, part)
 
     async def _keep_tidy(self) -> None:
         has_failed = False

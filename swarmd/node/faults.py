@@ -18,6 +18,7 @@ from swarmd.model.storage.writers import needs_guard
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.ports.engine import EngineImage
+from swarmd.usage.collector import measure_engine_disk
 from swarmd.volumes.take_over.runner import TakeOvers
 
 log = logging.getLogger(__name__)
@@ -76,10 +77,11 @@ class NodeFaults:
         clock, measured_at = self._ports.clock, 0.0
         while True:
             await asyncio.sleep(_DISK_INTERVAL_S)
-            if (root := get_engine_root()) is None:
+            if get_engine_root() is None:
                 continue
             try:
-                space = await self._ports.meters.disk(root)
+                info = await self._ports.engine.info()
+                space = await measure_engine_disk(self._ports.meters, info)
                 percent = 100 * space.used_bytes // (space.total_bytes or 1)
                 limit = _ROOMY_PERCENT if self._is_disk_filling else _PULL_FIRST_PERCENT
                 self._is_disk_filling = percent >= limit
@@ -90,7 +92,7 @@ class NodeFaults:
                     self._of_disk = await self._measure_disk(space.used_bytes, percent)
                     self._of_images = await self._find_unrecorded()
                     measured_at = clock.monotonic()
-            except OSError as error:
+            except (EngineError, OSError) as error:
                 log.debug("could not measure the disk", extra={"reason": str(error)})
 
     async def _measure_disk(self, used_bytes: int, percent: int) -> Fault:

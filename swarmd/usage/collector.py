@@ -17,8 +17,9 @@ from swarmd.peers import methods
 from swarmd.peers.fan_out import for_ready_nodes
 from swarmd.peers.identity import Identity
 from swarmd.peers.pool import ConnectionPool
-from swarmd.ports import DiskSpace, Peer, Seconds
+from swarmd.ports import DiskSpace, Meters, Peer, Seconds
 from swarmd.ports.bundle import Ports
+from swarmd.ports.engine import EngineInfo
 from swarmd.ports.traffic import Tally
 from swarmd.store.view import View
 from swarmd.usage.recorder import Recorder, Sample, TaskReading
@@ -111,13 +112,13 @@ class Sampler:
 
     async def _watch_disk(self) -> None:
         """Runs apart from the samples, which must go on while the engine or its disk hangs."""
-        path = ""
+        info = None
         while True:
             try:
-                path = path or (await self._ports.engine.info()).root_dir
-                self._disk = await self._ports.meters.disk(path)
+                info = info or await self._ports.engine.info()
+                self._disk = await measure_engine_disk(self._ports.meters, info)
             except (EngineError, OSError):
-                path, self._disk = "", DiskSpace()
+                info, self._disk = None, DiskSpace()
             await asyncio.sleep(SAMPLE_S)
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
@@ -186,3 +187,12 @@ class Collector:
             return self._own.report(question)
         link = await self._peers.to_node(node, own.advertise_address)
         return await link.call(methods.USAGE, question, timeout_s=None)
+
+
+async def measure_engine_disk(meters: Meters, info: EngineInfo) -> DiskSpace:
+    """The engine's disk, or that of its images if they have one that is fuller.  Raises OSError."""
+    spaces = [await meters.disk(info.root_dir)]
+    if info.image_dir != info.root_dir:
+        with contextlib.suppress(FileNotFoundError):  # containerd has another mount namespace
+            spaces.append(await meters.disk(info.image_dir))
+    return max(spaces, key=lambda space: space.used_bytes / (space.total_bytes or 1))

@@ -165,7 +165,7 @@ def test_status_names_only_former_images_without_a_record(shop: SmallDisks, monk
     async def usage(_engine: SimEngine) -> dict[str, int]:
         return {"images": shop.other_bytes}
 
-    engine, names = shop.swarm.first.engine, ("app:0", "app:1", "mine:1")
+    engine, names = shop.swarm.first.engine, ("app:0", "app:1", "mine:1", "my/app:1")
     engine.images |= {*names, "app:built"}
     engine.digests |= {name: engine.registry.digest(name) for name in names}
     shop.release("app:1")

@@ -278,7 +278,7 @@ async def test_a_frequent_job_keeps_only_its_last_runs(host: Host, monkeypatch) 
     assert await host.texts() == ["0", "3", "4"]
 
 
-async def test_logs_give_way_after_images_and_only_on_their_disk(host: Host) -> None:
+async def test_logs_give_way_after_images_and_only_on_their_disk(host: Host, monkeypatch) -> None:
     async def free_images() -> None:
         host.files.free_bytes = 1 << 39
         freed.set()
@@ -293,6 +293,8 @@ async def test_logs_give_way_after_images_and_only_on_their_disk(host: Host) -> 
         assert not await host.keeper.drop_oldest(DiskSpace(total_bytes=1 << 30))
         assert await host.texts() == ["crash"]
         running.cancel()
+    assert not await host.keeper.drop_oldest(await host.files.space()), "they are an hour old"
+    monkeypatch.setattr("swarmd.kept_logs.keeper._SPARED_FOR_IMAGES", 1800 * SECOND)
     assert await host.keeper.drop_oldest(await host.files.space())
     assert await host.texts() == []
     assert not await host.keeper.drop_oldest(await host.files.space())
