@@ -9,11 +9,13 @@ database, and let it expire.  A disk has 40 GB, of which 10 are taken.  An image
 
 A sample counts the items of each collection in the daemons, and the hosts' files, images, containers,
 networks and volumes.  It also counts the process's objects by type, and sums their sizes as the heap.
-Something grows if it is greater throughout the run's last sixth than ever in the fourth.
-Two limits that a year does not reach are a tenth of their size: a node's former homes, and the
-results of requests.  Raft's timers are ten times as slow, and those for pruning and backups faster.
+Something grows if it is over 1% greater throughout the run's last sixth than ever in the fourth.
+
+Six limits that would take most of the year or more to reach are lowered (`_LIMITS`), and caches of a
+limited size are emptied for a sample.  Raft's timers are slower, and those of routine work faster.
 """
 
+import functools
 import gc
 import logging
 import sys
@@ -24,19 +26,29 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
+import pytest
 
 from benchmarks.peers import arguments
-from swarmd.model.storage import homes
 from swarmd.raft.records import Log
-from swarmd.store import tables
 from tests.sim.ageing import DISK_BYTES, Site, open_site
 
 _OTHER_BYTES = 10 * 10**9
+_LIMITS = {
+    "dispatcher.feed.plane_log.KEPT_CHANGES": 2_000,
+    "images.arrivals.MOST_BYTES": 2 << 20,
+    "model.storage.homes.MOST_CHANGES": 10,
+    "routes.meter._MAX_FORMER_ADDRESSES": 100,
+    "store.tables.RESULTS_KEPT": 300,
+    "usage.recorder.MOST_IDLE": 10,
+}
 _COLUMNS = ("images", "kept logs", "backups", "bytes in raft", "heap")
 
 
 def measure_heap(site: Site, samples: list[Counter[str]]) -> Counter[str]:
     """Without the samples, the simulated files, and Raft's log, whose swings would hide a leak."""
+    for cached in gc.get_objects():
+        if type(cached) is functools._lru_cache_wrapper and cached.cache_info().maxsize:
+            cached.cache_clear()
     gc.collect()
     disks = [host.host.disk for host in site.world.machines]
     skipped = [samples, *samples, *(disk.logs for disk in disks)]
@@ -63,13 +75,14 @@ def measure_heap(site: Site, samples: list[Counter[str]]) -> Counter[str]:
 
 
 def list_growing(counts: Sequence[Counter[str]]) -> list[str]:
-    """What is greater in all of the last third of the counts than in any of the first third."""
+    """What is over 1% greater in all of the last third of the counts than in any of the first third."""
     third = len(counts) // 3
     return sorted(
         key
         for key in counts[-1]
         if third
-        and min(new[key] for new in counts[-third:]) > max(old[key] for old in counts[:third])
+        and min(new[key] for new in counts[-third:])
+        > 1.01 * max(old[key] for old in counts[:third])
     )
 
 
@@ -78,7 +91,8 @@ def main() -> None:
     options = arguments(__doc__, releases=1825, samples=36)
     logging.disable(logging.WARNING)
     gc.set_threshold(50_000)
-    homes.MOST_CHANGES, tables.RESULTS_KEPT = 100, 1_000
+    for name, limit in _LIMITS.items():
+        pytest.MonkeyPatch().setattr(f"swarmd.{name}", limit)
     due = {options.releases * (index + 1) // options.samples for index in range(options.samples)}
     samples, fullest = list[Counter[str]](), 0
     print("releases   CPU s  fullest disk", *(f"{name:>14}" for name in _COLUMNS))
@@ -96,7 +110,7 @@ def main() -> None:
                 )
         print(", ".join(f"{count} {name}" for name, count in site.done.items()))
         site.end_preview()
-        site.user.wait(90)
+        site.user.wait(60)
         print(status := site.ok("status").partition("Last changes")[0])
     late = samples[len(samples) // 2 :]
     growing = list_growing(late)

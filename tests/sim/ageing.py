@@ -14,7 +14,7 @@ from swarmd.images import prune
 from swarmd.model.spec import SECOND
 from swarmd.ports import Container, DiskSpace
 from swarmd.ports.volumes import Repository, Snapshot
-from swarmd.sim.fakes.engine_state import SCRIPT, fate_of
+from swarmd.sim.fakes.engine_state import SCRIPT, fate_of, volume_path
 from swarmd.sim.fakes.meters import IdleMeters
 from swarmd.sim.fakes.volumes import SimArchive
 from swarmd.sim.workloads.client import Client
@@ -103,9 +103,15 @@ class Site:
     def _forget_records(self) -> None:
         """Drop what the simulator notes for its own checks, which would pass for a leak."""
         for engine in (host.engine for host in self.world.machines):
+            paths = set(map(volume_path, engine.volumes))
             engine.built = {k: blobs for k, blobs in engine.built.items() if k in engine.images}
             for notes in (engine.loaded, engine.starts, engine.killed_at, engine.sent_snapshots):
                 notes.clear()
+            engine.stamps = {k: stamp for k, stamp in engine.stamps.items() if k in paths}
+        self.world.servers._answered.clear()
+        storage = self.world.storage
+        kept = (snapshot.id for listed in storage.snapshots.values() for snapshot in listed)
+        storage.contents = {key: storage.contents[key] for key in kept}
 
     def count_all(self, skipped: tuple[str, ...] = ()) -> Counter[str]:
         """The items in the daemons' collections by their attribute, and what the hosts have."""
@@ -168,6 +174,7 @@ def open_site(folder: Path, other_bytes: int) -> Iterator[Site]:
         patch.setattr("swarmd.sim.world.RAFT", _SLOW_RAFT)
         # No timer notices the skipped hours.
         patch.setattr(prune, "PERIOD_S", 5)
+        patch.setattr("swarmd.manager.stack_expiry._MAX_RETRY_INTERVAL_S", 5)
         patch.setattr("swarmd.volumes.loop._MINUTE", SECOND)
         patch.setattr(SimArchive, "save", save)
         patch.setattr(IdleMeters, "disk", disk)

@@ -6,6 +6,7 @@ by write, so one that is interrupted leaves a part.
 
 import asyncio
 import hashlib
+import itertools
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import TypeVar
 
@@ -42,6 +43,8 @@ class Storage:
         self.damaged_parts: set[tuple[str, int]] = set()
         #: snapshot → volume, or `_DUMP` → content
         self.contents: dict[str, dict[str, tuple[str, ...] | bytes]] = {}
+        #: from which the ids of snapshots are made
+        self.numbers = itertools.count()
 
 
 class Programs:
@@ -238,7 +241,7 @@ class SimArchive(Programs):
                 if isinstance(content, bytes)
                 else directories[self._volume_of(content)]
             }
-        identity = hashlib.sha256(str(len(self._storage.contents)).encode()).hexdigest()
+        identity = hashlib.sha256(str(next(self._storage.numbers)).encode()).hexdigest()
         size, now = sum(map(len, saved.values())), self._state.clock.wall()
         self._storage.contents[identity] = saved
         volumes = tuple(saved) if isinstance(content, tuple) else ()
