@@ -41,13 +41,14 @@ _LIMITS = {
     "store.tables.RESULTS_KEPT": 300,
     "usage.recorder.MOST_IDLE": 10,
 }
+_CACHED = type(functools.cache(int))
 _COLUMNS = ("images", "kept logs", "backups", "bytes in raft", "heap")
 
 
 def measure_heap(site: Site, samples: list[Counter[str]]) -> Counter[str]:
     """Without the samples, the simulated files, and Raft's log, whose swings would hide a leak."""
     for cached in gc.get_objects():
-        if type(cached) is functools._lru_cache_wrapper and cached.cache_info().maxsize:
+        if type(cached) is _CACHED and cached.cache_info().maxsize:
             cached.cache_clear()
     gc.collect()
     disks = [host.host.disk for host in site.world.machines]
