@@ -12,6 +12,8 @@ hour of a busy cluster in a minute or two.  `peak` is the largest it ever was, a
 out the mapped files.  The figure of the engine in swarm mode includes the engine.
 """
 
+import contextlib
+import io
 import re
 import tempfile
 import time
@@ -107,7 +109,11 @@ def read_units(host: DebianHost) -> Counter[str]:
 
 def measure_installed(idle_s: float) -> None:
     """Install a manager and a worker, let them serve, and print their units."""
-    with tempfile.TemporaryDirectory() as folder, boot_site(Path(folder), "bookworm") as site:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        contextlib.redirect_stdout(io.StringIO()),
+        boot_site(Path(folder), "bookworm") as site,
+    ):
         package, nodes = site.install_command(newest()), site.hosts[:2]
         site.swarmd("node", "add", "--install-engine", "--package", package, *site.logins[:2])
         for host in nodes:
@@ -121,7 +127,7 @@ def measure_installed(idle_s: float) -> None:
         site.await_holder()
         for host in nodes:
             route = ("-kf", "--connect-to", f"::{host.address}:", "https://web.test")
-            site.laptop.run("curl", "--retry=30", "--retry-all-errors", "--retry-delay=1", *route)
+            site.laptop.run("curl", "--retry", "5", "--retry-all-errors", *route)
         time.sleep(idle_s)
         manager, worker = map(read_units, nodes)
     print(f"{'PSS in MiB, installed':56}{'manager':>10}{'worker':>10}")

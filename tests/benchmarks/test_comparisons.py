@@ -29,6 +29,7 @@ RUNS = {
 }
 
 
+@pytest.mark.timeout(900)
 @pytest.mark.parametrize("name", RUNS)
 def test_a_tiny_run_prints_its_figures(name: str) -> None:
     check_run(name, *RUNS[name])
