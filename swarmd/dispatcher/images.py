@@ -5,6 +5,7 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 import msgspec
 
 from swarmd.dispatcher.control.logins import login_for
+from swarmd.dispatcher.control.reap import list_needed_versions
 from swarmd.model.features import BUILT_IMAGES_LEVEL, DISK_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL, built_parts, is_mutable, registry_of, short_image
@@ -193,11 +194,12 @@ def rank_images(view: View, short_names: Container[str]) -> ImageNeeds:
         has_ttl = stored.spec.labels.get(NAMESPACE_LABEL) in view.expiries()
         names = expiring if has_ttl and _get_threshold(stored) < NEVER_PRUNE else spared
         names.update(references(stored), stored.local_images.values())
+    former = list(filter(is_asked, _list_former_specs(view)))
     expiring -= spared
     spared |= expiring
     revised = list(filter(is_asked, list_revised_specs(view)))
     # An image is as old as its last use.
-    newest_first = dict.fromkeys(stored.spec.image for stored in reversed(revised))
+    newest_first = dict.fromkeys(stored.spec.image for stored in reversed(former + revised))
     old = [image for image in reversed(newest_first) if built_parts(image) and image not in spared]
     thresholds = {_family(stored.spec.image): _get_threshold(stored) for stored in revised}
     current = sorted(
@@ -215,8 +217,9 @@ def list_spared_builds(view: View) -> list[str]:
 
 
 def _list_spared_specs(view: View) -> list[StoredSpec]:
-    """All stored specs, and of a stack's services the release before, and the last good one before."""
-    specs = list(view.all_specs())
+    """The specs in use, and of a stack's services the release before, and the last good one before."""
+    former = {(stored.service_id, stored.version) for stored in _list_former_specs(view)}
+    specs = [one for one in view.all_specs() if (one.service_id, one.version) not in former]
     for stack, revisions in view.stacks().items():
         running = {service.name: view.spec(service).image for service in view.services_in(stack)}
         objects = view.stack_objects(stack).values() if running else ()
@@ -229,6 +232,22 @@ def _list_spared_specs(view: View) -> list[StoredSpec]:
                     earlier[item.name, True] = item.service
         specs += earlier.values()
     return specs
+
+
+def _list_former_specs(view: View) -> Iterator[StoredSpec]:
+    """The specs that only the task history has, and that are older than the last good release."""
+    for service in view.services().values():
+        specs, image = view.specs_of(service.id).values(), view.spec(service).image
+        good = [one.version for one in specs if one.proven_at and one.spec.image != image]
+        if older := [one for one in specs if one.version < max(good, default=0)]:
+            tasks = view.tasks_of(service.id).values()
+            used = {task.spec_version for task in tasks if task.is_wanted or not task.is_terminal}
+            kept = {*used, *list_needed_versions(view, service)}
+            for stored in older:
+                # Its kept name would go on any disk, and nothing can fetch it again.
+                is_local = bool(stored.local_images) and is_mutable(stored.spec.image)
+                if stored.version not in kept and not is_local:
+                    yield stored
 
 
 def _get_threshold(stored: StoredSpec) -> int:

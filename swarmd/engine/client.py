@@ -28,7 +28,7 @@ from swarmd.engine import compose, observe, volumes
 from swarmd.engine.archive import DIGEST
 from swarmd.engine.calls import CALL_S, NO_QUERY, EngineCalls, Query
 from swarmd.engine.content import containerd_dir, read_manifests
-from swarmd.engine.log_settings import sets_no_size
+from swarmd.engine.log_settings import measure_logs, sets_no_size
 from swarmd.engine.streams import Lines, LogSplitter
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
@@ -141,12 +141,13 @@ class DockerEngine:
             path = f"/containers/{_quoted(container_id)}/kill"
             await self._calls.call("POST", path, {"signal": signal} if signal else NO_QUERY)
 
-    async def remove_container(self, container_id: str) -> None:
-        """Force-remove a container and its anonymous volumes; no error if gone or being removed."""
+    async def remove_container(self, container_id: str, *, keeps_volumes: bool = False) -> None:
+        """As `Engine.remove_container`; no error either if it is being removed."""
         try:
             with _forgiving(404):
                 path = f"/containers/{_quoted(container_id)}"
-                await self._calls.call("DELETE", path, {"force": "1", "v": "1"})
+                query = {"force": "1", "v": "0" if keeps_volumes else "1"}
+                await self._calls.call("DELETE", path, query)
         except EngineError as error:
             if error.status != 409 or "already in progress" not in error.message:
                 raise
@@ -424,7 +425,9 @@ class DockerEngine:
 
     async def disk_usage(self) -> Mapping[str, int]:
         """As `Engine.disk_usage`."""
-        return volumes.parse_disk_usage(await self._calls.call("GET", "/system/df"))
+        sizes = volumes.parse_disk_usage(await self._calls.call("GET", "/system/df"))
+        logs = await asyncio.to_thread(measure_logs, (await self.info()).root_dir)
+        return {**sizes, "containers' logs": logs}
 
     async def volume_sizes(self) -> Mapping[str, int]:
         """Bytes by name.  An engine before 23.0 measures its images and containers too."""

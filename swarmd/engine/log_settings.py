@@ -48,3 +48,13 @@ def _candidates(socket_path: str) -> Iterator[int]:
         yield _CREDENTIALS.unpack(peer)[0]
     with contextlib.suppress(OSError, ValueError):
         yield int(_PID_FILE.read_text())
+
+
+def measure_logs(root_dir: str) -> int:
+    """The bytes of the containers' log files, which `docker system df` leaves out."""
+    size = 0
+    for pattern in ("containers/*/*.log*", "containers/*/local-logs/*"):
+        with contextlib.suppress(OSError):  # a container was removed meanwhile
+            for path in Path(root_dir).glob(pattern):
+                size += path.stat().st_size
+    return size

@@ -27,6 +27,7 @@ _IMAGE_IDS = re.compile(r"\w[\w:]*( \w[\w:]*)*", re.ASCII)
 _DISK_COMMANDS = {
     "images": "docker image ls",
     "containers": "docker ps --all --size",
+    "containers' logs": "du -sh $(docker info -f '{{.DockerRootDir}}')/containers/* | sort -h",
     "volumes": "swarmd volume ls",
     "build cache": "docker builder prune --all",
     "other files": "du -xh --max-depth 4 --threshold 500M /",

@@ -199,7 +199,7 @@ class Pruner:
                 if key in self._expected or not await self._is_free(key, entry, loading):
                     continue
                 is_gone = await self._engine.inspect_image(key) is None
-                if not (is_gone or await self._engine.remove_image(key)):
+                if not (is_gone or await self._remove(key, percent)):
                     continue
                 if not is_gone:
                     name = entry.reference if entry else key
@@ -208,6 +208,20 @@ class Pruner:
                     await self._save()
                 return True
         return False
+
+    async def _remove(self, key: str, percent: float) -> bool:
+        """Remove an image.  On a filling disk, the containers of ended tasks go with it."""
+        if await self._engine.remove_image(key):
+            return True
+        if self._logs is None or percent <= DEFAULT_PRUNE_AT:
+            return False
+        for local in list(self._logs.tasks()):
+            found = local.container
+            is_over = local.state.is_terminal and not local.is_wanted
+            if found and is_over and key in (found.image, found.image_id):
+                await self._logs.before_removal(found.id)
+                await self._engine.remove_container(found.id, keeps_volumes=True)
+        return await self._engine.remove_image(key)
 
     async def _is_free(self, key: str, entry: _Entry | None, loading: str) -> bool:
         """Whether no load relies on the image, and nobody has given it another tag."""

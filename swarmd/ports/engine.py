@@ -242,8 +242,8 @@ class Engine(Protocol):
         """No error if it does not run (409) or does not exist (404)."""
         ...
 
-    async def remove_container(self, container_id: str) -> None:
-        """Forced, with its anonymous volumes; no error if it does not exist."""
+    async def remove_container(self, container_id: str, *, keeps_volumes: bool = False) -> None:
+        """Forced, with its anonymous volumes unless it keeps them; no error if it does not exist."""
         ...
 
     async def list_compose_containers(self, project: str) -> Sequence[ComposeContainer]:
@@ -342,7 +342,7 @@ class Engine(Protocol):
         ...
 
     async def disk_usage(self) -> Mapping[str, int]:
-        """Bytes by `images`, `containers`, `volumes` and `build cache`.  Reads all their directories."""
+        """Bytes by `images`, `containers`, `containers' logs`, `volumes` and `build cache`.  Slow."""
         ...
 
     async def volume_sizes(self) -> Mapping[str, int]:

@@ -35,7 +35,7 @@ def reap(view: View, service: Service, _now: Timestamp) -> Step:
         return deletions
     # The newest version stays even if it is not current: its number must not be reused.
     newest = max(view.specs_of(service.id))
-    kept = (*_needed_versions(view, service), newest)
+    kept = (*list_needed_versions(view, service), newest)
     specs = _delete_specs(_unused_specs(view, service.id, deletions, kept))
     return Step(changes=(*deletions.changes, *because(Reason(Cause.UNUSED), specs)))
 
@@ -70,11 +70,11 @@ def outlived(view: View, service: Service) -> list[Change]:
 
     One that names secrets or configs is left to `reap`: older revisions may go with it.
     """
-    unused = _unused_specs(view, service.id, kept=_needed_versions(view, service))
+    unused = _unused_specs(view, service.id, kept=list_needed_versions(view, service))
     return _delete_specs(stored for stored in unused if not payload_ids(stored.spec))
 
 
-def _needed_versions(view: View, service: Service) -> tuple[Version | None, ...]:
+def list_needed_versions(view: View, service: Service) -> tuple[Version | None, ...]:
     """The versions that the service runs, or may return to."""
     good = last_good(view, service)
     versions = (service.spec_version, service.previous_spec_version, service.task_version)

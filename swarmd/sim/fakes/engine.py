@@ -163,8 +163,9 @@ class SimEngine:
             delay = 0.001 if code == 137 else state.chance.uniform(0.01, 1.5)
             asyncio.get_running_loop().call_later(delay, state.exited, container.id, code)
 
-    async def remove_container(self, container_id: str) -> None:
+    async def remove_container(self, container_id: str, *, keeps_volumes: bool = False) -> None:
         """As `Engine.remove_container`."""
+        del keeps_volumes
         state = await self._call(0.005, 0.05)
         container = self._find(container_id)
         if container is not None:

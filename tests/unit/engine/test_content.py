@@ -12,6 +12,7 @@ from swarmd.agent.actions import Pull
 from swarmd.engine import client, content
 from swarmd.engine.archive import digest_of
 from swarmd.engine.client import DockerEngine
+from swarmd.engine.log_settings import measure_logs
 from swarmd.engine.volumes import parse_disk_usage
 from swarmd.images.prune import Pruner
 from swarmd.ports import DiskSpace
@@ -81,6 +82,13 @@ def test_the_disk_usage_counts_no_layer_twice() -> None:
     }
     usage = parse_disk_usage(json.dumps(answer).encode())
     assert usage == {"images": 100, "containers": 2, "volumes": 30, "build cache": 4}
+
+
+def test_the_logs_of_containers_are_measured(tmp_path: Path) -> None:
+    (tmp_path / "containers/a/local-logs").mkdir(parents=True)
+    for name in ("a-json.log", "a-json.log.1", "local-logs/container.log", "config.v2.json"):
+        (tmp_path / "containers/a" / name).write_bytes(bytes(10))
+    assert (measure_logs(str(tmp_path)), measure_logs(str(tmp_path / "none"))) == (30, 0)
 
 
 def test_manifests_are_found_under_a_moved_root(config: Path) -> None:

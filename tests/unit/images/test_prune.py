@@ -118,6 +118,25 @@ def test_builds_that_were_replaced_within_a_period_give_way(shop: SmallDisks, mo
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("is_built", [True, False])
+def test_the_task_history_keeps_no_image(shop: SmallDisks, monkeypatch, is_built: bool) -> None:
+    async def remove_unused(engine: SimEngine, image: str) -> bool:
+        containers = (await engine._call()).containers.values()
+        return all(one.image != image for one in containers) and await remove(engine, image)
+
+    remove = SimEngine.remove_image
+    monkeypatch.setattr(SimEngine, "remove_image", remove_unused)
+    shop.ok("swarm update --task-history-limit 5")
+    images = [shop.ship(n) if is_built else f"app@sha256:{str(n) * 64}" for n in range(4)]
+    shop.release(*images)
+    assert shop.list_held(images) == images
+    shop.other_bytes = 95 * LAYER_BYTES
+    shop.wait(35)
+    assert shop.list_held(images) == images[2:]
+    assert len(list(shop.view.tasks())) == 4
+
+
+@pytest.mark.slow
 def test_pulled_images_give_way_unless_that_is_turned_off(shop: SmallDisks, monkeypatch) -> None:
     images = [f"app:{number}" for number in range(4)]
     for host in shop.swarm.world.machines:
