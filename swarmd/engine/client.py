@@ -24,7 +24,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from swarmd.engine import compose, observe, volumes
+from swarmd.engine import _removal, compose, observe, volumes
 from swarmd.engine.archive import DIGEST
 from swarmd.engine.calls import CALL_S, NO_QUERY, EngineCalls, Query
 from swarmd.engine.content import containerd_dir, read_manifests
@@ -309,8 +309,12 @@ class DockerEngine:
 
     async def remove_image(self, image_id: str) -> bool:
         """Remove an image, but not its parents.  False if it is in use."""
+
+        async def delete(name: str) -> None:
+            await self._calls.call("DELETE", f"/images/{_quoted(name)}", {"noprune": "1"})
+
         try:
-            await self._calls.call("DELETE", f"/images/{_quoted(image_id)}", {"noprune": "1"})
+            await _removal.remove_image(image_id, self.inspect_image, delete)
         except EngineError as error:
             if error.status == 409:
                 return False

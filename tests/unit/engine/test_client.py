@@ -312,3 +312,28 @@ async def test_an_image_that_was_not_unpacked_is_not_loaded(
     fake.on("POST /images/load", lambda: says("".join(f'{{"stream":"{x}"}}\r\n' for x in lines)))
     with pytest.raises(EngineError, match="no space left"):
         await engine.load_image(archive())
+
+
+@pytest.mark.parametrize(
+    ("reference", "tags", "is_removed"),
+    [("a:1", ["a:1"], True), ("sha256:ab", ["a:1"], True), ("a:1", ["a:1", "b:1"], False)],
+)
+async def test_a_full_disk_leaves_no_nameless_image(
+    fake: FakeEngine, engine: DockerEngine, reference: str, tags: list[str], is_removed: bool
+) -> None:
+    def delete() -> web.Response:
+        if not names:
+            removed.append(True)
+            return says("[]")
+        del names[0]
+        return says('{"message":"write .tmp-repositories.json: no space left on device"}', 500)
+
+    def describe() -> web.Response:
+        return says(msgspec.json.encode({"Id": "sha256:ab", "RepoTags": names}))
+
+    names, removed = list(tags), []
+    for name in ("a:1", "sha256:ab"):
+        fake.on(f"GET /images/{name}/json", describe)
+        fake.on(f"DELETE /images/{name}", delete)
+    assert await engine.remove_image(reference)
+    assert bool(removed) == is_removed
