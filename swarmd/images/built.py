@@ -20,12 +20,11 @@ from swarmd.errors import (
     NotFoundError,
     PreconditionError,
     SwarmError,
-    WireError,
 )
 from swarmd.images._compression import decompress
 from swarmd.images.arrivals import MOST_BYTES, Arrivals
 from swarmd.images.copies import Wanted, in_time, load_verified
-from swarmd.images.room import count_room
+from swarmd.images.room import ArchiveTooLargeError, count_room
 from swarmd.images.sources import Source
 from swarmd.lib.bell import Bell
 from swarmd.lib.golang import size_text
@@ -215,7 +214,7 @@ class BuiltImages:
             while verifier.bytes_fed + len(chunk) > limit:
                 before = await self._measure_room()
                 if not (self.make_room and await self.make_room(prefix)):
-                    raise WireError(
+                    raise ArchiveTooLargeError(
                         "the archive is too large for the free space on this node's disk: at most "
                         f"{size_text(max(limit, 0))} fit, and the node has no old image to remove. "
                         "See `docker system df` there"

@@ -26,7 +26,7 @@ from swarmd.images.copies import Copies, Offer
 from swarmd.images.keeping import Keeping
 from swarmd.images.on_nodes import NodeImage, list_digests
 from swarmd.images.prune import Pruner
-from swarmd.images.room import NoRoomError, PullGuard
+from swarmd.images.room import ArchiveTooLargeError, NoRoomError, PullGuard
 from swarmd.images.sources import Search, Source
 from swarmd.model.features import ROLLOUT_LEVEL
 from swarmd.model.login import Login
@@ -206,6 +206,8 @@ class Images:
             extra = {"image": pull.image, "from": source.hostname}
             try:
                 image_id = await self._receive(source, pull.image)
+            except ArchiveTooLargeError as error:  # no other source would help
+                raise NoRoomError(507, str(error)) from error
             except SwarmError as error:
                 reason = str(error)[:_PROBLEM_CHARS]
                 log.warning("could not copy an image", extra=extra | {"reason": reason})

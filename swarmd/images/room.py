@@ -9,7 +9,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import TypeVar
 
-from swarmd.errors import EngineError
+from swarmd.errors import EngineError, WireError
 from swarmd.lib.golang import size_text
 from swarmd.ports import DiskSpace, Seconds
 
@@ -28,6 +28,10 @@ _INSUFFICIENT_STORAGE = 507
 
 class NoRoomError(EngineError):
     """An image does not fit, although the node has freed what it may."""
+
+
+class ArchiveTooLargeError(WireError):
+    """The archive of a built image does not fit, although the node has freed what it may."""
 
 
 def _count_reserve(space: DiskSpace) -> int:

@@ -7,9 +7,11 @@ from random import Random
 
 import pytest
 
+from swarmd.agent.actions import Pull
 from swarmd.dispatcher.images import ImageNeeds
 from swarmd.errors import BadRequestError
 from swarmd.images import prune, sources
+from swarmd.images.room import ArchiveTooLargeError, NoRoomError
 from swarmd.kept_logs.keeper import Keeper
 from swarmd.model.names import built_name
 from swarmd.ports import DiskSpace
@@ -150,6 +152,23 @@ def test_pulled_images_give_way_unless_that_is_turned_off(shop: SmallDisks, monk
     shop.release(images[-1])
     assert shop.list_held(["mine:1", *images])[:1] == ["mine:1"]
     assert shop.list_held(images) == images[2:]
+
+
+@pytest.mark.slow
+def test_a_copy_that_does_not_fit_is_not_called_lost(shop: SmallDisks, monkeypatch) -> None:
+    async def search(*_arguments: object) -> sources.Source:
+        return sources.Source(node_id="other", hostname="other", address="")
+
+    async def receive(*_arguments: object) -> str:
+        raise ArchiveTooLargeError("too large")
+
+    images = shop.swarm.world.machines[0].daemon.node.images
+    monkeypatch.setattr(images, "_search", search)
+    monkeypatch.setattr(images, "_receive", receive)
+    with pytest.raises(NoRoomError, match=r"^too large$"):
+        shop.swarm.loop.run_until_complete(
+            images.fetch(Pull(image=OLD, version=("web", 1)), lambda: None)
+        )
 
 
 def list_running(shop: Shop) -> set[str]:
