@@ -57,6 +57,7 @@ def _describe_damage(prune: Operation, problem: Problem) -> Problem:
         command=f"swarmd volume restore --trial {prune.subject}"
         if prune.service
         else problem.command,
+        follows="",  # no outage of the node that found it explains it
     )
 
 

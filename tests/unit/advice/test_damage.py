@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 import pytest
 
+from swarmd.health import upkeep
 from swarmd.model.storage.operation import Action, Operation, operation_id
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
@@ -46,6 +47,8 @@ def test_damage_in_a_repository_is_a_problem_until_its_part_can_be_read(
     assert [prune().check_part, prune().check_part] == [2, 2]
     status = site.user.run(first, "swarmd status").out
     assert "CRITICAL  the backups of db.1 are damaged" in status
+    problems = upkeep.backups(first.daemon.view(), 0)
+    assert [one.follows for one in problems if "damaged" in one.title] == [""]
     site.user.ok(first, find_commands(status)[0])
     state = first.daemon.view().operations()[".0/prune"]
     assert (state.check_part > 0, state.failure) == (True, "")
