@@ -9,7 +9,8 @@ database, and let it expire.  A disk has 40 GB, of which 10 are taken.  An image
 
 A sample counts the items of each collection in the daemons, and the hosts' files, images, containers,
 networks and volumes.  It also counts the process's objects by type, and sums their sizes as the heap.
-Something grows if it is over 1% greater throughout the run's last sixth than ever in the fourth.
+Something grows if it is greater throughout the run's last sixth than ever in the fourth, by more than
+1% and ten items.
 
 Six limits that would take most of the year or more to reach are lowered (`_LIMITS`), and caches of a
 limited size are emptied for a sample.  Raft's timers are slower, and those of routine work faster.
@@ -42,6 +43,8 @@ _LIMITS = {
     "usage.recorder.MOST_IDLE": 10,
 }
 _CACHED = type(functools.cache(int))
+#: By so many items, counts differ with the moment of a sample.
+_NOISE = 10
 _COLUMNS = ("images", "kept logs", "backups", "bytes in raft", "heap")
 
 
@@ -76,14 +79,14 @@ def measure_heap(site: Site, samples: list[Counter[str]]) -> Counter[str]:
 
 
 def list_growing(counts: Sequence[Counter[str]]) -> list[str]:
-    """What is over 1% greater in all of the last third of the counts than in any of the first third."""
+    """What is clearly greater in all of the last third of the counts than in any of the first."""
     third = len(counts) // 3
     return sorted(
         key
         for key in counts[-1]
         if third
         and min(new[key] for new in counts[-third:])
-        > 1.01 * max(old[key] for old in counts[:third])
+        > 1.01 * max(old[key] for old in counts[:third]) + _NOISE
     )
 
 
