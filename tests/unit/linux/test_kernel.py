@@ -74,8 +74,10 @@ def test_a_held_port_is_refused_to_others_and_to_clients_and_is_free_again() -> 
 
 def test_a_port_is_held_on_addresses_of_one_family() -> None:
     kernel = LinuxKernel()
-    with socket.create_server(("::1", 0), family=socket.AF_INET6) as server:
-        port = server.getsockname()[1]
+    # A port that is free for IPv6 alone may belong to another test's IPv4 connection.
+    with socket.create_server(("::", 0), family=socket.AF_INET6, dualstack_ipv6=True) as both:
+        port = both.getsockname()[1]
+    with socket.create_server(("::1", port), family=socket.AF_INET6):
         kernel.hold_port("tcp", port, "0.0.0.0").close()
         assert kernel.is_port_served("tcp", port, "::")
         with pytest.raises(OSError, match="in use"):
