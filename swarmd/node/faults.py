@@ -15,7 +15,7 @@ from swarmd.health.writer_faults import list_writer_faults
 from swarmd.lib.golang import size_text
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.storage.writers import needs_guard
-from swarmd.ports import Seconds
+from swarmd.ports import DiskSpace, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.ports.engine import EngineImage
 from swarmd.usage.collector import measure_engine_disk
@@ -27,6 +27,8 @@ _WRITERS_INTERVAL_S: Seconds = 30.0
 _DISK_INTERVAL_S: Seconds = 30.0
 #: Updates pull first from the second percentage on, until the disk is below the first.
 _ROOMY_PERCENT, _PULL_FIRST_PERCENT = 70, 75
+#: The same in free bytes, because one large image can fill a small disk that is half empty.
+_ROOMY_BYTES, _PULL_FIRST_BYTES = 12 << 30, 10 << 30
 #: From here on a node finds out what fills its disk, so that the leader's warning at 90% can say it.
 _FILLING_PERCENT = 88
 #: That reads all volumes, so it is repeated only when the disk has changed, or after this time.
@@ -83,8 +85,7 @@ class NodeFaults:
                 info = await self._ports.engine.info()
                 space = await measure_engine_disk(self._ports.meters, info)
                 percent = 100 * space.used_bytes // (space.total_bytes or 1)
-                limit = _ROOMY_PERCENT if self._is_disk_filling else _PULL_FIRST_PERCENT
-                self._is_disk_filling = percent >= limit
+                self._is_disk_filling = _is_filling(space, was_filling=self._is_disk_filling)
                 is_known = self._of_disk is not None and abs(self._of_disk.count - percent) <= 1
                 if percent < _FILLING_PERCENT:
                     self._of_disk = None
@@ -127,3 +128,14 @@ class NodeFaults:
             with contextlib.suppress(EngineError):  # no answer is no all-clear
                 writers = await self._ports.engine.list_writers(self._cluster_id) if guarded else ()
                 self._of_writers = tuple(list_writer_faults(guarded, writers))
+
+
+def _is_filling(space: DiskSpace, *, was_filling: bool) -> bool:
+    """Whether a new image may not fit.  A disk of unknown size has room."""
+    if not space.total_bytes:
+        return False
+    percent = 100 * space.used_bytes // space.total_bytes
+    free_bytes = space.total_bytes - space.used_bytes
+    if was_filling:
+        return percent >= _ROOMY_PERCENT or free_bytes < _ROOMY_BYTES
+    return percent >= _PULL_FIRST_PERCENT or free_bytes < _PULL_FIRST_BYTES

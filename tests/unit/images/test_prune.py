@@ -14,6 +14,7 @@ from swarmd.images import prune, sources
 from swarmd.images.room import ArchiveTooLargeError, NoRoomError
 from swarmd.kept_logs.keeper import Keeper
 from swarmd.model.names import built_name
+from swarmd.node.faults import _is_filling
 from swarmd.ports import DiskSpace
 from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.fakes.meters import IdleMeters
@@ -173,6 +174,24 @@ def test_a_copy_that_does_not_fit_is_not_called_lost(shop: SmallDisks, monkeypat
 
 def list_running(shop: Shop) -> set[str]:
     return {task.id for task in shop.view.tasks() if task.is_wanted and task.is_running}
+
+
+@pytest.mark.parametrize(
+    ("used_gib", "total_gib", "begins", "goes_on"),
+    [
+        (69, 100, False, False),
+        (70, 100, False, True),
+        (75, 100, True, True),
+        (8, 20, False, False),
+        (9, 20, False, True),
+        (11, 20, True, True),
+        (0, 0, False, False),
+    ],
+)
+def test_updates_pull_first_on_a_full_or_small_disk(used_gib, total_gib, begins, goes_on) -> None:
+    space = DiskSpace(used_bytes=used_gib << 30, total_bytes=total_gib << 30)
+    assert _is_filling(space, was_filling=False) == begins
+    assert _is_filling(space, was_filling=True) == goes_on
 
 
 @pytest.mark.slow
