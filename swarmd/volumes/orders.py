@@ -38,6 +38,8 @@ from swarmd.volumes.slots import list_dumped_volumes
 _MAX_PROBLEM_CHARS, _MAX_NAME_CHARS = 600, 255
 _MAX_WARNINGS = 5
 _MAX_BYTES = 1 << 62
+#: A node before 0.5 knows no prune that only checks.  This policy leaves it nothing to delete.
+_KEEP_ALL = {"last": (1 << 31) - 1}
 
 
 def _find_pending(view: View, node_id: str, report: Report) -> Operation | None:
@@ -72,7 +74,7 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
     return Order(
         repository=repository_of(view, crypto, operation.service),
         command=value(labels, command) or (),
-        keep=value(labels, BACKUP_KEEP),
+        keep=_KEEP_ALL if operation.is_check_only else value(labels, BACKUP_KEEP),
         stack=labels.get(NAMESPACE_LABEL, ""),
         dumped=list_dumped_volumes(view, service, operation.slot, node) if service else (),
         keeps_warnings=level_of(view.cluster) >= DUMP_FILES_LEVEL,

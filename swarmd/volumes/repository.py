@@ -14,8 +14,8 @@ from typing import NamedTuple, Protocol
 
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.payload import Secret, unseal
-from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO, value
-from swarmd.model.storage.operation import Backup, Mode, Operation
+from swarmd.model.settings import BACKUP, BACKUP_SECRET, BACKUP_TO, value
+from swarmd.model.storage.operation import Action, Backup, Mode, Operation, operation_id
 from swarmd.ports import Crypto
 from swarmd.ports.volumes import Progress, Repository, Snapshot
 from swarmd.store.entry import Kind
@@ -133,6 +133,15 @@ def last_good(view: View, operation: Operation) -> Backup | None:
     """The last good backup that a backup's record names, unless the swarm has another location now."""
     backup = operation.backup
     return backup if backup and backup.location == location_of(view) else None
+
+
+def has_only_manual_backups(view: View, service: str, slot: int) -> bool:
+    """Whether a slot has a backup in the swarm's repository, and its service no schedule."""
+    record = view.service_named(service) if service else None
+    last = view.operations().get(operation_id(service, slot, Action.BACKUP))
+    if record is None or last is None or view.spec(record).labels.get(BACKUP):
+        return False
+    return last_good(view, last) is not None
 
 
 def repository_of(view: View, crypto: Crypto, service: str) -> Repository:

@@ -6,7 +6,7 @@ A due time that passed without a leader is made up for, once.
 from collections.abc import Iterator
 
 from swarmd.model.cluster import HOUR
-from swarmd.model.features import OPERATIONS_LEVEL
+from swarmd.model.features import OPERATIONS_LEVEL, REPOSITORY_CHECKS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.schedule import backup_schedule
 from swarmd.model.service import Service
@@ -19,7 +19,7 @@ from swarmd.store.homes import homes_of
 from swarmd.store.marks import former_home_mark
 from swarmd.store.view import View
 from swarmd.volumes.passwords import are_passwords_due
-from swarmd.volumes.repository import last_good, location_of
+from swarmd.volumes.repository import has_only_manual_backups, last_good, location_of
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import bound_slots, follows_schedule
 
@@ -82,6 +82,8 @@ def _find_latest(view: View, service: str, slot: int, action: Action) -> Operati
 def _list_due_for_slot(view: View, service: Service, slot: int, now: Timestamp) -> Iterator[Action]:
     labels = view.spec(service).labels
     if (schedule := backup_schedule(labels, BACKUP)) is None:
+        if _needs_check(view, service.name, slot, now):
+            yield Action.PRUNE
         return
     backup, trial = (
         _find_latest(view, service.name, slot, action) for action in (Action.BACKUP, Action.TRIAL)
@@ -147,6 +149,17 @@ def _is_retry_due(view: View, backup: Operation | None, now: Timestamp) -> bool:
         return False
     is_of_earlier_epoch = view.cluster is not None and backup.queued_at < view.cluster.restored_at
     return is_of_earlier_epoch or now - backup.since > RETRY
+
+
+def _needs_check(view: View, service: str, slot: int, now: Timestamp) -> bool:
+    """Backups without a schedule are checked daily, from the day after the last one."""
+    if level_of(view.cluster) < REPOSITORY_CHECKS_LEVEL:
+        return False
+    latest = (_find_latest(view, service, slot, action) for action in (Action.BACKUP, Action.PRUNE))
+    return has_only_manual_backups(view, service, slot) and all(
+        operation.has_ended and now - operation.queued_at > _DAY
+        for operation in filter(None, latest)
+    )
 
 
 def _needs_prune(view: View, backup: Operation, now: Timestamp) -> bool:

@@ -17,7 +17,7 @@ from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phas
 from swarmd.ports import Timestamp
 from swarmd.store.losses import find_newest_copy
 from swarmd.store.view import View
-from swarmd.volumes.repository import last_good, location_of
+from swarmd.volumes.repository import has_only_manual_backups, last_good, location_of
 from swarmd.volumes.slots import bound_slots, describe_unsaved_data, follows_schedule, slot_volumes
 from swarmd.wire.times import rfc3339
 
@@ -166,6 +166,8 @@ def status_text(operation: Operation) -> str:
     if operation.problem:
         return f"{'failed' if phase is Phase.FAILED else 'waiting'}: {operation.problem}"
     text = _ACTION_TEXTS.get((operation.action, phase)) or _PHASE_TEXTS.get(phase) or phase.value
+    if phase is Phase.ONLINE and operation.is_check_only:
+        return "reading a part of the repository"
     if phase is Phase.ONLINE and operation.reads_mirror:
         return "taking the mirror's copy"
     if phase is Phase.ONLINE and operation.mode is Mode.STOPPED and not operation.has_archive:
@@ -178,16 +180,21 @@ def status_text(operation: Operation) -> str:
 
 
 def scheduled(view: View) -> Iterator[Operation]:
-    """The latest backups, trials and prunes of all that is still to be backed up."""
+    """The latest backups, trials and prunes of all that is still to be backed up or checked."""
     for op in view.operations().values():
-        service = view.service_named(op.service)
-        is_wanted = (
-            view.spec(service).labels.get(BACKUP) and follows_schedule(view, service, op.slot)
-            if service
-            else not op.service and location_of(view)
-        )
-        if is_wanted and op.action in _SCHEDULED_ACTIONS:
+        if op.action in _SCHEDULED_ACTIONS and _is_still_scheduled(view, op):
             yield op
+
+
+def _is_still_scheduled(view: View, operation: Operation) -> bool:
+    service = view.service_named(operation.service)
+    if service is None:
+        return not operation.service and bool(location_of(view))
+    if not follows_schedule(view, service, operation.slot):
+        return False
+    if operation.is_check_only and has_only_manual_backups(view, service.name, operation.slot):
+        return True
+    return bool(view.spec(service).labels.get(BACKUP))
 
 
 def overdue(operation: Operation, now: Timestamp) -> int:

@@ -268,6 +268,8 @@ class Step:
             return
         if self._operation.check_part:  # first, since a prune can make damage worse
             await self._check(repository, snapshots)
+        if self._operation.is_check_only:
+            return
         # Do this first too: a dump without its files must not count as a complete backup.
         await self._delete_fragments(repository, snapshots, host)
         await self._archive.prune(repository, host, order.keep)

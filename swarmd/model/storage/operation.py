@@ -186,6 +186,8 @@ class Operation(Record, frozen=True, kw_only=True):
     check_part: int = 0
     #: a prune: a check has found damage, and no prune has succeeded since; likewise
     has_found_damage: bool = False
+    #: a prune: the slot has no schedule, so its backups are checked and all of them stay; likewise
+    is_check_only: bool = False
 
     @property
     def reads_mirror(self) -> bool:
@@ -226,6 +228,8 @@ class Operation(Record, frozen=True, kw_only=True):
     @property
     def title(self) -> str:
         """`trial restore of db.1`."""
+        if self.is_check_only:
+            return f"backup check of {self.subject}"
         what = "trial restore" if self.action is Action.TRIAL else self.action
         return f"{what} of {self.subject}"
 

@@ -5,12 +5,14 @@ from collections.abc import Mapping
 import pytest
 
 from swarmd.health import upkeep
+from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import Action, Operation, operation_id
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.store.view import View
 from swarmd.volumes import schedule
 from swarmd.volumes.mirrors import _pool_health
+from swarmd.volumes.repository import host_of
 from tests.advice import find_commands
 from tests.unit.advice.conftest import Site
 
@@ -55,6 +57,32 @@ def test_damage_in_a_repository_is_a_problem_until_its_part_can_be_read(
     site.check(first, managers=1)
     storage.damaged_parts.clear()
     assert (prune().failure, "damaged" in site.user.run(first, "swarmd status").out) == ("", False)
+
+
+def test_backups_without_a_schedule_are_checked_and_never_pruned(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def prune(_archive, _repository, host, _keep) -> None:
+        pruned.append(host)
+
+    first, storage, pruned = site.world.machines[0], site.world.storage, []
+    site.swarm.loop.run_until_complete(set_up_backups(Client(site.world), first))
+    site.form(managers=1, flags="--sticky --backup-mode live")
+    monkeypatch.setattr(type(first.daemon._ports.archive), "prune", prune)
+    site.user.ok(first, "swarmd volume backup db")
+    site.user.wait(70)
+    assert "db.1/prune" not in first.daemon.view().operations()
+
+    (location,) = (name for name in storage.snapshots if name.endswith("/db"))
+    storage.damaged_parts.add((location, 2))
+    monkeypatch.setattr(schedule, "_DAY", 30 * SECOND)
+    site.user.wait(200)
+    assert "the backups of db.1 are damaged" in site.user.run(first, "swarmd status").out
+    assert first.daemon.view().operations()["db.1/prune"].title == "backup check of db.1"
+    storage.damaged_parts.clear()
+    site.user.wait(100)
+    assert "damaged" not in site.user.run(first, "swarmd status").out
+    assert set(pruned) == {host_of("", 0)}
 
 
 def test_a_damaged_pool_is_a_problem(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
