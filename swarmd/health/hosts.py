@@ -175,6 +175,7 @@ def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
             "volumes and logs" + cause,
             command=command,
             node_id=node.id,
+            is_full=True,
         )
     elif percent >= _ROOMY:
         yield Undecided(key)

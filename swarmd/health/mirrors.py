@@ -84,9 +84,10 @@ def _describe_pool(item: Reported) -> Problem:
     node, fault, since = item
     name, percent = name_of(node), min(fault.count, 100)
     title = f"the pool of {name} is {percent}% full" if percent else f"{name} cannot use its pool"
-    advice = ". Enlarge it with `swarmd volume pool grow`, or remove old copies" * bool(percent)
+    advice = ". Enlarge it with `swarmd volume pool grow`, or remove old copies" if percent else ""
     command = "swarmd volume pool show"
-    if node.description and node.description.pool_failure:
+    has_failed = bool(node.description and node.description.pool_failure)
+    if has_failed:
         command = "journalctl --grep BTRFS _TRANSPORT=kernel"
         advice = ". If the pool stays read-only after a repair, reboot that host"
     return Problem(
@@ -99,6 +100,7 @@ def _describe_pool(item: Reported) -> Problem:
         since=since,
         grace=REPORTED,
         node_id=node.id,
+        is_full=percent > 0 and not has_failed,
     )
 
 

@@ -87,6 +87,8 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True):
     node_id: str = ""
     #: a task whose log may tell more
     task_id: str = ""
+    #: a disk or pool that lacks room, and is sound otherwise
+    is_full: bool = False
 
 
 class Undecided(msgspec.Struct, frozen=True):

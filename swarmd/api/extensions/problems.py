@@ -12,27 +12,30 @@ async def problems(call: Call) -> Response:
     """Respond with the problems that the caller may see, the worst first."""
     found = await call.cluster.problems()
     seen = {
-        key: one
-        for key, one in found.problems.items()
-        if call.rights.sees_problem(one.topic, one.stack)
+        key: problem
+        for key, problem in found.problems.items()
+        if call.rights.sees_problem(problem.topic, problem.stack)
     }
     return respond.json(
         [
             {
-                "Key": one.key,
-                "Kind": one.topic,
-                "Severity": one.severity,
-                "Title": one.title,
-                "Cause": one.cause if call.rights.sees_cause(one.topic, one.service_id) else "",
-                "Command": one.command,
-                "Since": rfc3339(one.since) if one.since else "",
-                "Follows": one.follows if one.follows in seen else "",
-                "Stack": one.stack,
-                "ServiceID": one.service_id,
-                "NodeID": one.node_id,
-                "TaskID": one.task_id,
+                "Key": problem.key,
+                "Kind": problem.topic,
+                "Severity": problem.severity,
+                "Title": problem.title,
+                "Cause": problem.cause
+                if call.rights.sees_cause(problem.topic, problem.service_id)
+                else "",
+                "Command": problem.command,
+                "Since": rfc3339(problem.since) if problem.since else "",
+                "Follows": problem.follows if problem.follows in seen else "",
+                "Stack": problem.stack,
+                "ServiceID": problem.service_id,
+                "NodeID": problem.node_id,
+                "TaskID": problem.task_id,
+                "IsFull": problem.is_full,
             }
-            for one in seen.values()
+            for problem in seen.values()
         ]
     )
 

@@ -38,7 +38,7 @@ def status(
     problems = client.list("/swarmd/problems")
     if json:
         click.echo(json_text(problems, indent=4))
-    elif any(one["Key"] == _NO_QUORUM for one in problems):  # only a leader knows the rest
+    elif any(problem["Key"] == _NO_QUORUM for problem in problems):  # only a leader knows the rest
         _print_problems(problems, is_whole=True)
     else:
         click.echo(_counts(client.list("/nodes"), client.list("/services", {"status": "true"})))
@@ -54,7 +54,7 @@ def status(
         query = {"kind": "service,node,swarm", "limit": str(_CHANGES), "skip-routine": "1"}
         if events := client.get("/swarmd/history", query)["Events"]:
             click.echo(f"\nLast changes (more: swarmd history)\n{events_table(events)}")
-    if any(one["Severity"] == "critical" for one in problems):
+    if any(problem["Severity"] == "critical" for problem in problems):
         raise click.exceptions.Exit(1)
 
 
@@ -65,9 +65,9 @@ def _print_problems(problems: Sequence[Json], *, is_whole: bool) -> None:
 
 def _list_full_nodes(problems: Sequence[Json]) -> set[str]:
     """The nodes whose old copies may go.  Beside a failing pool, any may be the last good copy."""
-    of_disks = [one for one in problems if one["Kind"] == "disk"]
-    if all(one["Title"].endswith("% full") for one in of_disks):
-        return {one["NodeID"] for one in of_disks}
+    of_disks = [problem for problem in problems if problem["Kind"] == "disk"]
+    if all(problem.get("IsFull") for problem in of_disks):
+        return {problem["NodeID"] for problem in of_disks}
     return set()
 
 
@@ -102,28 +102,30 @@ def describe_missing_backups(client: Client, stack: str = "") -> str:
 
 def _counts(nodes: Sequence[Json], services: Sequence[Json]) -> str:
     ready = sum(node["Status"]["State"] == "ready" for node in nodes)
-    running = sum(one["ServiceStatus"]["RunningTasks"] for one in services)
+    running = sum(service["ServiceStatus"]["RunningTasks"] for service in services)
     return f"Nodes ready: {ready} of {len(nodes)}   Services: {len(services)}   Tasks running: {running}"
 
 
 def problem_lines(problems: Sequence[Json], now: float, *, is_whole: bool) -> Iterator[str]:
     """A paragraph for each incident."""
-    incidents = [one for one in problems if not one["Follows"]]
+    incidents = [problem for problem in problems if not problem["Follows"]]
     if not incidents:
         yield f"\n{click.style('Nothing is wrong.', fg='green')}"
     shown = incidents if is_whole else incidents[:_INCIDENTS]
-    for one in shown:
-        mark = click.style(f"{one['Severity'].upper():<8}", fg=_COLOURS.get(one["Severity"]))
-        since = f" (began {age(one['Since'], now).lower()})" if one["Since"] else ""
-        yield f"\n{mark}  {one_line(one['Title'])}{since}"
+    for problem in shown:
+        mark = click.style(
+            f"{problem['Severity'].upper():<8}", fg=_COLOURS.get(problem["Severity"])
+        )
+        since = f" (began {age(problem['Since'], now).lower()})" if problem["Since"] else ""
+        yield f"\n{mark}  {one_line(problem['Title'])}{since}"
         effects = [
             f"because of it: {effect['Title']}"
             for effect in problems
-            if effect["Follows"] == one["Key"]
+            if effect["Follows"] == problem["Key"]
         ]
         if not is_whole and len(effects) > _EFFECTS:
             effects[_EFFECTS:] = [f"and {len(effects) - _EFFECTS} more effects"]
-        lines = filter(None, (one["Cause"], *effects, f"next: {one['Command']}"))
+        lines = filter(None, (problem["Cause"], *effects, f"next: {problem['Command']}"))
         yield from (f"{'':10}{one_line(line)}" for line in lines)
     if more := len(incidents) - len(shown):
         yield f"\n{more} more: swarmd status --all"
