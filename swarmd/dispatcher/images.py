@@ -219,11 +219,11 @@ def list_spared_builds(view: View) -> list[str]:
 def _list_spared_specs(view: View) -> list[StoredSpec]:
     """The specs in use, and of a stack's services the release before, and the last good one before."""
     former = {(stored.service_id, stored.version) for stored in _list_former_specs(view)}
-    specs = [one for one in view.all_specs() if (one.service_id, one.version) not in former]
+    specs = [spec for spec in view.all_specs() if (spec.service_id, spec.version) not in former]
     for stack, revisions in view.stacks().items():
         running = {service.name: view.spec(service).image for service in view.services_in(stack)}
         objects = view.stack_objects(stack).values() if running else ()
-        good = {one.number for one in revisions.values() if one.outcome == CONVERGED}
+        good = {revision.number for revision in revisions.values() if revision.outcome == CONVERGED}
         earlier: dict[tuple[str, bool], StoredSpec] = {}
         for item in sorted(objects, key=lambda item: item.number):
             if item.service and item.service.spec.image != running.get(item.name):
@@ -238,8 +238,10 @@ def _list_former_specs(view: View) -> Iterator[StoredSpec]:
     """The specs that only the task history has, and that are older than the last good release."""
     for service in view.services().values():
         specs, image = view.specs_of(service.id).values(), view.spec(service).image
-        good = [one.version for one in specs if one.proven_at and one.spec.image != image]
-        if older := [one for one in specs if one.version < max(good, default=0)]:
+        good = [
+            stored.version for stored in specs if stored.proven_at and stored.spec.image != image
+        ]
+        if older := [stored for stored in specs if stored.version < max(good, default=0)]:
             tasks = view.tasks_of(service.id).values()
             used = {task.spec_version for task in tasks if task.is_wanted or not task.is_terminal}
             kept = {*used, *list_needed_versions(view, service)}

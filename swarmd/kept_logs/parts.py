@@ -131,8 +131,10 @@ def to_drop(
 
 
 def _list_surplus_tasks(oldest_first: Sequence[Part]) -> set[TaskID]:
+    if len(oldest_first) <= MAX_TASKS:
+        return set()
     newest_first: defaultdict[str, dict[TaskID, None]] = defaultdict(dict)
-    for part in reversed(oldest_first) if len(oldest_first) > MAX_TASKS else ():
+    for part in reversed(oldest_first):
         newest_first[part.origin.service][part.origin.task_id] = None
     return {task_id for tasks in newest_first.values() for task_id in list(tasks)[MAX_TASKS:]}
 

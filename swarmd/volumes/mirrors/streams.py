@@ -198,7 +198,7 @@ class SnapshotSender:
         numbers = (old.number + 1 for old in (*local, *known) if old.number < _MAX_SNAPSHOT_NUMBER)
         number = max(now_s, *numbers, 0)
         snapshot = Snapshot(number, tree.lineage, pool.make_id())
-        for subject in self._needed.keys() - {one.subject for one in self._list_work()}:
+        for subject in self._needed.keys() - {work.subject for work in self._list_work()}:
             del self._needed[subject]
         needed, receivers = self._needed[work.subject], set(map(_find_receiver, self._list_work()))
         needed[receiver] = [*common[-1:], snapshot]  # a full stream may fail, too
