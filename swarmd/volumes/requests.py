@@ -41,13 +41,7 @@ from swarmd.store.losses import find_mirror_copy, find_mirror_node
 from swarmd.store.view import View
 from swarmd.volumes import archive_requests, scratch
 from swarmd.volumes.lookups import absence, homes_of, is_lost, name_of, sharers
-from swarmd.volumes.repository import (
-    NO_REPOSITORY,
-    SNAPSHOT_ID,
-    has_only_manual_backups,
-    last_good,
-    location_of,
-)
+from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
 from swarmd.volumes.slots import (
     best_node,
     find_slot,
@@ -93,8 +87,6 @@ def queued(
         operation = msgspec.structs.replace(operation, earlier_problem=earlier.failure)
     if action is Action.PRUNE and level_of(view.cluster) >= REPOSITORY_CHECKS_LEVEL:
         operation = _add_check(operation, earlier)
-        if has_only_manual_backups(view, service, slot):
-            operation = msgspec.structs.replace(operation, is_check_only=True)
     last = view.operations().get(operation_id(service, slot, Action.BACKUP))
     if action is Action.BACKUP:
         owed_since = (last and last.owed_since) or now

@@ -5,6 +5,8 @@ A due time that passed without a leader is made up for, once.
 
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from swarmd.model.cluster import HOUR
 from swarmd.model.features import OPERATIONS_LEVEL, REPOSITORY_CHECKS_LEVEL
 from swarmd.model.ids import id_from
@@ -44,7 +46,7 @@ def due(view: View, now: Timestamp) -> list[Change]:
         for action in _list_due_for_slot(view, service, slot, now)
     ]
     wanted += [(action, "", 0) for action in _list_due_for_state(view, now)]
-    new = (queued(view, *key, id_from("operation", *key, now), now) for key in wanted)
+    new = (_queue(view, *key, now) for key in wanted)
     obsolete = (
         op
         for op in view.operations().values()
@@ -60,6 +62,14 @@ def due(view: View, now: Timestamp) -> list[Change]:
             if _is_obsolete(view, loss)
         ),
     ]
+
+
+def _queue(view: View, action: Action, service: str, slot: int, now: Timestamp) -> Operation:
+    run = id_from("operation", action, service, slot, now)
+    operation = queued(view, action, service, slot, run, now)
+    if action is Action.PRUNE and has_only_manual_backups(view, service, slot):
+        return replace(operation, is_check_only=True)
+    return operation
 
 
 def _is_still_needed(view: View, operation: Operation) -> bool:
