@@ -5,6 +5,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
+from http import HTTPStatus
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -207,7 +208,7 @@ class Images:
             try:
                 image_id = await self._receive(source, pull.image)
             except ArchiveTooLargeError as error:  # no other source would help
-                raise NoRoomError(507, str(error)) from error
+                raise NoRoomError(HTTPStatus.INSUFFICIENT_STORAGE, str(error)) from error
             except SwarmError as error:
                 reason = str(error)[:_PROBLEM_CHARS]
                 log.warning("could not copy an image", extra=extra | {"reason": reason})

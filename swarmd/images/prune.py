@@ -266,10 +266,9 @@ class Pruner:
         changed = {}
         for key, entry in self._pulled.items():
             is_new = key in self._expected and key in expiring
-            if (
-                is_so := (entry.is_disposable or is_new) and key not in lasting
-            ) != entry.is_disposable:
-                changed[key] = msgspec.structs.replace(entry, is_disposable=is_so)
+            is_disposable = (entry.is_disposable or is_new) and key not in lasting
+            if is_disposable != entry.is_disposable:
+                changed[key] = msgspec.structs.replace(entry, is_disposable=is_disposable)
         if changed:
             self._pulled |= changed
             await self._save()

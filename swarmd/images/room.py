@@ -7,6 +7,7 @@ that the engine has.  So the disk is measured while the pull runs.
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Coroutine
+from http import HTTPStatus
 from typing import TypeVar
 
 from swarmd.errors import EngineError, WireError
@@ -23,7 +24,6 @@ _WATCH_INTERVAL_S: Seconds = 0.25
 #: After nothing could be freed, the leader is asked again only after so many intervals.
 _RETRY_INTERVALS = 40
 _NO_SPACE = "no space left on device"
-_INSUFFICIENT_STORAGE = 507
 
 
 class NoRoomError(EngineError):
@@ -101,7 +101,7 @@ class PullGuard:
 def _make_refusal(space: DiskSpace) -> NoRoomError:
     free = size_text(max(space.total_bytes - space.used_bytes, 0))
     return NoRoomError(
-        _INSUFFICIENT_STORAGE,
+        HTTPStatus.INSUFFICIENT_STORAGE,
         f"the image does not fit into the {free} that are free on this node's disk: free more "
         "there (see `docker system df`), and deploy again",
     )

@@ -106,10 +106,10 @@ def to_drop(
 ) -> list[Part]:
     """The parts that must go.
 
-    First those that are too old, or beyond `MAX_TASKS`.  Then the oldest, until the disk no longer lacks anything.  Then,
-    while the budget is exceeded, the oldest of the largest service in the largest stack.  A service
-    without a stack counts as a stack.  Both count by their names, so one that is created again gets
-    no second share.
+    First those that are too old, or beyond `MAX_TASKS`.  Then the oldest, until the disk no longer
+    lacks anything.  Then, while the budget is exceeded, the oldest of the largest service in the
+    largest stack.  A service without a stack counts as a stack.  Both count by their names, so one
+    that is created again gets no second share.
     """
     dropped, kept, oldest = [], [], oldest_kept(config, now)
     ordered = sorted(parts, key=attrgetter("last", "number"))
