@@ -142,13 +142,6 @@ networks: {back: {}}
 @pytest.mark.parametrize(
     ("included", "problem"),
     [
-        (
-            "services: {web: {image: other}}",
-            (
-                "deploy/stack.yml:1: include: services.web is declared differently "
-                "here and in an included file: rename one of the two"
-            ),
-        ),
         ("include: [a.yml]", "deploy/a.yml:1: include: deploy/a.yml includes itself"),
         ("include: [b.yml]", "deploy/a.yml:1: include: b.yml not found"),
         ("- x", "deploy/a.yml:1: top-level object must be a mapping"),
@@ -163,3 +156,57 @@ def test_the_same_may_be_declared_twice() -> None:
     network = "networks: {back: {driver: overlay}}"
     found = read({"main": f"include: [a.yml]\n{network}\n", "a.yml": network})
     assert list(found.model["networks"]) == ["back"]
+
+
+def test_two_included_files_are_not_merged() -> None:
+    files = {name: f"services: {{web: {{image: {name}}}}}" for name in ("a.yml", "b.yml")}
+    assert refusal({"main": "include: [a.yml, b.yml]", **files}).startswith(
+        "deploy/stack.yml:1: include: services.web is declared differently in two included files"
+    )
+
+
+INCLUDED = {
+    "web/compose.yml": """
+services:
+  web:
+    image: web:$TAG
+    ports: ["80:80"]
+    dns: [192.0.2.1]
+    cpus: 1
+    env_file: web.env
+    environment: {A: included}
+    volumes: ["./html:/html", "data:/data"]
+  debug: {image: busybox}
+volumes: {data: {external: true}}
+""",
+    "web/.env": "TAG=2",
+    "web/web.env": "A=file\nB=file\nC=file",
+    "own.env": "A=own\nB=own",
+}
+OVERRIDE = """
+services:
+  web:
+    ports: !reset []
+    dns: !override [192.0.2.2]
+    cpus: !reset null
+    env_file: own.env
+    volumes: ["./logs:/logs"]
+    deploy: {labels: {swarmd.route: "shop.test:80"}}
+  debug: !reset null
+volumes: {data: }
+"""
+
+
+@pytest.mark.parametrize(
+    "texts", [("include: [web/compose.yml]", OVERRIDE), (f"include: [web/compose.yml]{OVERRIDE}",)]
+)
+def test_the_including_files_change_an_included_service(texts: tuple[str, ...]) -> None:
+    files = [(f"{number}.yml", text) for number, text in enumerate(texts)]
+    found = load(files, {}, read_file=INCLUDED.__getitem__, folder="/srv", is_compose=True)
+    (web,) = found.written["services"].values()
+    assert (web["image"], web.get("ports"), web["dns"]) == ("web:2", None, ["192.0.2.2"])
+    assert web["environment"] == {"A": "included", "B": "own", "C": "file"}
+    assert [mount["source"] for mount in web["volumes"]] == ["/srv/web/html", "data", "/srv/logs"]
+    assert web["deploy"]["labels"] == {"swarmd.route": "shop.test:80"}
+    assert not web["deploy"].get("resources", {}).get("limits")
+    assert found.written["volumes"]["data"]["external"]
