@@ -50,10 +50,7 @@ def parse_env_file(
     variables above them.  A `KEY` alone is left out unless the environment has it.  Raises
     InvalidArgumentError with the line.  `budget` is that of a load which has paid for `text`.
     """
-    if budget is None:
-        budget = Budget()
-        if not budget.take(file_steps(text)):
-            raise _error(name, 1, TOO_LARGE)
+    budget = budget or _make_budget(text, name)
     known = dict(environment or {})
     found: dict[str, str] = {}
     both = ChainMap(known, found)
@@ -85,7 +82,7 @@ def parse_as_compose(
     budget: Budget | None = None,
 ) -> dict[str, str]:
     """As `parse_env_file`, with Compose's rules.  `warn` hears of each line with an unset variable."""
-    budget = budget or Budget()
+    budget = budget or _make_budget(text, name)
     found: dict[str, str] = {}
     known = dict(environment)
     both = ChainMap(known, found)
@@ -106,6 +103,14 @@ def parse_as_compose(
         if unset:
             warn(f"{name}:{line}: {key} {EMPTIED_NOTE}")
     return found
+
+
+def _make_budget(text: str, name: str) -> Budget:
+    """The budget of a file that is read on its own, less the file's cost."""
+    budget = Budget()
+    if not budget.take(file_steps(text)):
+        raise _error(name, 1, TOO_LARGE)
+    return budget
 
 
 def _compose_value(text: str, at: int) -> tuple[tuple[bool, str], int]:

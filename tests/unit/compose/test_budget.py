@@ -8,6 +8,7 @@ import pytest
 from swarmd import compose
 from swarmd.client import files
 from swarmd.compose.budget import MAX_CHAIN, MAX_STEPS
+from swarmd.compose.envfile import parse_as_compose
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack
@@ -62,6 +63,11 @@ MULTIPLYING = {
 def test_small_files_that_expand_without_end_are_refused(kind: str) -> None:
     with pytest.raises(InvalidArgumentError, match=f"more than {MAX_STEPS} values: split it"):
         load(MULTIPLYING[kind])
+
+
+def test_a_dotenv_of_compose_has_the_limit_of_lines_too() -> None:
+    with pytest.raises(InvalidArgumentError, match=r"^\.env:1: the stack expands"):
+        parse_as_compose("#\n" * 300_000, {}, name=".env", warn=print)
 
 
 def test_a_dotenv_whose_values_double_is_refused_at_a_line() -> None:
