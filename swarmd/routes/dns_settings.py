@@ -20,7 +20,10 @@ from swarmd.store.view import View
 
 #: In place of a provider: the domain's challenges have CNAME records that lead to another domain.
 _CNAME_ONLY = "cname"
-_ASSIGNMENT = re.compile(r"""(?:export\s+)?(LEXICON_[A-Z0-9]+_[A-Z0-9_]+)\s*=\s*(["']?+)(.+)\2""")
+_ASSIGNMENT = re.compile(r"(?:export\s+)?(LEXICON_[A-Z0-9]+_[A-Z0-9_]+)\s*=(.+)")
+#: Quotes and comments are those of a `.env` file.  A `$` or `\` is a part of the value.
+_QUOTED = re.compile(r"""(["'])(.+?)\1(?:[ \t]++#.*)?""")
+_COMMENT = re.compile(r"[ \t]#")
 #: Lexicon would also take a path for these, and read that file on whichever manager leads.
 _KEY_VARIABLES = (
     "LEXICON_GOOGLECLOUDDNS_AUTH_SERVICE_ACCOUNT_INFO",
@@ -122,11 +125,19 @@ def _check_variables(variables: Mapping[str, str], domains: Sequence[str], secre
 def _parse_variables(text: str, secret: str) -> dict[str, str]:
     variables = {}
     for number, line in enumerate(map(str.strip, text.splitlines()), 1):
-        if found := _ASSIGNMENT.fullmatch(line):
-            variables[found[1]] = found[3]
+        if (found := _ASSIGNMENT.fullmatch(line)) and (value := _parse_value(found[2])):
+            variables[found[1]] = value
         elif line and not line.startswith("#"):
             raise InvalidArgumentError(
                 f"line {number} of secret {secret}: write LEXICON_PROVIDER_OPTION=VALUE, such as "
                 "LEXICON_CLOUDFLARE_AUTH_TOKEN=…"
             )
     return variables
+
+
+def _parse_value(text: str) -> str:
+    """Empty if there is none, or if its quotes do not match."""
+    if text.lstrip().startswith(("'", '"')):
+        quoted = _QUOTED.fullmatch(text.lstrip())
+        return quoted[2] if quoted else ""
+    return _COMMENT.split(text, maxsplit=1)[0].strip()
