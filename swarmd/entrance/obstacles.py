@@ -9,6 +9,11 @@ from swarmd.ports import Link
 from swarmd.ports.vrrp import Vrrp, VrrpConfig
 
 _EXEMPT = "or set the node label swarmd.proxy=no"
+#: A provider's manual usually has its floating address written into each host's configuration.
+_UNCONFIGURE = (
+    "if it is your provider's floating address, remove it from the host's network configuration, "
+    "since swarmd adds it itself"
+)
 
 
 def configure(plan: FloatingPlan, node_id: NodeID, links: Sequence[Link]) -> VrrpConfig:
@@ -35,9 +40,8 @@ async def check_start(vrrp: Vrrp, config: VrrpConfig, links: Sequence[Link]) -> 
     vrrp.check_installed()
     for link in links:
         if config.address in link.addresses:
-            raise PreconditionError(
-                f"{config.address} is in use on {link.name}: choose a free address"
-            )
+            remedy = _UNCONFIGURE if config.is_routed else "choose a free address"
+            raise PreconditionError(f"{config.address} is in use on {link.name}: {remedy}")
     await check_unused(vrrp, config, links)
 
 

@@ -1,13 +1,16 @@
 """The floating address, the health path and open requests in a simulated swarm."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
+from swarmd.entrance.obstacles import check_start
 from swarmd.errors import PreconditionError
 from swarmd.peers import methods
-from swarmd.ports import Peer
+from swarmd.ports import Link, Peer
+from swarmd.ports.vrrp import VrrpConfig
 from swarmd.routes.haproxy import health
 from swarmd.sim.fakes.vrrp import SimVrrp
 from tests.unit.routes.test_swarm import create, do, proxies
@@ -178,6 +181,13 @@ def test_an_address_that_cannot_work_is_refused(shop, world):
         ran = shop(f"{SET} {address}")
         assert (bool(ran.code), words in ran.err) == (True, True), ran
     assert "swarmd.floating-address" not in shop.view.cluster.spec.labels
+
+
+async def test_a_providers_address_in_the_hosts_configuration_is_to_be_removed_there():
+    config = VrrpConfig(address=ADDRESS, interface="eth0", source="", peers=(), is_routed=True)
+    vrrp = SimpleNamespace(check_installed=lambda: None)
+    with pytest.raises(PreconditionError, match="remove it from the host's network configuration"):
+        await check_start(vrrp, config, [Link(name="eth0", subnets=(f"{ADDRESS}/32",))])
 
 
 def test_an_address_is_refused_if_a_router_refuses_its_configuration(shop, world):
