@@ -36,6 +36,7 @@ _PROXY_NETWORK = "dokploy-network"
 _SECCOMP_FILE = re.compile(r"seccomp[=:](?!(unconfined|builtin)\Z)")
 _SCHEME_NAME = re.compile("(PROTOCOL|SCHEME)$", re.IGNORECASE)
 _OUTSIDE = "a template cannot use files outside its own"
+_PUBLISH = "if clients outside the swarm need that, add ports of the hosts with --override"
 
 _Section = dict[str, Any]
 
@@ -86,6 +87,8 @@ class _Converter:
         self._template, self._values = template, Values(template, record)
         self._record, self._warnings = record, self._values.warnings
         self._hosts: set[str] = set()
+        #: by service, the ports that its routes lead to
+        self._routed_ports: dict[str, set[str]] = {}
         self._env = {"COMPOSE_PROJECT_NAME": record.stack, **self._values.make_env()}
         self._inline = self._expand_files()
         texts = [(f"{template.entry.name}/{COMPOSE_FILE}", template.entry.compose_text)]
@@ -168,6 +171,7 @@ class _Converter:
             addresses.add((host, path))
             self._hosts.add(host)
             port = self._values.expand(str(domain.port), "domains.port")
+            self._routed_ports.setdefault(name, set()).add(port)
             routes.setdefault(name, []).append(f"{host}{path}:{port}")
         for name, texts in routes.items():
             labels = self._model["services"][name].setdefault("deploy", {}).setdefault("labels", {})
@@ -211,7 +215,8 @@ class _Converter:
             policy["condition"] = "any"
         if service.get("logging", {}).get("options"):
             service["logging"].setdefault("driver", "json-file")  # a node's own may be remote
-        self._warnings += (str(at.refusal(text)) for text in self._list_surprises(service))
+        surprises = self._list_surprises(at.service, service)
+        self._warnings += (str(at.refusal(text)) for text in surprises)
         variables = service.pop("environment", {})
         kept = {
             # One without a value would take the client's.
@@ -232,19 +237,26 @@ class _Converter:
         service.update({key: value for key, value in kept.items() if value})
         self._insert_secrets(service, at)
 
-    def _list_surprises(self, service: _Section) -> Iterator[str]:
-        for port in service.get("ports", ()):
-            protocol = port.get("protocol", "tcp")
-            if not port.get("published") and (protocol != "tcp" or not self._hosts):
-                yield (
-                    f"port {port['target']}/{protocol} is not published: if clients outside the "
-                    "swarm need it, give it a port of the hosts with --override"
-                )
+    def _list_surprises(self, name: str, service: _Section) -> Iterator[str]:
+        match list(dict.fromkeys(self._list_dropped_ports(name, service))):
+            case [port]:
+                yield f"port {port} is not published: {_PUBLISH}"
+            case [_, *_] as ports:
+                yield f"the ports {', '.join(ports)} are not published: {_PUBLISH}"
         labels = service.get("labels", {}) | service.get("deploy", {}).get("labels", {})
         if any(re.match(r"traefik\.\w+\.routers\.", label) for label in labels):
             yield "its Traefik routers may have no effect: compare them with `swarmd route ls`"
         if labels.get(FOLLOW_IMAGE):
             yield f"{FOLLOW_IMAGE} lets the publisher of its image update it, with all its access"
+
+    def _list_dropped_ports(self, name: str, service: _Section) -> Iterator[str]:
+        """Behind a route, the TCP ports of the other services are taken for internal ones."""
+        routed = self._routed_ports.get(name, set())
+        for port in service.get("ports", ()):
+            protocol = port.get("protocol", "tcp")
+            is_internal = str(port["target"]) in routed or (self._hosts and not routed)
+            if not port.get("published") and not (protocol == "tcp" and is_internal):
+                yield f"{port['target']}/{protocol}"
 
     def _use_https(self, name: str, text: str, at: Place) -> str:
         """Correct the app's own URL, since its route redirects to HTTPS.

@@ -92,7 +92,7 @@ def new_app(entry: catalogue.Entry, stack: str, choices: Choices, old: Record | 
     if old and old.template == entry.name:
         return replace(_configure(entry, old, choices), is_new=True)
     now = int(time.time())  # noqa: TID251 - a client has no Clock
-    return _configure(entry, Record(stack=stack, installed_at=now), choices)
+    return _configure(entry, Record(stack=stack, installed_at=now, completes_values=True), choices)
 
 
 def find_record(client: Client, stack: str) -> Record:
@@ -120,7 +120,7 @@ def installed_app(record: Record, choices: Choices, source: str) -> App:
 
 
 def _configure(entry: catalogue.Entry, old: Record, choices: Choices) -> App:
-    template = parse(entry)
+    template = parse(entry, completes_values=old.completes_values)
     _check_choices(template, old, choices)
     choices = _resolve_aliases(template, old, choices)
     given = choices.settings

@@ -41,6 +41,9 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     labels: Mapping[str, tuple[str, ...]] = {}
     #: service → target → where it has its data, which must be known also after `down`
     mounts: Mapping[str, Mapping[str, str]] = {}
+    #: values that the template leaves empty or public are supplied.  Not for an app from before 0.5,
+    #: whose data may have been made with the former ones
+    completes_values: bool = False
 
 
 def fetch_record(client: Client, stack: str) -> Record | None:

@@ -1,13 +1,14 @@
 """Parses a `template.toml`, and lists the template's parameters.  Pure."""
 
 import re
-import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Annotated
+from itertools import islice
+from typing import Annotated, Any
 
 import msgspec
 
+from swarmd.apps._toml import parse_toml
 from swarmd.apps.catalogue import TEMPLATE_FILE, Entry
 from swarmd.apps.literals import find_replaceable
 from swarmd.compose import ComposeError
@@ -16,6 +17,9 @@ from swarmd.errors import InvalidArgumentError
 _Scalar = str | bool | int | float
 _COMPOSE_VARIABLE = re.compile(r"\$\$|\$\{?([A-Za-z_]\w*)(?::?-([^${}\n]*)\})?", re.ASCII)
 _MAX_ITEMS = 1000
+_MAX_UNKNOWN_KEYS = 10
+#: Dokploy gives each template this variable.
+APP_NAME = "APP_NAME"
 
 
 class Domain(msgspec.Struct, frozen=True, rename="camel"):
@@ -57,6 +61,8 @@ class Template:
     files: Mapping[str, str]
     #: the variables of routed services with a password that no other parameter reaches
     literals: Mapping[str, str] = field(default_factory=dict)
+    #: of keys that have no effect
+    warnings: Sequence[str] = ()
 
     def list_parameters(self, override: str = "") -> dict[str, str]:
         """All that a user can set, with the defaults as they are written."""
@@ -72,13 +78,14 @@ class Template:
         return _make_error(self.entry, _find_line(self.entry.template_text, excerpt), problem)
 
 
-def parse(entry: Entry) -> Template:
-    """Parse a template.  Raises InvalidArgumentError."""
+def parse(entry: Entry, *, completes_values: bool = True) -> Template:
+    """Parse a template.  Raises InvalidArgumentError.  See `Record.completes_values`."""
     if entry.problem:
         raise InvalidArgumentError(entry.problem)
     text = entry.template_text
     try:
-        file = msgspec.convert(tomllib.loads(text), _File)
+        tables = parse_toml(text)
+        file = msgspec.convert(tables, _File)
     except msgspec.ValidationError as error:
         key = re.findall(r"\.(\w+)", str(error))[-1]
         raise _make_error(entry, _find_line(text, key), str(error).replace("`$.", "`")) from None
@@ -95,7 +102,10 @@ def parse(entry: Entry) -> Template:
         env=env,
         domains=file.config.domains,
         files={mount.file_path: mount.content for mount in file.config.mounts if mount.file_path},
+        warnings=tuple(_warn_of_unknown_keys(entry, tables)),
     )
+    if completes_values:
+        template = _complete_values(template)
     routed, declared = (
         {domain.service_name for domain in template.domains},
         template.list_parameters(),
@@ -104,6 +114,40 @@ def parse(entry: Entry) -> Template:
     return replace(
         template, literals={name: text for name, text in literals.items() if name not in declared}
     )
+
+
+def _complete_values(template: Template) -> Template:
+    """Supply the values that the template's author has meant, and that would be empty or public."""
+    variables = dict(template.variables)
+    if "${" not in variables.get("password", "${"):  # to Dokploy, that name is always the generator
+        variables["password"] = "${password}"  # noqa: S105 - a generator
+    uses = _COMPOSE_VARIABLE.finditer(template.entry.compose_text)
+    needed = {use[1] for use in uses if use[1] and use[2] is None} - template.env.keys()
+    added = {name: f"${{{name}}}" for name in sorted(needed & {*variables, APP_NAME})}
+    return replace(template, variables=variables, env={**template.env, **added})
+
+
+def _warn_of_unknown_keys(entry: Entry, tables: Mapping[str, Any]) -> Iterator[str]:
+    for path in islice(dict.fromkeys(_list_unknown_keys(tables)), _MAX_UNKNOWN_KEYS):
+        line = _find_line(entry.template_text, path.rpartition(".")[2])
+        problem = f"{path} is no key of a template, and has no effect: check its name and its place"
+        yield str(_make_error(entry, line, problem))
+
+
+def _list_unknown_keys(tables: Mapping[str, Any]) -> Iterator[str]:
+    config = tables.get("config", {})
+    yield from (key for key in tables if key not in _File.__struct_fields__)
+    # Each stack is isolated.
+    yield from (f"config.{k}" for k in config if k not in (*_Config.__struct_fields__, "isolated"))
+    for domain in config.get("domains", ()):
+        yield from (
+            f"config.domains.{k}" for k in domain if k not in Domain.__struct_encode_fields__
+        )
+    known = set(_Mount.__struct_encode_fields__)
+    for mount in config.get("mounts", ()):
+        # Many templates describe their volumes here.  Only half a file is a fault.
+        if len(known & mount.keys()) == 1:
+            yield from (f"config.mounts.{key}" for key in mount if key not in known)
 
 
 def _list_env(config: _Config) -> Iterator[tuple[str, str]]:

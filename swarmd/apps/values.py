@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from swarmd.apps.literals import PASSWORD_HASH
 from swarmd.apps.record import Record
 from swarmd.apps.secrets import find_marked, mark
-from swarmd.apps.template import Template
+from swarmd.apps.template import APP_NAME, Template
 from swarmd.compose.budget import Budget
 from swarmd.compose.interpolate import TemplateError, substitute_as_compose
 from swarmd.errors import InvalidArgumentError
@@ -91,7 +91,7 @@ class Values:
         self._given = {**record.settings, **{key: mark(name) for key, name in secrets.items()}}
         #: secret → its `x-swarmd-generate`.  A given password has one too, so that it outlives `down`.
         self.generators: dict[str, object] = dict.fromkeys(secrets.values(), "password")
-        self.warnings: list[str] = []
+        self.warnings = list(template.warnings)
         self._variables: dict[str, str] = {}
         self._pending: list[str] = []
         self._env = {
@@ -150,6 +150,8 @@ class Values:
     def _evaluate(self, reference: str, owner: str) -> str | None:
         if reference in self._template.variables and reference != owner:
             return self._get_variable(reference)
+        if reference == APP_NAME and APP_NAME not in self._env:
+            return self._record.stack
         kind, _, argument = reference.partition(":")
         if kind.isupper() or argument[:1] in ("-", "?", "+"):  # a variable of Compose
             is_variable = owner in self._template.variables
@@ -220,7 +222,7 @@ class Values:
         key_name, _, claims_name = argument.partition(":")
         if not {key_name, claims_name} <= {"", *self._template.variables}:
             raise ValueError("its key and its claims must be the names of variables")
-        key = self._get_variable(key_name) if key_name else ""
+        key = self._get_variable(key_name) if key_name not in ("", owner) else ""
         key = key or mark(self._declare(f"{owner}.key", "hex:64"))
         if [key] != list(map(mark, find_marked(key))):
             raise ValueError(f"its key {key_name} must be a generated or given password")

@@ -7,6 +7,7 @@ import pytest
 from swarmd.apps.catalogue import Entry
 from swarmd.apps.export import export_for_swarm, export_plain
 from swarmd.apps.install import Choices, new_app
+from swarmd.apps.record import Record
 from swarmd.apps.secrets import mark, to_go_template
 from swarmd.deploy.project import Asked, find
 from swarmd.errors import InvalidArgumentError
@@ -65,6 +66,9 @@ def test_a_service_gets_a_token_without_its_key():
         ("db://me:${base64}@db", 'db://me:{{secret "value" | urlquery}}@db'),
         ("${OTHER:-fallback}", "fallback"),
         ("${HOME}", ""),
+        ("${APP_NAME}", "wiki"),
+        ("${jwt:value}", '{{secret "value"}}'),
+        ("a\\.b\\\\c\\u0041", "a\\.b\\cA"),
     ],
 )
 def test_values(written, value):
@@ -225,6 +229,10 @@ def test_the_apps_own_url_has_https(written, value):
         (ROUTED, {"environment": {"A": "listen 'http://$VALUE'"}}, "A says http"),
         (ROUTED, {"environment": {"HTTP_PROTOCOL": "http"}}, "HTTP_PROTOCOL says http"),
         (ROUTED, {"ports": [80, "53/udp"]}, "53/udp is not published"),
+        (ROUTED, {"ports": [80, 25, 993]}, "the ports 25/tcp, 993/tcp are not published"),
+        ("[[config.domain]]\nport = 80", {}, "toml:1: config.domain is no key of a template"),
+        (f"{ROUTED}env = ['A=1']", {}, "config.domains.env is no key"),
+        ("[[config.mounts]]\nfilepath = 'a'\ncontent = ''", {}, "config.mounts.filepath is no key"),
         ("", {"ports": [64738]}, "64738/tcp is not published"),
         ("", {"labels": ["traefik.tcp.routers.a.tls=true"]}, "Traefik routers"),
         ("", {"deploy": {"labels": ["swarmd.follow-image=@daily"]}}, "publisher of its image"),
@@ -241,3 +249,32 @@ def test_what_looks_like_a_password_is_not_remembered(setting):
     name, value = setting.split("=")
     record = make_app("", {"environment": {"A": f"${name}"}}, **{name: value}).record
     assert (record.settings, record.passwords) == ({}, (name,))
+
+
+def test_mounts_may_follow_an_empty_list_and_only_unknown_escapes_stay():
+    toml = r"""[config]
+mounts = []  # it's "empty
+[[config.mounts]]
+filePath = 'a\.conf'
+content = ""\"
+location ~ \.php$ { say "\tx\\" }\
+   end""\"
+""".replace('""\\"', '"""')
+    app = make_app(toml, {"volumes": ["../files:/etc/app"]})
+    assert app.project.files == {"files/a\\.conf": 'location ~ \\.php$ { say "\tx\\" }end'}
+
+
+@pytest.mark.parametrize(
+    ("is_from_0_4", "environment"),
+    [
+        (False, {"A": '{{secret "password"}}', "B": "shop", "C": "own", "D": "wiki"}),
+        (True, {"A": "changethis", "B": "", "C": "own", "D": ""}),
+    ],
+)
+def test_only_a_new_app_gets_the_values_that_its_template_has_meant(is_from_0_4, environment):
+    toml = '[variables]\npassword = "changethis"\ndb = "shop"\nuser = "me"\n'
+    toml += '[config.env]\nA = "${password}"'
+    written = {"A": "$A", "B": "${db}", "C": "${user:-own}", "D": "$APP_NAME"}
+    app = make_app(toml, {"environment": written})
+    record = Record(stack="wiki", template="wiki") if is_from_0_4 else app.record
+    assert get_web(new_app(app.entry, "wiki", Choices(), record))["environment"] == environment
