@@ -244,6 +244,7 @@ def _build_shared_sections(
     # With `lua-load` the threads share one state, whose lock was faulty in releases before 2024.
     load_lua = "" if lua is Lua.NONE else f"lua-load-per-thread {folder}/swarmd.lua"
     choice = (*limits.build_timeout_rules(table.routes, folder), *_choose_backend(lua))
+    cookie_bytes = forward_auth.count_cookie_bytes(table.routes)
     return [
         _START.format(
             folder=folder,
@@ -251,8 +252,8 @@ def _build_shared_sections(
             client_s=limits.find_client_timeout(table.routes),
             load_lua=load_lua,
             source=source_address and f" source {source_address}",
-            buffer_bytes=table.max_header_bytes + 2 * _SPARE_BYTES,
-            spare_bytes=_SPARE_BYTES,
+            buffer_bytes=table.max_header_bytes + 2 * _SPARE_BYTES + cookie_bytes,
+            spare_bytes=_SPARE_BYTES + cookie_bytes,
         ),
         request_log.SECTIONS,
         f"frontend {FRONTEND}",

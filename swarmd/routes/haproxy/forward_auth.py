@@ -19,8 +19,14 @@ _MAX_OPEN_QUESTIONS = 2000
 _IDENTITY_PREFIXES = ("remote-", "x-auth-request-", "x-authentik-", "x-remote-", "x-webauth-")
 #: The auth service needs the client's own, even if its answer replaces them.
 _CREDENTIALS = ("authorization", "cookie")
+#: If a route names this header, the client gets those of an answer that admits it.
+_SET_COOKIE = "set-cookie"
+#: Of those cookies together.  oauth2-proxy splits a session into several of 4 KiB.
+_MAX_COOKIE_BYTES = 16 << 10
 
-LUA = r"""
+LUA = (
+    f"local MAX_COOKIE_BYTES = {_MAX_COOKIE_BYTES}"
+    r"""
 local MAX_PAGE_BYTES = 24 * 1024
 -- The backend's time-outs come first, also while the service wakes from zero.
 local SOCKET_TIMEOUT_S = 90
@@ -116,6 +122,13 @@ core.register_action("forward_auth", {"http-req"}, function(txn, backend, host, 
     if not status or status >= 500 or status == 404 or status == 405 then
         return act.CONTINUE
     elseif status < 300 then
+        if to_set(copied)["set-cookie"] and headers["set-cookie"] then
+            local cookies = table.concat(headers["set-cookie"], "\n")
+            if #cookies > MAX_COOKIE_BYTES then
+                return act.CONTINUE
+            end
+            txn:set_var("txn.auth_cookies", cookies)
+        end
         for name in pairs(to_set(copied)) do
             txn.http:req_del_header(name)
             for _, value in ipairs(headers[name] or {}) do
@@ -134,7 +147,14 @@ core.register_action("forward_auth", {"http-req"}, function(txn, backend, host, 
     end
     txn:done({status = status, headers = headers, body = page})
 end, 4)
+
+core.register_action("add_auth_cookies", {"http-res"}, function(txn)
+    for cookie in txn:get_var("txn.auth_cookies"):gmatch("[^\n]+") do
+        txn.http:res_add_header("set-cookie", cookie)
+    end
+end)
 """
+)
 
 
 def build_sections(routes: Iterable[ProxyRoute], root: str) -> Iterator[str]:
@@ -168,6 +188,14 @@ def build_rules(auth: ForwardAuth, backend: str) -> Iterator[str]:
     yield "acl is_authorized var(txn.is_authorized) -m found"
     yield "http-request set-log-level err unless is_authorized"
     yield "http-request deny deny_status 503 unless is_authorized"
+    if _SET_COOKIE in auth.headers:
+        yield "http-response lua.add_auth_cookies if { var(txn.auth_cookies) -m found }"
+
+
+def count_cookie_bytes(routes: Iterable[ProxyRoute]) -> int:
+    """The room that an answer's buffer must leave for the cookies of auth services."""
+    auths = filter(None, (route.forward_auth for route in routes))
+    return _MAX_COOKIE_BYTES if any(_SET_COOKIE in auth.headers for auth in auths) else 0
 
 
 def build_server_rules(route: ProxyRoute) -> Iterator[str]:

@@ -109,6 +109,7 @@ def _build_answer(status: int, *headers: str, body: bytes = b"") -> bytes:
 
 _CHUNKED = b"HTTP/1.1 %d Reason\r\nContent-Type: %b\r\nTransfer-Encoding: chunked\r\n\r\n"
 _CHUNKS = b"3\r\none\r\n4\r\n two\r\n0\r\n\r\n"
+COOKIES = [f"session{number}={'x' * 4000}; Secure" for number in range(4)]
 _ANSWERS = {
     "": _build_answer(200, "Server: task", body=b"ok"),
     "page": _build_answer(200, body=PAGE),
@@ -122,6 +123,7 @@ _ANSWERS = {
     "large-cookies": _build_answer(200, *(f"Set-Cookie: c{n}={'x' * 4000}" for n in range(8))),
     "many-cookies": _build_answer(200, *(f"Set-Cookie: c{n}={'x' * 15}" for n in range(900))),
     "huge-cookies": _build_answer(200, *(f"Set-Cookie: c{n}={'x' * 4000}" for n in range(15))),
+    "renew": _build_answer(200, *(f"Set-Cookie: {cookie}" for cookie in COOKIES)),
     "ann": _build_answer(200, "Remote-User: ann", "X-Private: 1", body=b"welcome"),
     "login": _build_answer(
         302, "Location: https://sso.test/", "Set-Cookie: a=1", "Set-Cookie: b=2"

@@ -24,6 +24,7 @@ from tests.real.routes import loopback
 from tests.real.routes.loopback import (
     AUTH_PORT,
     BUILDS,
+    COOKIES,
     PORT,
     TLS_PORT,
     VERSIONS,
@@ -212,6 +213,18 @@ def test_the_auth_service_and_the_task_read_the_same_path(serve, received, versi
         curl("//admin//public?a=//b", version)
     question, request = received
     assert question.headers["x-forwarded-uri"] == request.line[4:] == "/admin/public?a=//b"
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_the_cookies_of_an_auth_service_reach_the_client_if_they_are_named(serve, version: str):
+    auth = replace(GUARDED.forward_auth, headers=("set-cookie",))
+    with serve(GUARDED, replace(GUARDED, path="/named", forward_auth=auth), SSO):
+        assert "set-cookie" not in curl("/", version, "-HVerdict: renew").headers
+        assert "set-cookie" not in curl("/named", version).headers
+        for method in ("-XGET", "-XPOST"):
+            answer = curl("/named", version, method, "-HVerdict: renew", "-HAnswer: download")
+            assert (answer.status, answer.headers["set-cookie"]) == (200, ", ".join(COOKIES))
+        assert curl("/named", version, "-HVerdict: many-cookies").status == 503
 
 
 def test_a_hung_auth_service_holds_only_so_many_connections(serve, received, monkeypatch):
