@@ -19,6 +19,7 @@ The other packages share these types.
     rollout            settings that make deployments safe
     routes             HTTP routes and their options, stored in labels
     route_options      parses their headers, rate limits and forward auth
+    auth_callbacks     the paths that an auth service may have on the hosts of other stacks
     route_guards       the labels that guard routes, and how one gets lost
     project            the settings with which tasks behave like containers of Compose
     traefik/           reads the labels of Traefik

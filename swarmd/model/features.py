@@ -200,3 +200,5 @@ ROUTINE_EVENTS_LEVEL = 10
 READMISSION_LEVEL = 10
 #: A prune first reads a part of its repository, and reports damage.
 REPOSITORY_CHECKS_LEVEL = 10
+#: An auth service may route a path of a host that it guards for another stack.
+AUTH_CALLBACKS_LEVEL = 10

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model import routes, settings
+from swarmd.model.auth_callbacks import admits_stack
 from swarmd.model.autoscale import policy_of
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.service import Service
@@ -87,9 +88,8 @@ def _find_service(view: View, stack: str, name: str) -> Service:
     if own and view.spec(own).labels.get(NAMESPACE_LABEL) == stack:
         return own
     if service := view.service_named(name):
-        labels = view.spec(service).labels
-        allowed = settings.value(labels, routes.FORWARD_AUTH_FOR) or ()
-        if labels.get(NAMESPACE_LABEL, "") == stack or not {stack, "*"}.isdisjoint(allowed):
+        spec = view.spec(service)
+        if spec.labels.get(NAMESPACE_LABEL, "") == stack or admits_stack(spec, stack):
             return service
     # One text for both, because the reader may not see the services of other stacks.
     raise InvalidArgumentError(

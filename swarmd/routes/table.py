@@ -15,6 +15,7 @@ from swarmd.dispatcher.feed.targets import find_other_targets
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.sites import wildcard_for
 from swarmd.model import routes, settings
+from swarmd.model.auth_callbacks import is_callback, list_offered_callbacks
 from swarmd.model.autoscale import policy_of
 from swarmd.model.features import ROUTE_OPTIONS_LEVEL, ROUTES_LEVEL
 from swarmd.model.ids import ServiceID
@@ -47,6 +48,11 @@ _ISSUED_BYTES = 1500
 _NO_ROOM = (
     "its host is left out, because the table of routes is full and its stack has over its share: "
     "use fewer routes, fewer users or a shorter certificate"
+)
+_TAKEN = "another service had this host first: remove one of the routes"
+_NO_CALLBACK = (
+    "its host belongs to another stack, and no route around this path has this service as its "
+    "forward auth: remove this route, or guard that one"
 )
 _OLD_NODES = "nodes with swarmd 0.3 lack one of its options, and answer 503: upgrade them"
 _SLOW_START = (
@@ -92,27 +98,30 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
     """The routes of all services, those of the oldest service first."""
     entries: list[Entry] = []
     certificates: dict[str, OwnCertificate] = {}
-    stacks: dict[str, str] = {}
     owners: dict[str, Entry] = {}
     middlewares = _middlewares(view)
     shadows: dict[tuple[str, str], list[tuple[Service, Shadow]]] = {}
-    routed = (service for service in view.services().values() if addresses(view, service))
-    for service in sorted(routed, key=lambda one: (one.meta.created_at, one.id)):
-        spec, stack = view.spec(service), _stack(view.spec(service))
+    routed = [service for service in view.services().values() if addresses(view, service)]
+    routed.sort(key=lambda service: (service.meta.created_at, service.id))
+    specs = list(map(view.spec, routed))
+    claims = [
+        list(_of_service(view, crypto, service, middlewares.get(_stack(spec), {})))
+        for service, spec in zip(routed, specs, strict=True)
+    ]
+    stacks = _find_host_owners(specs, [[entry for entry, _ in own] for own in claims])
+    for service, spec, own in zip(routed, specs, claims, strict=True):
+        stack = _stack(spec)
         defined = middlewares.get(stack, {})
-        for entry, certificate in _of_service(view, crypto, service, defined):
+        for entry, certificate in own:
             host, address = entry.route.host, entry.route.key[1]
             # Writes refuse both, but a restore of a stack or an old label can bring them.
-            if (
-                stacks.setdefault(host, stack) != stack
-                or owners.setdefault(address, entry) != entry
-            ):
-                problem = "another service had this host first: remove one of the routes"
-                problem = entry.problem if entry.route.is_closed else problem
+            problem = _explain_foreign_host(entry, spec, stacks[host], specs)
+            if problem or owners.setdefault(address, entry) != entry:
+                problem = entry.problem if entry.route.is_closed else problem or _TAKEN
                 entries.append(replace(entry, is_served=False, problem=problem))
                 continue
             entries.append(entry)
-            if certificate is not None:
+            if certificate is not None and stacks[host] == stack:
                 certificates[host] = certificates.get(host, certificate)
         if _has_traefik(view, spec):
             for shadow in traefik.shadows(spec, defined):
@@ -126,6 +135,33 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
         entries = [_in_shadow(entry, shadows) for entry in entries]
     entries = _link_auth_services(view, list(_separate_cookies(entries)))
     return _fitted(view, Routes(tuple(_note_old_nodes(view, entries)), certificates))
+
+
+def _find_host_owners(
+    specs: Sequence[ServiceSpec], claims: Sequence[Sequence[Entry]]
+) -> dict[str, str]:
+    """By host, the stack of its oldest service.  An auth service's callbacks come last."""
+    stacks: dict[str, str] = {}
+    fallbacks: dict[str, str] = {}
+    for spec, entries in zip(specs, claims, strict=True):
+        offered = {route.address for route in list_offered_callbacks(spec)}
+        for entry in entries:
+            owners = fallbacks if entry.route.key[1] in offered else stacks
+            owners.setdefault(entry.route.host, entry.stack)
+    return fallbacks | stacks
+
+
+def _explain_foreign_host(
+    entry: Entry, spec: ServiceSpec, owner: str, specs: Sequence[ServiceSpec]
+) -> str:
+    """Why the entry's host, which the stack `owner` has, is not open to it; empty if it is."""
+    if entry.stack == owner:
+        return ""
+    for route in list_offered_callbacks(spec):
+        if route.address == entry.route.key[1]:
+            owners = (other for other in specs if _stack(other) == owner)
+            return "" if is_callback(spec, route, owners) else _NO_CALLBACK
+    return _TAKEN
 
 
 def _note_old_nodes(view: View, entries: Iterable[Entry]) -> Iterator[Entry]:

@@ -4,14 +4,17 @@ import re
 from collections.abc import Collection, Iterator
 
 from swarmd.defaults import VXLAN_PORT
+from swarmd.model.auth_callbacks import admits_stack, is_callback, list_offered_callbacks
+from swarmd.model.features import AUTH_CALLBACKS_LEVEL
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.networking.devices import GOSSIP_PORT
-from swarmd.model.routes import HTTP_PORT, HTTPS_PORT, ROUTE, reads_traefik, routes_of
+from swarmd.model.routes import HTTP_PORT, HTTPS_PORT, ROUTE, Route, reads_traefik, routes_of
 from swarmd.model.service import Service
 from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.net.addresses import split_address
 from swarmd.ports import Address
+from swarmd.store.entry import level_of
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import PortKey, View
 
@@ -41,22 +44,38 @@ def taken_port(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
 def taken_route(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
     """Why a service cannot have the routes of `spec`; empty if it can.
 
-    A host belongs to one stack.  The services outside of stacks count as one.
+    A host belongs to one stack.  The services outside of stacks count as one.  See also `auth_callbacks`.
     """
     if not (routes := routes_of(spec)):
         return ""
-    hosts = {route.host for route in routes}
+    own_stack = spec.labels.get(NAMESPACE_LABEL, "")
+    allows_callbacks = level_of(view.cluster) >= AUTH_CALLBACKS_LEVEL
+    callbacks = _list_callbacks(view, spec) if allows_callbacks else []
+    hosts = {route.host for route in routes if route not in callbacks}
     addresses = {route.address for route in routes if not route.is_vague}
     for other in view.services().values():
         other_spec = view.spec(other)
-        for route in routes_of(other_spec) if other.id != identity else ():
-            stack = other_spec.labels.get(NAMESPACE_LABEL, "")
-            if route.host in hosts and stack != spec.labels.get(NAMESPACE_LABEL, ""):
+        if other.id == identity or not routes_of(other_spec):
+            continue
+        stack = other_spec.labels.get(NAMESPACE_LABEL, "")
+        # The route that makes one of these a callback may come later in the same deployment.
+        may_yield = allows_callbacks and admits_stack(other_spec, own_stack)
+        offered = list_offered_callbacks(other_spec) if may_yield else []
+        for route in routes_of(other_spec):
+            if route.host in hosts and stack != own_stack and route not in offered:
                 owner = f"stack {stack}" if stack else f"service {other.name}, which is in no stack"
                 return f"host {route.host} belongs to {owner}: remove its routes there first"
             if route.address in addresses and not route.is_vague:
                 return f"route {route.address} leads to service {other.name}: remove it there first"
     return ""
+
+
+def _list_callbacks(view: View, spec: ServiceSpec) -> list[Route]:
+    if not (offered := list_offered_callbacks(spec)):
+        return []
+    stack = spec.labels.get(NAMESPACE_LABEL, "")
+    others = [o for o in _current_specs(view) if o.labels.get(NAMESPACE_LABEL, "") != stack]
+    return [route for route in offered if is_callback(spec, route, others)]
 
 
 def own_port(view: View, before: Collection[PortConfig], spec: ServiceSpec) -> str:

@@ -144,6 +144,37 @@ def test_a_redirected_host_has_an_owner_and_a_certificate(shop: Shop):
         assert said in shop(create("other", options)).err
 
 
+def test_an_auth_service_gets_only_a_path_that_it_guards(shop: Shop):
+    def route_callback(address: str):
+        return shop(f"service update -d --route sso.test/login:80 --route {address}:80 auth")
+
+    def list_served() -> dict[str, str]:
+        entries = all_routes(shop.view, X509Crypto()).entries
+        return {entry.route.key[1]: entry.service for entry in entries if entry.is_served}
+
+    guard = {"swarmd.route": "a.test:80", "swarmd.route-forward-auth": "auth:80/verify"}
+    web = {"web": {"deploy": {"labels": guard}}}
+    api = {"api": {"deploy": {"labels": {"swarmd.route": "a.test/api:80,open.test:80"}}}}
+    shop.ok(create("auth", "--replicas 0 --route sso.test/login:80"))
+    shop.deploy(api | web)
+    assert "belongs to stack shop" in route_callback("a.test/oauth2").err
+    shop.ok("service update -d --route-forward-auth-for shop auth")
+    for address in ("a.test", "a.test/api/oauth2", "open.test/oauth2"):
+        assert "belongs to stack shop" in route_callback(address).err
+    assert route_callback("a.test/oauth2").code == 0
+    assert (list_served()["a.test"], list_served()["a.test/oauth2"]) == ("shop_web", "auth")
+
+    # The auth service is older, and still takes no host from the stack.
+    shop.ok("service rm shop_web")
+    assert list_served().keys() == {"sso.test/login", "a.test/api", "open.test"}
+    assert "no route around this path" in shop.ok("route ls")
+    shop.ok("service rm shop_api")
+    shop.deploy(api | web)
+    assert list_served()["a.test/oauth2"] == "auth"
+    own_host = "--route sso.test:80 --route-forward-auth auth:80/verify"
+    assert "host sso.test belongs to" in shop(f"service update -d {own_host} shop_web").err
+
+
 @pytest.mark.slow
 def test_forward_auth_is_closed_until_its_service_consents_and_can_be_reached(shop: Shop):
     labels = {"swarmd.route": "a.test:80", "swarmd.route-forward-auth": "auth:9091/verify"}
