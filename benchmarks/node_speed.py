@@ -252,6 +252,7 @@ class Node:
             random=SystemRandom(),
             resolver_sockets=listen,
             standby=None,
+            idle_relay=None,
             proxy=SimpleNamespace(may_run=lambda: False, list_busy_addresses=None),
             probe=self._probe,
             supervise=lambda _name, run: run(),
