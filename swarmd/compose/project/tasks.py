@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from swarmd.compose import api
+from swarmd.compose import api, model
 from swarmd.compose.data_notes import pins
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.data import Group, Swarm
@@ -21,6 +21,7 @@ from swarmd.model.settings import autoscaled_hint, is_autoscaled
 _NODE_LABEL = "io.swarmd.project.node"
 _DEFAULT_START_DEADLINE, _DEFAULT_HEALTH_WAIT = "10m", "1m"
 _ADDRESS_KEYS: Final = ("ipv4_address", "ipv6_address")
+_DISCOVERY_LABEL = re.compile(r"traefik\.|caddy(_\d+)?(\.|$)")
 _SCALE = re.compile(r"(.+)=([0-9]{1,9})")
 
 
@@ -70,6 +71,49 @@ def choose_nodes(loaded: Loaded, stack: str, swarm: Swarm, node: str | None) -> 
         if wanted := earlier.get(name_in(stack, name), of_project) if node is None else node:
             hostnames[name] = _find_hostname(swarm, wanted)
     return hostnames
+
+
+def choose_proxy_node(loaded: Loaded, stack: str, swarm: Swarm, origin: str | None) -> str | None:
+    """The node for a new project whose proxy finds its containers by the engine's socket.
+
+    `origin` is the node from which it is taken over.  None if the project has no such proxy, or if
+    its files or its data have a say in the placement.
+    """
+    services = loaded.model["services"].values()
+    deploys = [service.get("deploy", {}) for service in services]
+    is_placed = any(d.get("placement") or d.get("mode", "").startswith("global") for d in deploys)
+    if swarm.services or len(swarm.nodes) < 2 or is_placed:
+        return None
+    if not (any(map(_mounts_socket, services)) and any(map(_is_discovered, services))):
+        return None
+    if origin:
+        return origin
+    volumes = swarm.volumes()["Volumes"]
+    homes = {volume["NodeID"] for volume in volumes if volume["Name"].startswith(f"{stack}_")}
+    if len(homes) > 1 or any(v.get("external") for v in loaded.model["volumes"].values()):
+        return None
+    usable = {
+        node_id
+        for node_id, node in swarm.nodes.items()
+        if (node["Spec"].get("Availability"), node["Status"].get("State")) == ("active", "ready")
+    }
+
+    def rank(node_id: str) -> tuple[int, str]:
+        """Its services may need what only some nodes allow."""
+        grants = swarm.nodes[node_id].get("Description", {}).get("Grants") or ()
+        return -len(grants), swarm.names({node_id})
+
+    return min(usable & (homes or usable), key=rank, default=None)
+
+
+def _mounts_socket(service: model.Service) -> bool:
+    return any(m.get("source", "").endswith("/docker.sock") for m in service.get("volumes", ()))
+
+
+def _is_discovered(service: model.Service) -> bool:
+    """Whether it has the settings by which Traefik, Caddy or nginx-proxy finds a container."""
+    has_label = any(map(_DISCOVERY_LABEL.match, service.get("labels", {})))
+    return has_label or "VIRTUAL_HOST" in service.get("environment", {})
 
 
 def _find_hostname(swarm: Swarm, node: str) -> str:

@@ -1,7 +1,7 @@
 """Orders the planner's parts, and returns all that they have decided for a request."""
 
 import functools
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 
@@ -19,7 +19,7 @@ from swarmd.compose.project.risks import (
     describe_unprotected,
     has_routes,
 )
-from swarmd.compose.project.tasks import check_data_nodes
+from swarmd.compose.project.tasks import check_data_nodes, choose_proxy_node
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen, only
 from swarmd.deploy.messages import SILENT, record_warnings
@@ -179,8 +179,7 @@ def plan_project(
     deployed = request.deployed or facts.fetch_project(project.name)  # before all other facts
     swarm = facts.look_at(project.name, request.ignored_nodes)
     if request.is_one_off:
-        for name in wanted:
-            loaded.model["services"][name].pop("waits_for", None)  # already met, or not wanted
+        _drop_waits(loaded, wanted)
     take_over = _plan_take_over(facts, project.name, loaded, swarm, request, warn)
     if take_over:
         loaded, swarm = take_over.loaded, take_over.swarm
@@ -188,9 +187,8 @@ def plan_project(
         loaded = skip_builds(loaded, project.name, swarm.services, wanted)
     else:
         loaded = _prefer_pulls(facts, project.name, loaded, swarm, request)
-    tasks = plan_tasks(
-        facts, project.name, loaded, swarm, wanted, scales=request.scales, node=request.node
-    )
+    node = _choose_node(facts, project.name, loaded, swarm, request, take_over)
+    tasks = plan_tasks(facts, project.name, loaded, swarm, wanted, scales=request.scales, node=node)
     loaded = unbuilt(project, tasks.loaded, swarm)
     if not take_over:
         is_published = functools.partial(_is_published, facts, request)
@@ -270,6 +268,27 @@ def _plan_take_over(
     return TakeOver(
         find_origin(facts, stack, swarm, request.node, warn), loaded, swarm, is_published
     )
+
+
+def _drop_waits(loaded: compose.Loaded, names: Iterable[str]) -> None:
+    """What a one-off would wait for is met already, or not wanted."""
+    for name in names:
+        loaded.model["services"][name].pop("waits_for", None)
+
+
+def _choose_node(
+    facts: Facts,
+    stack: str,
+    loaded: compose.Loaded,
+    swarm: Swarm,
+    request: Request,
+    take_over: TakeOver | None,
+) -> str | None:
+    """`--node`, or its default.  Only the leader knows which nodes an app or a token may use."""
+    if request.node is not None or request.is_one_off or request.source is Source.APP:
+        return request.node
+    node = choose_proxy_node(loaded, stack, swarm, take_over.origin.node_id if take_over else None)
+    return node if node and not facts.is_limited() else None
 
 
 def _is_published(facts: Facts, request: Request, image: str) -> bool:

@@ -78,6 +78,24 @@ def test_a_crash_at_the_start_fails_up_although_the_engine_drops_its_event(shop:
     assert up(shop, "--timeout 60s", app={"image": "broken:1"}).code == 1
 
 
+def test_a_proxy_that_reads_the_socket_stays_with_what_it_serves(shop: Shop) -> None:
+    services = {
+        "proxy": {"volumes": ["/var/run/docker.sock:/docker.sock"]},
+        "web": {"labels": {"traefik.enable": "true"}, "deploy": {"replicas": 3}},
+    }
+    assert "the project runs on" not in up(shop, "--dry-run --node=", **services).out
+    ran = up(shop, **services)
+    assert (ran.code, "the project runs on h1" in ran.out, "add --node" in ran.err) == (
+        0,
+        True,
+        False,
+    )
+    assert up(shop, **services | {"web": services["web"] | {"image": "busybox:2"}}).code == 0
+    assert [task.node_id for task in running(shop)] == [shop.swarm.first.node_id] * 4
+    assert up(shop, "--node=", **services).code == 0
+    assert "the project runs on" not in up(shop, **services).out
+
+
 def test_volumes_share_a_node_and_the_project_stays_on_a_named_one(shop: Shop) -> None:
     services = {
         "app": {"volumes": ["files:/data"]},
