@@ -71,6 +71,8 @@ class ContainerSpec(TypedDict, total=False):
     """A task's container."""
 
     Image: str
+    Command: list[str]
+    Args: list[str]
     Labels: Labels
     ReadOnly: bool
     Mounts: list[Mount]

@@ -5,8 +5,8 @@ read its JSON into the port's structs, `streams` takes its log and progress stre
 compares API versions.  The last four do no I/O.  `archive` verifies an image from another node, with the
 manifests that `content` reads from the engine's files.  `built` does so for the missing layers of
 an image that a client has built.
-`_removal` removes an image from a full disk.
-`compose` reads what Docker Compose has made.
+`_removal` removes images and partial pulls from a full disk.
+`compose` reads what Docker Compose has made, and `_installed` asks for its files and images.
 `log_settings` reads the engine's own settings for logs.
 `registries` verifies logins, and runs credential programs.  `tags` asks a registry for a digest.
 """

@@ -24,7 +24,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from swarmd.engine import _removal, compose, observe, volumes
+from swarmd.engine import _installed, _removal, compose, observe, volumes
 from swarmd.engine.archive import DIGEST
 from swarmd.engine.calls import CALL_S, NO_QUERY, EngineCalls, Query
 from swarmd.engine.content import containerd_dir, read_manifests
@@ -32,12 +32,12 @@ from swarmd.engine.log_settings import measure_logs, sets_no_size
 from swarmd.engine.streams import Lines, LogSplitter
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
-from swarmd.linux.free_space import commit_deletions, is_nearly_full
+from swarmd.linux.free_space import commit_deletions
 from swarmd.linux.pool import follow_link
 from swarmd.model.names import short_image
 from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL
 from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogChunk, Volume
-from swarmd.ports.compose import ComposeContainer
+from swarmd.ports.compose import ComposeContainer, Writes
 from swarmd.ports.engine import EngineImage, Exec, Writer
 
 #: From here on the content type of a log tells whether it is framed.
@@ -49,8 +49,6 @@ _STOP_TIMEOUT_S = 3600.0
 _LOADED = re.compile(rf"{DIGEST.pattern}|(?<=Loaded image: )[\w./:-]+")
 #: How the line of a pull's progress begins that tells what was pulled.
 _DIGEST = "Digest: "
-#: The filter of a prune that removes no image.
-_NO_IMAGE = "swarmd.matches-no-image"
 _DISCARD_TIMEOUT_S = 5.0
 
 _T = TypeVar("_T")
@@ -160,6 +158,19 @@ class DockerEngine:
         ]
         return sorted(filter(None, found), key=lambda container: container.name)
 
+    async def inspect_writes(self, container: ComposeContainer) -> Writes:
+        """As `Engine.inspect_writes`."""
+        return await _installed.inspect_writes(self._calls, container)
+
+    def export_directory(self, container_id: str, path: str) -> AsyncGenerator[bytes, None]:
+        """As `Engine.export_directory`."""
+        return _installed.export_directory(self._calls, container_id, path)
+
+    async def find_image_of(self, container: ComposeContainer) -> EngineImage | None:
+        """As `Engine.find_image_of`."""
+        image = await self.inspect_image(container.image_id)
+        return image or await _installed.find_same_image(self._calls, container)
+
     async def stop_container(self, container_id: str) -> None:
         """Stop a container, and wait for its end.  No error if it is stopped or does not exist."""
         with _forgiving(404):
@@ -249,20 +260,8 @@ class DockerEngine:
         except asyncio.CancelledError:
             with contextlib.suppress(EngineError, TimeoutError):
                 async with asyncio.timeout(_DISCARD_TIMEOUT_S):
-                    await self._discard_partial_pulls()
+                    await _removal.discard_partial_pulls(self._calls, self.info)
             raise
-
-    async def _discard_partial_pulls(self) -> None:
-        """From 27.4 on, the containerd store keeps a cancelled pull for 8 hours, or until a prune.
-
-        A prune may also fail the pulls that are under way, so only a nearly full disk gets one.
-        """
-        if not observe.has_containerd_store(await self._calls.call("GET", "/info")):
-            return
-        folder = (await self.info()).image_dir
-        if await asyncio.to_thread(is_nearly_full, folder):
-            await self._calls.call("POST", "/images/prune", _label_filter(_NO_IMAGE))
-            await asyncio.to_thread(commit_deletions, folder)
 
     async def _pull(self, reference: str, registry_auth: str, answered: Callable[[], None]) -> str:
         digest = ""

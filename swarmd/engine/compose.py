@@ -3,19 +3,30 @@
 import json
 import posixpath
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from pathlib import PurePosixPath
 from typing import Any
 
 from swarmd.engine.observe import decoded
 from swarmd.model.labels import TASK_ID_LABEL
-from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL
-from swarmd.ports.compose import ComposeContainer, ComposeMount
+from swarmd.model.storage.databases import UNDECLARED_DATA, has_undeclared_data
+from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL, is_within
+from swarmd.ports.compose import MAX_WRITTEN_DIRECTORIES, ComposeContainer, ComposeMount
 
 _PREFIX = "com.docker.compose."
 _ENDPOINT_KEYS = ("Aliases", "Links", "IPAMConfig", "DriverOpts", "GwPriority")
 _NETWORK_KEYS = (
     *("Name", "Driver", "IPAM", "Internal", "Attachable"),
     *("EnableIPv4", "EnableIPv6", "Options", "Labels"),
+)
+#: The kind of a change.
+_DELETED = 2
+#: A directory is named by so many parts of its path.
+_MAX_DEPTH = 3
+#: Temporary files, caches, and the mount point of `init: true`.
+_DISPOSABLE = re.compile(
+    r"^/(tmp|run|dev|var/(tmp|run|lock))(/|$)|/(\.?cache|__pycache__)(/|$)"
+    r"|\.(pid|sock|lock)$|/sbin/docker-init$"
 )
 
 
@@ -28,7 +39,8 @@ def parse_container(data: bytes) -> ComposeContainer | None:
         return None
     number = labels.get(f"{_PREFIX}container-number", "")
     dependencies = labels.get(f"{_PREFIX}depends_on", "").split(",")
-    mounts = (mount for mount in found["Mounts"] or () if mount["Type"] in ("volume", "bind"))
+    mounts = [_parse_mount(m) for m in found["Mounts"] or () if m["Type"] in ("volume", "bind")]
+    mounts += _list_undeclared_data(found)
     return ComposeContainer(
         id=found["Id"],
         name=found["Name"].removeprefix("/"),
@@ -40,9 +52,10 @@ def parse_container(data: bytes) -> ComposeContainer | None:
         hostname=found["Config"]["Hostname"],
         image=found["Config"]["Image"],
         image_id=found["Image"],
+        manifest_digest=(found.get("ImageManifestDescriptor") or {}).get("digest", ""),
         restart_policy=(policy["Name"] or "no", policy["MaximumRetryCount"]),
         depends_on=tuple(entry.partition(":")[0] for entry in dependencies if entry),
-        mounts=tuple(sorted(map(_parse_mount, mounts), key=lambda mount: mount.target)),
+        mounts=tuple(sorted(mounts, key=lambda mount: mount.target)),
         endpoints={
             name: json.dumps(
                 {"Container": found["Id"], "EndpointConfig": _select(endpoint, _ENDPOINT_KEYS)}
@@ -59,6 +72,52 @@ def _parse_mount(mount: dict[str, Any]) -> ComposeMount:
         is_writable=mount["RW"],
         is_anonymous=bool(re.fullmatch("[0-9a-f]{64}", mount.get("Name", ""))),
     )
+
+
+def _list_undeclared_data(found: dict[str, Any]) -> list[ComposeMount]:
+    """A known store's directory, as if its image had declared a volume there."""
+    config, host_config = found["Config"], found["HostConfig"]
+    targets = [mount["Destination"] for mount in found["Mounts"] or ()]
+    targets += host_config.get("Tmpfs") or ()
+    if (
+        host_config.get("ReadonlyRootfs")
+        or config.get("WorkingDir") != UNDECLARED_DATA
+        or UNDECLARED_DATA in map(posixpath.normpath, targets)
+        or not has_undeclared_data(
+            config["Image"], config.get("Entrypoint") or (), config.get("Cmd") or ()
+        )
+    ):
+        return []
+    source = f"{found['Id']}:{UNDECLARED_DATA}"
+    # It may save for the first time when it stops.
+    return [
+        ComposeMount(
+            source=source,
+            target=UNDECLARED_DATA,
+            is_anonymous=True,
+            content="files",
+            is_in_container=True,
+        )
+    ]
+
+
+def list_written_directories(changes: bytes, targets: Collection[str]) -> tuple[str, ...]:
+    """`Writes.directories`, from `GET /containers/{id}/changes`.  `targets` are those of its mounts."""
+    listed = [] if changes.strip() == b"null" else decoded(changes, list[dict[str, Any]])
+    kinds = {item["Path"]: item["Kind"] for item in listed}
+    parents = set(map(posixpath.dirname, kinds))
+    directories = {
+        "/".join(posixpath.dirname(path).split("/")[: _MAX_DEPTH + 1])
+        for path, kind in kinds.items()
+        if kind != _DELETED and path not in parents and not _DISPOSABLE.search(path)
+        if not any(is_within(path, target) for target in targets)
+    }
+    outermost = directories - {
+        directory
+        for directory in directories
+        if any(str(p) in directories for p in PurePosixPath(directory).parents[:-1])
+    }
+    return tuple(sorted(outermost)[:MAX_WRITTEN_DIRECTORIES])
 
 
 def _select(values: dict[str, Any], keys: Iterable[str]) -> dict[str, Any]:

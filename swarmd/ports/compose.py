@@ -7,6 +7,7 @@ import msgspec
 
 #: "other" is a socket, a missing path, a part of the system, or a volume with a driver or options.
 Content: TypeAlias = Literal["files", "empty", "file", "other"]
+MAX_WRITTEN_DIRECTORIES = 6
 
 
 class ComposeMount(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -19,6 +20,17 @@ class ComposeMount(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     is_anonymous: bool = False
     #: the node adds this
     content: Content = "other"
+    #: no mount, but a known store's directory in the container itself; `source` is only a key
+    is_in_container: bool = False
+
+
+class Writes(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """What a container has written outside its mounts."""
+
+    #: the first few with new or changed files, apart from temporary ones and caches
+    directories: tuple[str, ...] = ()
+    #: of all that it has written
+    size_bytes: int = 0
 
 
 class ComposeContainer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -45,3 +57,7 @@ class ComposeContainer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal
     mounts: tuple[ComposeMount, ...] = ()
     #: network → the JSON that connects it again
     endpoints: Mapping[str, str] = {}
+    #: of its platform's image; only the containerd store tells it
+    manifest_digest: str = ""
+    #: the node adds these before a take-over; None if they are not known
+    writes: Writes | None = None

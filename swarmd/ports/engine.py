@@ -6,7 +6,7 @@ from typing import Protocol
 import msgspec
 
 from swarmd.ports.clock import Timestamp
-from swarmd.ports.compose import ComposeContainer
+from swarmd.ports.compose import ComposeContainer, Writes
 
 
 class Mount(msgspec.Struct, frozen=True, kw_only=True):
@@ -248,6 +248,18 @@ class Engine(Protocol):
 
     async def list_compose_containers(self, project: str) -> Sequence[ComposeContainer]:
         """All containers that Docker Compose has made for a project, by name."""
+        ...
+
+    async def inspect_writes(self, container: ComposeContainer) -> Writes:
+        """What it has written outside its mounts.  The engine may have to read all its files."""
+        ...
+
+    def export_directory(self, container_id: str, path: str) -> AsyncGenerator[bytes, None]:
+        """A tar archive of what is in that directory of a container, which may be stopped."""
+        ...
+
+    async def find_image_of(self, container: ComposeContainer) -> EngineImage | None:
+        """The image that it runs, or else one with the same content that has taken its tag."""
         ...
 
     async def stop_container(self, container_id: str) -> None:

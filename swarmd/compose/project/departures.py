@@ -48,7 +48,6 @@ def _check_service(stack: str, written: model.Service, spec: api.ServiceSpec) ->
     check = container.get("Healthcheck", {})
     directory = f"{stack}_{DATA_DIRECTORY}"
     return {
-        "files outside volumes are lost at each restart": not container.get("ReadOnly"),
         "volumes without a name outlast `down`": any(
             source.startswith(f"{stack}_{UNNAMED}") for source in sources
         ),

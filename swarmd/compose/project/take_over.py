@@ -44,6 +44,8 @@ class Use(NamedTuple):
     @property
     def title(self) -> str:
         """For messages."""
+        if self.mount.is_in_container:
+            return f"the data at {self.mount.target} in container {self.container.name}"
         if self.mount.is_anonymous:
             return f"the anonymous volume at {self.mount.target} of {self.container.name}"
         return describe_source(self.mount.source)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from swarmd import compose
+from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project import adoption
 from swarmd.compose.project.data import Swarm, groups
@@ -25,6 +26,7 @@ from swarmd.model.features import IMAGE_VOLUMES_LEVEL
 from swarmd.model.names import BUILT, is_image, tagged_image
 from swarmd.model.project import COMPOSE, read_adopted_paths
 from swarmd.model.settings import home_label, is_sticky
+from swarmd.model.storage.databases import UNDECLARED_DATA, has_undeclared_data
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 from swarmd.model.storage.volumes import SHARED_HOME, UNNAMED, clean_paths, expand_slot, home_slot
 
@@ -64,6 +66,19 @@ def read_built_volumes(loaded: compose.Loaded, built: Mapping[str, answers.Image
     }
 
 
+def _is_store(spec: api.ServiceSpec) -> bool:
+    container = spec["TaskTemplate"]["ContainerSpec"]
+    words = container.get("Command") or (), container.get("Args") or ()
+    image = spec["Labels"].get(IMAGE_LABEL, "")
+    return not container.get("ReadOnly") and has_undeclared_data(image, *words)
+
+
+def _lacks_data_mount(spec: api.ServiceSpec) -> bool:
+    mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
+    has_mount = any(mount["Target"].rstrip("/") == UNDECLARED_DATA for mount in mounts)
+    return spec["Labels"].get(COMPOSE) == "yes" and not has_mount
+
+
 class VolumePlanner:
     """Adds the volumes without a name to the plan of a project's data.
 
@@ -88,7 +103,8 @@ class VolumePlanner:
     def _plan_with(self, declared: Paths) -> None:
         self._declared |= {name_in(self._stack, name): paths for name, paths in declared.items()}
         whole = self._base.whole or self._base.specs(self._base.files.loaded)
-        paths = {name: self._find_paths(name) for name in whole.services}
+        self._stores = {name for name, spec in whole.services.items() if _is_store(spec)}
+        paths = {name: self._find_paths(name, spec) for name, spec in whole.services.items()}
         progress = self._tasks.progress
         ended = {name for name in progress if progress[name]["Text"].startswith("completed")}
         naming = plan_names(whole, paths, self._swarm.services, ended - set(self._tasks.stopped))
@@ -121,10 +137,15 @@ class VolumePlanner:
                 adopted[item.old.service].add(item.old.path)
         return adopted
 
-    def _find_paths(self, name: str) -> Collection[str]:
+    def _find_paths(self, name: str, spec: api.ServiceSpec) -> Collection[str]:
         """The volume paths of the service's image or, if that is unknown, of its deployment."""
         running = (old.path for old in self._anonymous if old.service == name and old.path)
-        return self._declared.get(name, {*self._find_kept_mounts(name), *running})
+        former = {*self._find_kept_mounts(name), *running}
+        paths = self._declared.get(name, former)
+        deployed_image = self._swarm.services.get(name, {}).get("Labels", {}).get(IMAGE_LABEL)
+        # A new mount alone must not replace a task, whose container has the only copy.
+        may_mount = UNDECLARED_DATA in former or deployed_image != spec["Labels"].get(IMAGE_LABEL)
+        return {*paths, UNDECLARED_DATA} if name in self._stores and may_mount else paths
 
     def _find_kept_mounts(self, name: str) -> Mapping[str, str]:
         spec = self._swarm.services.get(name)
@@ -217,6 +238,11 @@ class VolumePlanner:
                     yield f"{short_name} keeps {paths} in a volume of each node"
                 elif SHARED_HOME not in spec["Labels"]:
                     yield f"each replica of {short_name} stays on its node, with its own {paths}"
+            if name in self._stores and name not in self._warnings and _lacks_data_mount(spec):
+                yield (
+                    f"{short_name} has no volume, so each restart empties it: if its data counts, "
+                    f"save that, and mount a named volume at {UNDECLARED_DATA}"
+                )
             for target in sorted(deployed.keys() - find_kept(self._stack, spec).keys()):
                 volume = expand_slot(deployed[target], 1)
                 yield f"{short_name} no longer mounts {volume} at {target}; the volume stays"

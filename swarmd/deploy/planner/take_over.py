@@ -16,11 +16,13 @@ from swarmd.deploy.planner._builds import replace_builds
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import PreconditionError
+from swarmd.lib.golang import size_text
+from swarmd.lib.printable import one_line
 from swarmd.model.names import familiar_image, short_image
 from swarmd.model.project import TAKEN_FROM_LABEL
 from swarmd.model.storage.folders import FINDER_FILE
 from swarmd.model.storage.take_over import Copy, Order, Phase
-from swarmd.ports.compose import ComposeContainer
+from swarmd.ports.compose import MAX_WRITTEN_DIRECTORIES, ComposeContainer
 
 
 class TakeOver:
@@ -87,8 +89,9 @@ class TakeOver:
             return deployed["TaskTemplate"]["ContainerSpec"]["Image"]
         if not container.image_id:
             raise self.origin.refuse(
-                f"the engine no longer has the image of {container.name}: let Compose recreate that "
-                "container first"
+                f"the engine no longer has the image of {container.name}: first run "
+                f"`docker compose up --detach --force-recreate --no-deps {name}` there. Files "
+                "outside that container's volumes are lost then"
             )
         written = loaded.written["services"][name]
         if "build" in written:
@@ -165,6 +168,9 @@ class TakeOver:
             else:
                 yield f"{use.title} is copied to volume {copy.volume}"
         yield from (f"network {name} is replaced by the stack's" for name in self.networks)
+        for name in self._names:
+            if own_name := self.loaded.written["services"][name].get("container_name"):
+                yield f"scripts with `docker exec {own_name}` need `swarmd -p {self.origin.stack} exec {name}`"
 
     def list_warnings(self, specs: compose.StackSpecs) -> Iterator[str]:
         """Yield a warning for each way in which the stack will differ from the installation."""
@@ -175,6 +181,7 @@ class TakeOver:
                 mode = services[name_in(self.origin.stack, name)]["Mode"]
                 if mode.get("Replicated", {}).get("Replicas", count) < count:
                     yield f"{name} has more containers under Compose: to keep that, add --scale {name}={count}"
+                yield from filter(None, map(_describe_writes, self.origin.list_replicas(name)))
                 if "pre_stop" in self.loaded.written["services"][name]:
                     yield f"Compose's {name} is stopped without its pre_stop hooks: if it needs them, run `docker compose stop` first"
         for container in self.origin.installation.containers:
@@ -206,6 +213,21 @@ def find_former_specs(
         if spec["TaskTemplate"]["ContainerSpec"]["Image"].startswith("sha256:")
         if not is_published(tags[name])
     }
+
+
+def _describe_writes(container: ComposeContainer) -> str:
+    """The warning for a container's files outside its mounts; empty if it has none."""
+    advice = "If they are data, first copy them into a volume: each task starts without them"
+    if (writes := container.writes) is None:
+        return f"It is not known whether {container.name} has files outside volumes. {advice}"
+    if not (writes.directories and writes.size_bytes):
+        return ""
+    shown = writes.directories[: MAX_WRITTEN_DIRECTORIES - 1]
+    more = " and more" if shown != writes.directories else ""
+    return one_line(
+        f"{container.name} has up to {size_text(writes.size_bytes)} of files outside volumes, in "
+        f"{', '.join(shown)}{more} (see `docker diff {container.name}`). {advice}"
+    )
 
 
 def _list_references(container: ComposeContainer) -> Iterator[str]:

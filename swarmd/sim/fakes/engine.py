@@ -23,7 +23,7 @@ from swarmd.ports import (
     LogChunk,
     Volume,
 )
-from swarmd.ports.compose import ComposeContainer
+from swarmd.ports.compose import ComposeContainer, Writes
 from swarmd.ports.engine import EngineImage, Exec, Writer
 from swarmd.sim.fakes.engine_requests import CreateRequest
 from swarmd.sim.fakes.engine_state import BROKEN, EngineState, archive_of, fate_of, volume_path
@@ -180,6 +180,20 @@ class SimEngine:
         """As `Engine.list_compose_containers`.  It takes no time."""
         await self._reach()
         return self._state.list_compose_containers(project)
+
+    async def inspect_writes(self, container: ComposeContainer) -> Writes:
+        """As `Engine.inspect_writes`.  It takes no time."""
+        await self._reach()
+        return container.writes or Writes()
+
+    async def export_directory(self, container_id: str, path: str) -> AsyncGenerator[bytes, None]:
+        """As `Engine.export_directory`: one chunk for each write."""
+        for write in (await self._call()).directories[f"{container_id}:{path}"]:
+            yield write.encode()
+
+    async def find_image_of(self, container: ComposeContainer) -> EngineImage | None:
+        """As `Engine.find_image_of`."""
+        return await self.inspect_image(container.image_id)
 
     async def stop_container(self, container_id: str) -> None:
         """As `Engine.stop_container`."""

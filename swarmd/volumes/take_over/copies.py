@@ -1,5 +1,6 @@
 """Copies the mounts of Compose's containers into new volumes, which get their names when complete."""
 
+import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
@@ -29,6 +30,8 @@ class _Transfer(NamedTuple):
     incoming_path: str
     volume: str
     labels: Mapping[str, str]
+    #: if it is set, `source_path` is in that container
+    container: ComposeContainer | None = None
 
 
 class Copies:
@@ -50,17 +53,26 @@ class Copies:
         for copy in self._order.copies:
             self._files.check_programs()
             self._transfers.append(transfer := await self._prepare_transfer(copy, containers))
-            self.total_bytes += await self._files.size(transfer.source_path)
+            if transfer.container:
+                self.total_bytes += (
+                    await self._engine.inspect_writes(transfer.container)
+                ).size_bytes
+            else:
+                self.total_bytes += await self._files.size(transfer.source_path)
         for transfer in self._transfers[:1]:
             await LocalVolumes(self._ports).check_room(transfer.incoming_path, self.total_bytes)
 
     async def _prepare_transfer(
         self, copy: Copy, containers: Sequence[ComposeContainer]
     ) -> _Transfer:
-        mounts = {(c.id, mount.target): mount for c in containers for mount in c.mounts}
-        mount = mounts.get((copy.container, copy.target))
-        if mount is None or not (path := await find_path(self._ports, mount)):
-            raise PreconditionError(f"Compose has no folder or local volume at {copy.target}")
+        mounts = {(c.id, mount.target): (c, mount) for c in containers for mount in c.mounts}
+        refusal = PreconditionError(f"Compose has no folder or local volume at {copy.target}")
+        if (copy.container, copy.target) not in mounts:
+            raise refusal
+        container, mount = mounts[copy.container, copy.target]
+        path = mount.target if mount.is_in_container else await find_path(self._ports, mount)
+        if not path:
+            raise refusal
         name, labels = copy.volume, copy.labels
         if name == mount.source:
             name, labels = name_kept_copy(name, self._ports.clock.wall()), {}
@@ -68,6 +80,8 @@ class Copies:
         await self._check_unused(name)
         incoming = f"{copy.volume}{INCOMING_INFIX}{self._order.run[-8:]}"
         created = await self._engine.create_volume(incoming, self._labels)
+        if mount.is_in_container:
+            return _Transfer(path, "", incoming, created.path, name, labels, container)
         if is_within(created.path, path):
             raise PreconditionError(
                 f"{describe_source(mount.source)} holds the engine's own data: mount it by its "
@@ -83,6 +97,8 @@ class Copies:
         """Copy what has changed since the last call."""
         self.done_bytes = 0
         for transfer in self._transfers:
+            if transfer.container:
+                continue
             await self._files.copy(
                 transfer.source_path,
                 transfer.incoming_path,
@@ -90,6 +106,14 @@ class Copies:
                 is_live=is_live,
                 file_name=transfer.file_name,
             )
+
+    async def export_from_containers(self) -> None:
+        """Copy the directories that are no mounts.  Call it once, when their containers have stopped."""
+        for transfer in self._transfers:
+            if transfer.container:
+                archive = self._engine.export_directory(transfer.container.id, transfer.source_path)
+                async with contextlib.aclosing(archive):
+                    await self._files.unpack(transfer.incoming_path, archive)
 
     def _update_progress(self, offset: int, done: int) -> None:
         self.done_bytes = min(offset + done, self.total_bytes)

@@ -1,19 +1,23 @@
 """Lists, stops and restores the containers and networks of one project of Docker Compose."""
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from swarmd.engine.compose import build_holder_request, build_network_request
-from swarmd.errors import PreconditionError, SwarmError
+from swarmd.errors import EngineError, PreconditionError, SwarmError
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.take_over import Installation
 from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL, is_system_path
-from swarmd.ports import Container
+from swarmd.ports import Container, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.ports.compose import ComposeContainer, ComposeMount
+
+#: For all containers of a project.  A manager waits only a little longer for the whole answer.
+_WRITES_TIMEOUT_S: Seconds = 8.0
 
 
 async def find_path(ports: Ports, mount: ComposeMount) -> str:
@@ -57,8 +61,19 @@ class LocalInstallation:
         described = [await self._describe_container(container) for container in containers]
         return Installation(containers=tuple(described), networks=networks)
 
+    async def add_writes(self, installation: Installation) -> Installation:
+        """Add what each container has written outside its mounts, if the engine tells it in time."""
+        containers = list(installation.containers)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_WRITES_TIMEOUT_S):
+                for index, container in enumerate(containers):
+                    with contextlib.suppress(EngineError):  # the plan says that it is not known
+                        writes = await self._engine.inspect_writes(container)
+                        containers[index] = replace(container, writes=writes)
+        return replace(installation, containers=tuple(containers))
+
     async def _describe_container(self, container: ComposeContainer) -> ComposeContainer:
-        image = await self._engine.inspect_image(container.image_id)
+        image = await self._engine.find_image_of(container)
         return replace(
             container,
             image_id=image.id if image else "",
@@ -68,7 +83,7 @@ class LocalInstallation:
         )
 
     async def _describe_mount(self, mount: ComposeMount) -> ComposeMount:
-        if not (path := await find_path(self._ports, mount)):
+        if mount.is_in_container or not (path := await find_path(self._ports, mount)):
             return mount
         contents = {None: "file", True: "files", False: "empty"}
         return replace(mount, content=contents[await self._ports.volume_files.has_files(path)])

@@ -98,11 +98,18 @@ class TakeOvers:
     async def describe(self, project: str) -> Installation:
         """The project's installation here.  Raises SwarmError or OSError."""
         previous = self._jobs[project].phase if project in self._jobs else Phase.NONE
-        installation = await LocalInstallation(self._ports, project).describe()
+        local = LocalInstallation(self._ports, project)
+        installation = await local.describe()
+        if previous in (Phase.NONE, Phase.REVERTED) or self._has_run_again(project, installation):
+            installation = await local.add_writes(installation)
         job = self._jobs.get(project)
-        if job is None or (job.phase.is_committed and job.has_run_again(installation.containers)):
+        if job is None or self._has_run_again(project, installation):
             return installation
         return replace(installation, phase=previous if previous.is_busy else job.phase)
+
+    def _has_run_again(self, project: str, installation: Installation) -> bool:
+        job = self._jobs.get(project)
+        return bool(job and job.phase.is_committed and job.has_run_again(installation.containers))
 
     def list_faults(self) -> Iterator[Fault]:
         """The take-overs that have left Compose's containers stopped, and did not complete."""
@@ -281,8 +288,9 @@ class _Job:
                 break
         # The containerd store may have dropped the image of an orphan or of an old one-off.
         copied = {copy.container for copy in self._journal.order.copies}
-        image_id = next((c.image_id for c in containers if c.id in copied), "")
-        await self._local.hold_volumes(image_id, self._copies.kept)
+        owner = next((container for container in containers if container.id in copied), None)
+        image = await self._ports.engine.find_image_of(owner) if owner else None
+        await self._local.hold_volumes(image.id if image else "", self._copies.kept)
         self._enter_phase(Phase.COPIED)
         await self._wait_until(lambda: self._goal is not Phase.COPIED)
 
@@ -298,6 +306,7 @@ class _Job:
         await self._local.stop(containers)
         starts = {c.id: c.started_at for c in await self._local.list_containers(order.containers)}
         await self._copy_while_wanted(is_live=False)
+        await self._copies.export_from_containers()
         await self._local.remove_networks(networks)
         for container in await self._local.list_containers(order.containers):
             if container.is_running or container.started_at != starts[container.id]:

@@ -1,12 +1,16 @@
 """A project of the real Docker Compose is taken over from another folder, as from a laptop."""
 
+import contextlib
+import hashlib
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.real.data.test_from_compose import Operator
+from tests.real.services.test_images import _containerd_store
 from tests.real.swarm import RealSwarm
 from tools.lab.lab import Lab
 
@@ -126,3 +130,76 @@ def test_all_data_comes_along_under_the_images_that_ran(operator: Operator, tmp_
     # Its new node has the image, but not the tag.
     operator.run(1, "cd laptop && swarmd down && swarmd up --detach app")
     check_data(operator, stops=5)
+
+
+STORE_FILE = """
+name: notes
+services:
+  store: {image: notes.invalid/redis, init: true, container_name: store}
+  app:
+    image: notes.invalid/redis
+    init: true
+    command: sh -c 'mkdir /uploads; echo photo > /uploads/a; echo x > /tmp/x; exec sleep 1000'
+    labels: {traefik.enable: "true"}
+    volumes: ["/var/run/docker.sock:/docker.sock"]
+"""
+#: Like Redis 8, it declares no volume, and saves when it stops.
+STORE_DOCKERFILE = """
+FROM busybox
+RUN mkdir /data && chown 70:71 /data
+WORKDIR /data
+CMD ["sh", "-c", "trap 'echo saved >> dump.rdb; exit' TERM; sleep 1000 & wait # redis-server"]
+"""
+
+
+def rebuild_with_the_same_content(operator: Operator, folder: Path) -> None:
+    """As BuildKit does: a new index with the same manifest gets the tag, and the old one goes."""
+    operator.run(1, "docker save -o image.tar notes.invalid/redis && mkdir oci")
+    operator.run(1, "tar -C oci -xf image.tar && rm oci/manifest.json")
+    index = json.loads((folder / "oci/index.json").read_text())
+    (manifest,) = index["manifests"]
+    annotations = manifest.pop("annotations")
+    architecture = operator.run(1, "docker version -f '{{.Server.Arch}}'").strip()
+    platform = {"os": "linux", "architecture": architecture}
+    blob = json.dumps({**index, "manifests": [manifest | {"platform": platform}]}).encode()
+    digest = hashlib.sha256(blob).hexdigest()
+    (folder / "oci/blobs/sha256" / digest).write_bytes(blob)
+    outer = {"mediaType": index["mediaType"], "digest": f"sha256:{digest}", "size": len(blob)}
+    index["manifests"] = [outer | {"annotations": annotations}]
+    (folder / "oci/index.json").write_text(json.dumps(index))
+    operator.run(1, "docker compose stop && tar -C oci -c . | docker load")
+    old_id = "$(docker inspect -f '{{.Image}}' store)"
+    operator.run(1, f"docker rmi -f {old_id}; ! docker image inspect {old_id}")
+    operator.run(1, "docker start store notes-app-1 || docker ps -a")
+
+
+@pytest.mark.parametrize("store", ["classic", "containerd"])
+def test_a_stores_files_come_along_and_others_are_named(
+    operator: Operator, tmp_path, store
+) -> None:
+    swarm = operator.swarm
+    (tmp_path / "compose.yaml").write_text(STORE_FILE)
+    (tmp_path / "Dockerfile").write_text(STORE_DOCKERFILE)
+    with contextlib.ExitStack() as stack:
+        if store == "containerd":
+            operator.run(1, "docker save -o busybox.tar busybox")
+            stack.enter_context(_containerd_store(swarm, swarm.host(1)))
+            operator.run(1, "docker load -qi busybox.tar")
+        stack.callback(operator.run, 1, "docker compose down; docker rmi -f notes.invalid/redis")
+        stack.callback(operator.run, 1, "swarmd down --volumes --yes", status=None)
+        operator.run(1, "DOCKER_BUILDKIT=0 docker build -q -t notes.invalid/redis .")
+        operator.run(1, "docker compose up -d && docker exec -u 70:71 store touch dump.rdb")
+        if store == "containerd":
+            rebuild_with_the_same_content(operator, tmp_path)
+        assert "the data at /data in container store" in operator.run(1, "swarmd up", status=1)
+        output = operator.run(1, "swarmd up --take-over")
+        assert re.search(
+            r"notes-app-1 has up to \S+B of files outside volumes, in /uploads \(", output
+        )
+        assert "store has up to" not in output
+        assert "`docker exec store` need `swarmd -p notes exec store`" in output
+        assert f"the project runs on {swarm.host(1)}" in output
+        assert "Nothing had to change" in operator.run(1, "swarmd up")
+        operator.run(1, "swarmd restart store")
+        found = operator.run(1, "swarmd exec store sh -c 'stat -c %u:%g . dump.rdb; cat dump.rdb'")
+        assert found.split() == ["70:71", "70:71", *["saved"] * (2 if store == "classic" else 3)]

@@ -69,6 +69,28 @@ def read_rows(site: Site, *names: str) -> dict[str, list[str]]:
     }
 
 
+def test_redis_keeps_its_directory_but_no_running_one_is_replaced_for_that(
+    site: Site, monkeypatch
+) -> None:
+    write(old={"image": "redis:8"})
+    with monkeypatch.context() as patch:  # as 0.4 did
+        patch.setattr("swarmd.deploy.planner.image_volumes._is_store", lambda _: False)
+        run(site, "swarmd up")
+    before = list_tasks(site, "old")
+    client = {"image": "redis:8", "command": "redis-cli monitor"}
+    write(old={"image": "redis:8"}, new={"image": "redis:8"}, client=client)
+    plan = run(site, UP)
+    site.user.wait(5)
+    assert "old has no volume, so each restart empties it" in plan
+    assert [task.id for task in list_tasks(site, "old")] == [task.id for task in before]
+    rows = write_rows(site, "old", "new", "client")
+    assert rows == {"new.1": ["row new.1"]}
+    write(old={"image": "redis:9"}, new={"image": "redis:9"}, client=client)
+    assert "has no volume" not in run(site, "swarmd up")
+    assert read_rows(site, "old", "new", "client") == rows | {"old.1": []}
+    assert "Nothing had to change" in run(site, "swarmd up")
+
+
 def test_each_replica_keeps_its_own_through_updates_a_drain_and_down(site: Site) -> None:
     services = {"db": {}, "web": TWO, "pool": TWO | {"volumes": ["data:/d"]}}
     write(**services)

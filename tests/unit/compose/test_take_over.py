@@ -8,7 +8,7 @@ import pytest
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.take_over import Origin
 from swarmd.deploy.take_over.switch import may_have_written
-from swarmd.engine.compose import build_network_request, parse_container
+from swarmd.engine.compose import build_network_request, list_written_directories, parse_container
 from swarmd.errors import PreconditionError
 from swarmd.model.storage.take_over import Installation
 from swarmd.ports.compose import ComposeContainer, ComposeMount
@@ -126,6 +126,43 @@ def test_only_labels_that_no_built_image_has_show_a_container_of_compose(label: 
         "NetworkSettings": {"Networks": None},
     }
     assert (parse_container(json.dumps(inspected).encode()) is None) == (label == "service")
+
+
+@pytest.mark.parametrize(
+    ("mounts", "host_config", "is_kept"),
+    [
+        ([], {}, True),
+        ([{"Type": "tmpfs", "Destination": "/data/"}], {}, False),
+        ([], {"Tmpfs": {"/data": ""}}, False),
+        ([], {"ReadonlyRootfs": True}, False),
+    ],
+)
+def test_the_directory_of_redis_counts_as_a_volume(mounts, host_config, is_kept) -> None:
+    config = {"Labels": {"com.docker.compose.config-hash": "1"}, "Hostname": "", "Image": "redis:8"}
+    inspected = {
+        **dict.fromkeys(("Id", "Name", "Image"), "a"),
+        "Config": config | {"WorkingDir": "/data", "Cmd": ["redis-server"]},
+        "HostConfig": {"RestartPolicy": {"Name": "", "MaximumRetryCount": 0}, **host_config},
+        "State": {"Running": True, "StartedAt": ""},
+        "Mounts": mounts,
+        "NetworkSettings": {"Networks": None},
+    }
+    found = parse_container(json.dumps(inspected).encode()).mounts
+    assert [(m.target, m.is_in_container) for m in found] == [("/data", True)] * is_kept
+
+
+def test_only_lasting_files_outside_mounts_are_named() -> None:
+    written = (
+        "/app /app/db.sqlite /app/media /app/media/2026 /app/media/2026/a.png /state.json "
+        "/var /var/www /var/www/html /var/www/html/up /var/www/html/up/a "
+        "/tmp /tmp/a /run /run/a /var/cache /var/cache/nginx /usr /usr/sbin /usr/sbin/docker-init "
+        "/opt /opt/__pycache__ /opt/__pycache__/a.pyc /opt/a.pid /srv /srv/rows /etc"
+    )
+    changes = [{"Path": path, "Kind": 1} for path in written.split()]
+    changes.append({"Path": "/etc/default.conf", "Kind": 2})
+    found = list_written_directories(json.dumps(changes).encode(), ["/srv/rows"])
+    assert found == ("/", "/app", "/var/www/html")
+    assert list_written_directories(b"null", []) == ()
 
 
 def test_each_replica_needs_a_slot() -> None:

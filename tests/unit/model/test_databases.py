@@ -3,7 +3,7 @@
 import pytest
 
 from swarmd.model.spec import ContainerSpec, Mount, ServiceMode, ServiceSpec, TaskSpec
-from swarmd.model.storage.databases import find_database_volumes
+from swarmd.model.storage.databases import find_database_volumes, has_undeclared_data
 
 DATA = {"/var/lib/postgresql/data": "data"}
 
@@ -31,3 +31,24 @@ def test_a_server_is_known_by_its_image_or_command(image, words, mounts, expecte
     template = TaskSpec(force_update=0, container_spec=container)
     spec = ServiceSpec(name="db", labels={}, task_template=template, mode=ServiceMode())
     assert find_database_volumes(spec) == expected
+
+
+@pytest.mark.parametrize(
+    ("image", "entrypoint", "command", "expected"),
+    [
+        ("redis", (), (), True),
+        ("mirror.test:5000/library/redis:8@sha256:0", (), ("--appendonly", "yes"), True),
+        ("valkey/valkey", ("tini", "--", "docker-entrypoint.sh"), ("valkey-server",), True),
+        ("redis", (), ("/etc/redis.conf",), True),
+        ("redis", ("sh", "-c"), ("redis-server --requirepass $P",), True),
+        ("redis", (), ("--save", "", "--appendonly", "yes"), True),
+        ("redis", (), ("redis-server", "--save", ""), False),
+        ("redis", (), ("redis-cli", "ping"), False),
+        ("redis", ("redis-cli",), ("-h", "redis"), False),
+        ("redis", (), ("redis-server", "/s.conf", "--sentinel"), False),
+        ("bitnami/redis", (), (), False),
+        ("redis-exporter", (), (), False),
+    ],
+)
+def test_a_store_without_a_volume_is_known(image, entrypoint, command, expected) -> None:
+    assert has_undeclared_data(image, entrypoint, command) == expected

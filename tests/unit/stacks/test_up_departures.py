@@ -28,7 +28,6 @@ SERVICES = {
 }
 PLAN = """
   unlike under Compose:
-    files outside volumes are lost at each restart: default
     volumes without a name outlast `down`: anonymous
     edits of mounted files arrive only with `up`: reader, writer
     writes to mounted folders stay in their volumes: writer

@@ -1,0 +1,57 @@
+"""Asks the engine about the files and the image of a container that Docker Compose has made."""
+
+from collections.abc import AsyncGenerator
+from typing import Any
+from urllib.parse import quote
+
+from swarmd.engine import compose, observe
+from swarmd.engine.calls import EngineCalls
+from swarmd.errors import EngineError
+from swarmd.ports.compose import ComposeContainer, Writes
+from swarmd.ports.engine import EngineImage
+
+_EXPORT_SILENCE_S = 120.0
+
+
+async def inspect_writes(calls: EngineCalls, container: ComposeContainer) -> Writes:
+    """As `Engine.inspect_writes`."""
+    path = f"/containers/{container.id}"
+    found = observe.decoded(await calls.call("GET", f"{path}/json", {"size": "1"}), dict[str, Any])
+    targets = [mount["Destination"] for mount in found["Mounts"] or ()]
+    targets += found["HostConfig"].get("Tmpfs") or ()
+    targets += (mount.target for mount in container.mounts)
+    changes = await calls.call("GET", f"{path}/changes")
+    return Writes(
+        directories=compose.list_written_directories(changes, targets),
+        size_bytes=max(found.get("SizeRw") or 0, 0),
+    )
+
+
+async def export_directory(
+    calls: EngineCalls, container_id: str, path: str
+) -> AsyncGenerator[bytes, None]:
+    """As `Engine.export_directory`.  With the dot, the archive's names begin below the directory."""
+    route, query = f"/containers/{container_id}/archive", {"path": f"{path}/."}
+    async with calls.stream("GET", route, query, silence_s=_EXPORT_SILENCE_S) as answer:
+        async for chunk in answer.content.iter_any():
+            yield chunk
+
+
+async def find_same_image(calls: EngineCalls, container: ComposeContainer) -> EngineImage | None:
+    """The image that has the container's tag now, if it includes the container's manifest.
+
+    In the containerd store each build has a new attestation, and so a new id.  The engine drops the
+    former image, while Compose keeps a container whose content has not changed.
+    """
+    if not container.manifest_digest:
+        return None
+    try:
+        route = f"/images/{quote(container.image, safe='/:@')}/json"
+        data = await calls.call("GET", route, {"manifests": "1"})
+    except EngineError as error:
+        if error.status == 404:
+            return None
+        raise
+    manifests = observe.decoded(data, dict[str, Any]).get("Manifests") or ()
+    is_same = any(m["ID"] == container.manifest_digest and m["Available"] for m in manifests)
+    return observe.image(data) if is_same else None
