@@ -10,19 +10,49 @@ from swarmd.client.polling import Deadline, poll, retry
 from swarmd.compose import api, model
 from swarmd.compose.containers import volume_name
 from swarmd.compose.project.data import Swarm
-from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
+from swarmd.compose.project.mounts import (
+    DATA_DIRECTORY,
+    UNNAMED,
+    find_uses,
+    name_data_directory,
+    show_path,
+)
+from swarmd.deploy.facts import look_at
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.up import relabel
 from swarmd.errors import ErrorCode, NotPermittedError, UnavailableError
-from swarmd.lib.printable import one_line
+from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import home_service
+from swarmd.model.storage.folders import FILE_SUFFIX
 from swarmd.model.storage.operation import KEPT_SUFFIX
 from swarmd.model.storage.volumes import old_copy_label
 from swarmd.model.storage.writers import describe_holders
 
 #: A node removes the containers of a removed service a little later.
 _RELEASE_TIMEOUT_S, _POLL_INTERVAL_S = 30.0, 0.5
+_STALE_FOLDERS = (
+    "The current files of these paths stay in the swarm, for the next `swarmd up`. Docker Compose "
+    "would start on older ones: fetch them first."
+)
+
+
+def describe_stale_folders(client: Client, stack: str, loaded: compose.Loaded) -> list[str]:
+    """Lines on the project's paths that lack what its deployed services have written there."""
+    writers = {
+        source: writer
+        for source, uses in sorted(find_uses(loaded).items())
+        if (writer := next((use for use in uses if not use.mount.get("read_only")), None))
+    }
+    swarm, lines = look_at(client, stack) if writers else None, []
+    for source, writer in writers.items():
+        volume = f"{stack}_{name_data_directory(loaded.folder, source)}"
+        if swarm and (any(swarm.users(volume)) or any(swarm.users(volume + FILE_SUFFIX))):
+            mount = quote_word(f"{writer.name}:{writer.mount.get('target')}")
+            archive = quote_word(f"{volume}.tar")
+            command = f"swarmd volume export -p {quote_word(stack)} {mount} {archive}"
+            lines.append(one_line(f"  {show_path(loaded, source)}: `{command}`"))
+    return [_STALE_FOLDERS, *lines] if lines else []
 
 
 def external_objects(loaded: compose.Loaded | None) -> set[tuple[str, str]]:

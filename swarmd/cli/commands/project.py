@@ -26,6 +26,7 @@ from swarmd.compose.relations import name_in
 from swarmd.deploy.commit import repeat_while_outdated
 from swarmd.deploy.down import (
     check_may_remove,
+    describe_stale_folders,
     external_objects,
     forget_homes,
     own_volumes,
@@ -322,8 +323,11 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         raise SeveralError([str(error), other]) from error
     external = external_objects(loaded)
     if not flags["volumes"]:
+        stale = describe_stale_folders(client, project.name, loaded) if loaded else []
         stop_following(client, project.name)
         remove_stacks(session, [project.name], detach=False, purge=False, kept=external)
+        for line in stale:
+            click.echo(line)
         return
     swarm = look_at(client, project.name)
     are_its_files = bool(flags["file"]) or not flags["project_name"]  # as in Compose

@@ -143,7 +143,10 @@ def test_a_plain_up_names_the_take_over_and_changes_nothing_after_it(blog: Blog)
     assert f'"Hostname": "{ID[:12]}"' in blog.user.ok(
         blog.manager, "swarmd service inspect blog_db"
     )
-    blog.user.ok(blog.manager, "swarmd down")
+    removal = blog.user.ok(blog.manager, "swarmd down")
+    assert "./media: `swarmd volume export -p blog db:/media blog_dir.media.tar`" in removal
+    blog.user.ok(blog.manager, find_commands(removal)[-1])
+    assert blog.rows[-1].encode() in Path("blog_dir.media.tar").read_bytes()
     assert "taken over already" in blog.user.refused(blog.manager, TAKE_OVER)
     blog.user.wait(10)
     del blog.engine.containers[ID], blog.engine.sources[ID]
