@@ -19,7 +19,7 @@ from swarmd.cli.commands.daily.target import fetch_container_name, find_task
 from swarmd.cli.commands.stats import is_available, show
 from swarmd.client import https
 from swarmd.client.http import local_host
-from swarmd.errors import PreconditionError
+from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.linux.ca_roots import read_roots
 
 _SHELLS = ("sh", "ash", "bash", "dash", "zsh")
@@ -36,6 +36,8 @@ class Passed(click.Command):
     def invoke(self, ctx: click.Context) -> Any:
         """Run the docker CLI.  Raises PreconditionError if it is missing."""
         session: Session = ctx.obj
+        if self.name == "top" and not ctx.args:  # as typed for Compose, which lists all services
+            raise InvalidArgumentError("name a service or a task, as in `swarmd top web`")
         args = _resolve_services(session, str(self.name), ctx.args)  # this may change the swarm
         if self.name == "cp" and "--help" not in ctx.args and session.client.is_limited():
             raise PreconditionError(  # docker would only say that the path is missing

@@ -415,11 +415,21 @@ class _Placing:
         if not found and (doubt := swarm.explain_doubt(store.name, swarm.nodes)):
             raise self._refusal(store.service, doubt).with_code(swarm.classify_doubt(swarm.nodes))
         if store.is_external and not found:
+            others = ", ".join(sorted(self._list_missing_externals() - {store.name}))
+            names = f"{store.name}, nor {others}" if others else store.name
             raise self._refusal(
                 store.service,
-                f"no node has the external volume {store.name}: run `docker volume create` on one",
+                f"no node has the external volume {names}: run `docker volume create` on one",
             )
         return found
+
+    def _list_missing_externals(self) -> set[str]:
+        """Those of the whole project, so that one attempt names them all."""
+        specs, swarm = self._specs.services, self._swarm
+        stores = (store for name, spec in specs.items() for store in _stores(name, spec, swarm))
+        return {
+            store.name for store in stores if store.is_external and not swarm.copies(store.name)
+        }
 
     def _by_use(self, store: _Store, homes: set[str]) -> set[str]:
         copies, old = self._swarm.copies(store.name), old_copy_label(store.name)

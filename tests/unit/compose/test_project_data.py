@@ -24,6 +24,7 @@ volumes:
   one:
   two:
   old: {external: true}
+  older: {external: true}
   nfs: {driver_opts: {type: nfs, o: addr=a, device: ":/a"}}
 """
 
@@ -207,7 +208,8 @@ def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> No
         ("volumes: [one:/d]", swarm("s_one@n1", "b@n2", silent="n2"), "n2 may have its data"),
         ("volumes: [old:/d]", swarm(silent="n2"), "n2 may have volume old"),
         ("volumes: [./data:/d]", swarm(silent="n2"), "n2 may have volume s_dir.data"),
-        ("volumes: [old:/d]", swarm(), "no node has the external volume old"),
+        ("volumes: [old:/d]", swarm(), "no node has the external volume old: run"),
+        ("volumes: [old:/d, older:/e]", swarm(), "the external volume old, nor older: run"),
         ("volumes: [/srv/media:/d]", swarm(), "/srv/media is another directory on each node"),
         ("volumes: [one:/d], deploy: {mode: replicated-job}", swarm(), "cannot be kept with s_one"),
         ("volumes: [../missing:/d]", swarm(), "../missing is outside the project"),

@@ -33,3 +33,5 @@ def test_exec_becomes_the_docker_command_on_swarmd_s_socket(tmp_path: Path) -> N
     )
     assert (ran.returncode, ran.stdout) == (1, "")
     assert "needs the docker command: install it" in ran.stderr
+    ran = subprocess.run(command[:6], capture_output=True, text=True, check=False)
+    assert (ran.returncode, "name a service or a task" in ran.stderr) == (1, True)
