@@ -2,6 +2,7 @@
 
     catalogue   finds templates in a folder or a git repository, and caches the latter
     template    parses a template, and lists its parameters
+    _toml       reads TOML as leniently as Dokploy does
     values      evaluates its variables and generators
     secrets     the markers that stand for secrets until a node fills them in
     convert     makes a plain Compose project of it

@@ -3,8 +3,7 @@
 import json
 import posixpath
 import re
-from collections.abc import Collection, Iterable
-from pathlib import PurePosixPath
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from swarmd.engine.observe import decoded
@@ -112,12 +111,16 @@ def list_written_directories(changes: bytes, targets: Collection[str]) -> tuple[
         if kind != _DELETED and path not in parents and not _DISPOSABLE.search(path)
         if not any(is_within(path, target) for target in targets)
     }
-    outermost = directories - {
-        directory
-        for directory in directories
-        if any(str(p) in directories for p in PurePosixPath(directory).parents[:-1])
-    }
+    outermost = (
+        directory for directory in directories if directories.isdisjoint(_list_ancestors(directory))
+    )
     return tuple(sorted(outermost)[:MAX_WRITTEN_DIRECTORIES])
+
+
+def _list_ancestors(path: str) -> Iterator[str]:
+    """Without the root, whose own files say nothing about the directories in it."""
+    while (path := posixpath.dirname(path)) not in ("/", ""):
+        yield path
 
 
 def _select(values: dict[str, Any], keys: Iterable[str]) -> dict[str, Any]:

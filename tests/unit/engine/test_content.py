@@ -9,7 +9,7 @@ import pytest
 from aiohttp import web
 
 from swarmd.agent.actions import Pull
-from swarmd.engine import client, content
+from swarmd.engine import _removal, content
 from swarmd.engine.archive import digest_of
 from swarmd.engine.client import DockerEngine
 from swarmd.engine.log_settings import measure_logs
@@ -115,7 +115,7 @@ async def test_a_cancelled_pull_does_not_stay_on_a_full_disk(
         await asyncio.Event().wait()
         return answer
 
-    monkeypatch.setattr(client, "is_nearly_full", lambda _folder: is_full)
+    monkeypatch.setattr(_removal, "is_nearly_full", lambda _folder: is_full)
     fake.on("GET /info", lambda: says(json.dumps({"DriverStatus": status})))
     fake.on("POST /images/create", lambda: stall)
     async with (
