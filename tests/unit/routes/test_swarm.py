@@ -202,7 +202,9 @@ def test_requests_wake_a_service_and_scale_it(shop: Shop):
     )
     proxy, key = proxies(shop)[1], routes(shop)["a.test"].key
     proxy.counts[key] = Counts(requests=1, retries=1)
-    shop.wait(3)
+    shop.wait(1)
+    assert len(list(shop.view.tasks())) == 1
+    shop.wait(6)  # its pull may take four seconds
     assert len(tasks(shop)) == 1
     for _ in range(30):
         proxy.counts[key] = proxy.counts[key].plus(Counts(requests=28))
