@@ -5,7 +5,6 @@ would find that image again.  Once it has no name, its removal writes nothing.
 """
 
 import asyncio
-import json
 from collections.abc import Awaitable, Callable
 
 from swarmd.engine import observe
@@ -16,7 +15,7 @@ from swarmd.ports.engine import EngineImage, EngineInfo
 
 _NO_SPACE = "no space left on device"
 #: The filter of a prune that removes no image.
-_NO_IMAGE = {"filters": json.dumps({"label": ["swarmd.matches-no-image"]})}
+_NO_IMAGE = {"filters": '{"label":["swarmd.matches-no-image"]}'}
 
 
 async def remove_image(
