@@ -6,6 +6,7 @@ For each address: new and kept connections, new and kept UDP sockets, side by si
 when they begin, and in the end one line of JSON for each way (see `Way`).
 """
 
+import contextlib
 import json
 import signal
 import socket
@@ -126,11 +127,19 @@ class Datagrams:
         return made
 
 
+def _wake_relay(address: str, port: int) -> None:
+    """A node starts its relay for the first IPv6 client, who may wait longer than one of UDP does."""
+    with contextlib.suppress(OSError):  # the clients count a lasting fault
+        Stream(address, port, is_kept=False).ask()
+
+
 def main(port: int, addresses: list[str]) -> None:
     """Returns after SIGTERM."""
     signal.signal(signal.SIGTERM, lambda *_: _IS_OVER.set())
     ways, threads = [], []
     for address in addresses:
+        if ":" in address:
+            _wake_relay(address, port)
         for kind in (Stream, Datagrams):
             for is_kept in (False, True):
                 word = f"{'kept' if is_kept else 'new'} {'TCP' if kind is Stream else 'UDP'}"
