@@ -42,8 +42,10 @@ def check_names_after_crash(trial: Trial) -> None:
     home.run("mkdir", "-p", SLOW_RESTART.rpartition("/")[0])
     home.run("tee", SLOW_RESTART, data=b"[Service]\nRestartSec=600\n")
     home.run("systemctl", "daemon-reload")
-    trial.signal("KILL")
     lookup = ("docker", "exec", container, "nslookup", "-type=a", "tasks.asker.")
+    home.eventually("the daemon knows the name", lambda: "Name:" in home.tried(*lookup)[1])
+    time.sleep(3)  # it saves its names at most once a second
+    trial.signal("KILL")
     home.eventually("the name resolves", lambda: "Name:" in home.tried(*lookup)[1], 15)
     assert home.tried("systemctl", "is-active", "swarmd")[0]
     home.run("rm", SLOW_RESTART)
