@@ -181,7 +181,13 @@ async def test_the_disk_usage_has_images_containers_and_volumes(
         await engine.remove_container("full")
         assert after["images"] >= (await engine.inspect_image("busybox")).size_bytes // 2 > 0
     grown = {name: (after[name] - before[name]) // 10**6 for name in after}
-    assert grown == {"images": 0, "containers": 3, "volumes": 5, "build cache": 0}
+    assert grown == {
+        "images": 0,
+        "containers": 3,
+        "containers' logs": 0,
+        "volumes": 5,
+        "build cache": 0,
+    }
 
 
 async def test_the_engines_port_drives_a_real_container(engine_socket: str, docker: Cli) -> None:
