@@ -8,7 +8,7 @@ from typing import Any
 
 from swarmd.engine.observe import decoded
 from swarmd.model.labels import TASK_ID_LABEL
-from swarmd.model.storage.databases import UNDECLARED_DATA, has_undeclared_data
+from swarmd.model.storage.undeclared import UNDECLARED_DATA, has_undeclared_data
 from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL, is_within
 from swarmd.ports.compose import MAX_WRITTEN_DIRECTORIES, ComposeContainer, ComposeMount
 

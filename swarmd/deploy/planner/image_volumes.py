@@ -26,8 +26,8 @@ from swarmd.model.features import IMAGE_VOLUMES_LEVEL
 from swarmd.model.names import BUILT, is_image, tagged_image
 from swarmd.model.project import COMPOSE, read_adopted_paths
 from swarmd.model.settings import home_label, is_sticky
-from swarmd.model.storage.databases import UNDECLARED_DATA, has_undeclared_data
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
+from swarmd.model.storage.undeclared import UNDECLARED_DATA, has_undeclared_data
 from swarmd.model.storage.volumes import SHARED_HOME, UNNAMED, clean_paths, expand_slot, home_slot
 
 

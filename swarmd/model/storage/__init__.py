@@ -18,5 +18,6 @@ Modules:
     folders    the volumes of a project's folders, and how to tell a database
     merge      the three-way merge of such a folder
     databases  whether a spec starts the server of a known database
+    undeclared the stores whose images declare no volume for their data
     migration  whether a version may leave data that another cannot read
 """

@@ -2,8 +2,6 @@
 
 import posixpath
 import re
-from collections.abc import Sequence
-from itertools import pairwise
 
 from swarmd.lib.memo import Memo
 from swarmd.model.names import STACK_IMAGE_LABEL
@@ -28,27 +26,6 @@ _DATABASES = {
         ("redis", "valkey"),
     ),
 }
-#: The images of Redis 8 and of current Valkey declare no `VOLUME` for the directory that they save to.
-UNDECLARED_DATA = "/data"
-_UNDECLARED_STORES = ("redis", "valkey")
-
-
-def has_undeclared_data(image: str, entrypoint: Sequence[str], command: Sequence[str]) -> bool:
-    """Whether this starts a known store that saves into `UNDECLARED_DATA`."""
-    name = _get_image_name(image)
-    if name not in _UNDECLARED_STORES or "bitnami" in image:  # that one has another directory
-        return False
-    if ("--save", "") in pairwise(command) and ("--appendonly", "yes") not in pairwise(command):
-        return False
-    if any(f"{name}-server" in word or "redis-server" in word for word in (*entrypoint, *command)):
-        return "--sentinel" not in command
-    has_own_entrypoint = entrypoint and not entrypoint[-1].endswith("docker-entrypoint.sh")
-    has_only_options = not command or command[0].startswith("-") or command[0].endswith(".conf")
-    return has_only_options and not has_own_entrypoint
-
-
-def _get_image_name(reference: str) -> str:
-    return reference.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
 @Memo
@@ -64,7 +41,7 @@ def find_database_volumes(spec: ServiceSpec) -> tuple[str, ...]:
     # After a take-over, or `up` of a local image, the spec may have only the image's id.
     is_id = _IMAGE_ID.fullmatch(container.image)
     reference = spec.labels.get(STACK_IMAGE_LABEL, "") if is_id else container.image
-    image = _get_image_name(reference)
+    image = reference.partition("@")[0].rpartition("/")[2].partition(":")[0]
     for programs, (directories, images) in _DATABASES.items():
         program = _find_program(container)
         if program in programs or (not program and image in images):

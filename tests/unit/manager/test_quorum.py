@@ -1,6 +1,7 @@
 """A lost quorum, and a witness, in a simulated swarm."""
 
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
@@ -127,5 +128,6 @@ def test_a_witness_gets_no_built_image_but_passes_an_upload_on(shop, uploaded_to
             return ""
 
     make_witness(shop, shop.swarm.third)
-    spreading = Copying(None, None, None, None).spread(shop.view, ["image"])
+    own = SimpleNamespace(node_id=shop.swarm.first.node_id)
+    spreading = Copying(None, lambda: own, None, None).spread(shop.view, ["image"])
     assert shop.swarm.loop.run_until_complete(spreading)["image"].nodes == kept_on.split()

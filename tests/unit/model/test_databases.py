@@ -3,7 +3,8 @@
 import pytest
 
 from swarmd.model.spec import ContainerSpec, Mount, ServiceMode, ServiceSpec, TaskSpec
-from swarmd.model.storage.databases import find_database_volumes, has_undeclared_data
+from swarmd.model.storage.databases import find_database_volumes
+from swarmd.model.storage.undeclared import has_undeclared_data
 
 DATA = {"/var/lib/postgresql/data": "data"}
 
