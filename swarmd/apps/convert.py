@@ -279,6 +279,7 @@ class _Converter:
         source = posixpath.normpath(mount["source"])
         if not (is_within(source, _FILES) or is_within(source, _CODE)):
             raise at.refusal(f"{_OUTSIDE}, and this path leaves its folder")
+        mount.pop("from_home", None)
         mount["source"] = f".{source.removeprefix(_ROOT)}"
         for path, text in self._inline.items():
             if not is_within(path, source):

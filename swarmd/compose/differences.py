@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from swarmd.compose.load import Loaded
+from swarmd.compose.model import DERIVED_MOUNT_KEYS
 from swarmd.compose.notes import Note, Severity
 from swarmd.compose.reader import SECTIONS
 from swarmd.errors import SwarmError
@@ -72,7 +73,7 @@ def _essence(key: str, value: Any) -> object:
     """The value without zeros, repetitions, and an order that means nothing."""
     if isinstance(value, dict):
         items = ((name, _essence(name, value[name])) for name in sorted(value))
-        return [item for item in items if item[1] and item[0] != "is_relative"] or None
+        return [item for item in items if item[1] and item[0] not in DERIVED_MOUNT_KEYS] or None
     if isinstance(value, list) and key not in _ORDERED:
         return sorted({repr(_essence("", item)) for item in value}) or None
     return value or None

@@ -53,6 +53,10 @@ class ImageOptions(TypedDict, total=False):
     subpath: str
 
 
+#: The keys of a `Mount` that no file has.
+DERIVED_MOUNT_KEYS = ("is_relative", "from_home", "is_on_node")
+
+
 class Mount(TypedDict, total=False):
     """A mount; an option group of another type than `type` is refused by `specs`."""
 
@@ -64,6 +68,10 @@ class Mount(TypedDict, total=False):
     per: str
     #: in Compose's dialect: the source was written as a path from a folder, or from `~`
     is_relative: bool
+    #: in Compose's dialect: the source as it was written, if that is from `~`
+    from_home: str
+    #: `up` leaves it a bind mount, even if the source lies in the project's folder
+    is_on_node: bool
     bind: BindOptions
     volume: VolumeOptions
     tmpfs: TmpfsOptions

@@ -57,6 +57,8 @@ def resolved(
         return mount
     if at.is_compose and not posixpath.isabs(source):
         mount = {**mount, "is_relative": True}
+        if source.startswith("~/"):
+            mount["from_home"] = f"~/{posixpath.normpath(source[2:])}"
     try:
         source = absolute(source, folder=folder, environment=environment)
     except ValueError as error:

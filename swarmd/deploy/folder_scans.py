@@ -11,7 +11,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from swarmd.compose.project.mounts import Folder
-from swarmd.compose.project.versions import Scan
+from swarmd.compose.project.versions import Scan, name_checkout
 from swarmd.deploy.tar_streams import TarStream, describe_change, explain_errors, join_pieces
 from swarmd.model.storage.folders import (
     FINDER_FILE,
@@ -34,11 +34,12 @@ def scan_folder(project: Path, folder: Folder, owner: tuple[int, int] | None = N
     `owner` is the uid and gid for files that have none of their own, as those of a commit.
     """
     root, root_name = Path(os.path.realpath(folder.path)), folder.file_name or ROOT
-    origin = hashlib.sha256(os.fsencode(f"{platform.node()}:{root}")).hexdigest()[:8]
+    origin = name_checkout(platform.node(), str(root))
     scan = Scan(origin=origin, covered=folder.covered, has_owners=owner != (0, 0))
     if not os.path.lexists(root):
         return scan
-    if not root.is_relative_to(project.resolve()):  # the Compose file does not reveal the link
+    is_inside = Path(folder.path).is_relative_to(project)
+    if is_inside and not root.is_relative_to(project.resolve()):  # the file does not reveal that
         return Scan(problems={root_name: "it leads out of the project by a link"})
     if not (root.is_file() if folder.file_name else root.is_dir()):
         return Scan(problems={root_name: f"it is no {'file' if folder.file_name else 'folder'}"})

@@ -8,12 +8,14 @@ from swarmd.client.http import Client, filters, path
 from swarmd.client.polling import retry
 from swarmd.compose import api
 from swarmd.compose.project.data import Swarm
+from swarmd.compose.project.mounts import find_uses
 from swarmd.deploy.facts import ClientFacts
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.planner import generated
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import BACKUP_TO
 from swarmd.model.storage.operation import KEPT_SUFFIX
+from swarmd.model.storage.writers import is_within
 
 
 def check_generated(
@@ -64,8 +66,11 @@ def _stores_elsewhere(spec: api.ServiceSpec, staying: Container[str]) -> bool:
 
 def _declares_other_storage(loaded: compose.Loaded) -> bool:
     declared = loaded.model["volumes"].values()
+    carried = [path for path in find_uses(loaded) if is_within(path, loaded.folder)]
     return any(volume.get("external") or volume.get("driver_opts") for volume in declared) or any(
-        mount.get("type") == "bind" and not (mount.get("read_only") or mount.get("is_relative"))
+        mount.get("type") == "bind"
+        and not mount.get("read_only")
+        and not (mount.get("is_relative") and mount.get("source") in carried)
         for service in loaded.model["services"].values()
         for mount in service.get("volumes", ())
     )

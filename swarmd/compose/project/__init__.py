@@ -4,6 +4,7 @@ Modules:
 
     mounts   what becomes of `./paths` and anonymous volumes
     folders  which of those paths become volumes
+    binds    which of them stay bind mounts of a node
     versions  the next version of such a folder's files
     data     which services stay with which data, and on which node
     tasks    the replicas, node and labels of services

@@ -14,12 +14,13 @@ import re
 import shlex
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from swarmd.compose import model
 from swarmd.compose.document import Place
 from swarmd.compose.load import Loaded
 from swarmd.compose.notes import Severity
+from swarmd.compose.paths import absolute
 from swarmd.compose.payloads import SECTIONS, Kind
 from swarmd.compose.unstartable import check_startable
 from swarmd.errors import InvalidArgumentError
@@ -35,6 +36,8 @@ from swarmd.model.storage.writers import is_within
 DATA_DIRECTORY = folder_names.DATA_DIRECTORY
 #: And those of anonymous volumes.
 UNNAMED = volumes.UNNAMED
+#: At the top of a file: the paths that stay bind mounts.
+BIND_KEY = "x-swarmd-bind"
 #: A config cannot be empty, but its template can expand to nothing.
 _NOTHING = b'{{""}}'
 _NAME_CHARS = 64
@@ -131,13 +134,54 @@ def _list_uses(loaded: Loaded) -> list[Use]:
     ]
 
 
+def read_bound_paths(loaded: Loaded) -> list[str]:
+    """The absolute paths of `BIND_KEY`.  Raises ComposeError."""
+    paths = cast("Mapping[str, object]", loaded.model).get(BIND_KEY) or []
+    if not isinstance(paths, list) or not all(path and isinstance(path, str) for path in paths):
+        raise loaded.place(BIND_KEY).refusal("write a list, such as [./consume, ./export]")
+    try:
+        return [
+            posixpath.normpath(absolute(path, folder=loaded.folder, environment=loaded.environment))
+            for path in paths
+        ]
+    except ValueError as error:
+        raise loaded.place(BIND_KEY).refusal(str(error)) from error
+
+
+def check_bound_paths(loaded: Loaded) -> None:
+    """Raises ComposeError for a `BIND_KEY` that would have no effect."""
+    has_key = BIND_KEY in loaded.model
+    for name, service in loaded.written["services"].items():
+        if any(BIND_KEY in keys for keys in (service, *service.get("volumes", ()))):
+            raise loaded.place("services", name).refusal(f"move {BIND_KEY} to the top of the file")
+    if not has_key and any(document.values.get(BIND_KEY) for document in loaded.documents):
+        raise loaded.place(BIND_KEY).refusal("it has no effect here: move it to the main file")
+    sources = [posixpath.normpath(use.mount.get("source", "")) for use in _list_uses(loaded)]
+    for path in read_bound_paths(loaded):
+        # The services of other profiles are not known here.
+        if not (loaded.left_out or any(is_within(source, path) for source in sources)):
+            raise loaded.place(BIND_KEY).refusal(
+                f"no service mounts {show_path(loaded, path)}: write the source of a mount"
+            )
+
+
 def find_uses(loaded: Loaded) -> dict[str, list[Use]]:
     """The mounts of each path of the client's machine."""
+    bound = read_bound_paths(loaded)
+    return {
+        path: uses
+        for path, uses in find_all_uses(loaded).items()
+        if not any(is_within(path, top) for top in bound)
+    }
+
+
+def find_all_uses(loaded: Loaded) -> dict[str, list[Use]]:
+    """As `find_uses`, with the paths of `BIND_KEY` that are not located yet."""
     paths: dict[str, list[Use]] = {}
     folder = posixpath.normpath(loaded.folder)
     for use in _list_uses(loaded):
         source = posixpath.normpath(use.mount.get("source", ""))
-        is_own = folder != "/" and is_within(source, folder)
+        is_own = folder != "/" and is_within(source, folder) and not use.mount.get("is_on_node")
         if use.mount.get("type") == "bind" and (is_own or use.mount.get("is_relative")):
             paths.setdefault(source, []).append(use)
     return paths
@@ -161,6 +205,14 @@ def show_path(loaded: Loaded, path: str) -> str:
         from_home = posixpath.normpath(f"~/{posixpath.relpath(path, home)}")
         return min(relative, from_home, key=len)
     return relative if relative.partition("/")[0] in (".", "..") else f"./{relative}"
+
+
+def name_path(loaded: Loaded, uses: Sequence[Use]) -> str:
+    """A mounted path as it is on any client: from `~` if it is written so, else from the project."""
+    relative = posixpath.relpath(uses[0].mount["source"], loaded.folder)
+    if relative.partition("/")[0] != "..":
+        return relative if relative == "." else f"./{relative}"
+    return max(use.mount.get("from_home", "") for use in uses) or relative
 
 
 def name_data_directory(folder: str, path: str) -> str:
@@ -203,9 +255,23 @@ class _Carrier:
             # An uploaded file has the project's content, as the folder around it has.
             for path in (path for path in paths if path not in self._data):
                 other = Folder(path, show_path(self._loaded, path), covered=covered[path])
-                _check_apart(folder, other, paths[path][0].at)
+                if path in kept and self._may_part(folder, kept[path], paths):
+                    self._note_overlap(folder, kept[path], paths[path][0].at)
+                else:
+                    _check_apart(folder, other, paths[path][0].at)
         loaded = replace(self._loaded, notes=tuple(self._notes))
         return Carried(loaded, self._data, self._lines, list(kept.values()))
+
+    def _may_part(self, first: Folder, second: Folder, paths: Mapping[str, Sequence[Use]]) -> bool:
+        """Folders below `~` begin empty, and one service needs no two mounts to share files."""
+        users = {use.name for folder in (first, second) for use in paths[folder.path]}
+        is_inside = is_within(first.path, self._folder) or is_within(second.path, self._folder)
+        return len(users) == 1 and not is_inside
+
+    def _note_overlap(self, outer: Folder, inner: Folder, at: Place) -> None:
+        if outer.overlaps(inner.path):
+            why = f"{inner.shown} is a volume of its own, whose files {outer.shown} does not show"
+            self._notes.append(at.remark(Severity.DIFFERENT, why))
 
     def _carry(self, path: str, uses: Sequence[Use]) -> Folder | None:
         """Replace the mounts of one path.  Returns it if it became a volume."""
@@ -213,7 +279,11 @@ class _Carrier:
         folder = Folder(path, shown, f"{self._stack}_{name_data_directory(self._folder, path)}")
         writer = next((use for use in uses if not use.mount.get("read_only")), None)
         at = (writer or uses[0]).at
-        is_kept = writer and is_inside and self._has_volume(folder.volume)
+        is_below_home = (name := name_path(self._loaded, uses)).startswith("~")
+        if is_below_home:
+            volume = f"{self._stack}_{DATA_DIRECTORY}{_slug(name)}"
+            folder = Folder(path, name, volume, covered=find_covered(uses))
+        is_kept = writer and (is_inside or is_below_home) and self._has_volume(folder.volume)
         if is_kept and not self._is_file(path):
             return self._mount_volume(folder, uses)
         try:
@@ -235,7 +305,7 @@ class _Carrier:
             self._lines.append(f"{shown} is uploaded ({size}), and is read-only{advice}")
             self._lines += [f"  {shown}/{file.name}" for file in files if file.name]
             return None
-        if not is_inside:
+        if not (is_inside or (is_below_home and writer)):
             raise at.refusal(
                 f"{shown} is outside the project, and has no files to upload: mount a named "
                 "volume, or write the absolute path that it has on the node"

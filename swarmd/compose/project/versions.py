@@ -1,5 +1,6 @@
 """Decides the next version of a mounted folder, from the project's files and the volume's."""
 
+import hashlib
 import posixpath
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
@@ -24,6 +25,8 @@ from swarmd.ports.trees import ROOT, Entry, EntryKind
 replace = msgspec.structs.replace
 #: The usual umasks differ in it, so it does not make a change.
 _GROUP_WRITE = 0o020
+#: Begins the origin of a volume's root, before the name of the checkout that a take-over has copied.
+_COPY_OF = "copy-of-"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,9 +77,16 @@ def select_within(paths: Collection[str], tops: Collection[str]) -> set[str]:
     return {path for path in paths if found and found & {ROOT, path, *list_parents(path)}}
 
 
-def plan_adoption(scan: Scan, state: FolderState) -> Update:
+def name_checkout(host: str, path: str) -> str:
+    """The `origin` of a scan of that folder."""
+    return hashlib.sha256(f"{host}:{path}".encode(errors="surrogateescape")).hexdigest()[:8]
+
+
+def plan_adoption(scan: Scan, state: FolderState, copied_checkout: str = "") -> Update:
     """For a volume that is filled otherwise: the project's files are only the base of later edits."""
     entries = {path: replace(entry, origin="") for path, entry in scan.entries.items()}
+    if copied_checkout and ROOT in entries:
+        entries[ROOT] = replace(entries[ROOT], origin=_COPY_OF + copied_checkout)
     kept = tuple(sorted({*entries, *state.entries}))
     version = FolderVersion(entries=entries, parent=state.version, kept=kept)
     return Update(version=version if scan.has_files else None)
@@ -138,11 +148,18 @@ def plan_update(
         version=version if is_needed and (wanted != base or forced) else None,
         merged=merge(settled, wanted, found, forced),
         found=found,
-        stale=[path for path in stale if not is_directory(scan.entries[path])],
+        stale=_list_unsent(scan, base, stale),
         spared=[path for path in spared if not is_directory(base[path])],
         untouchable=untouchable,
         declined=version.declined,
     )
+
+
+def _list_unsent(scan: Scan, base: Entries, stale: Collection[str]) -> list[str]:
+    """None in the very folder that was taken over: the volume has got those with the last copy."""
+    if ROOT in base and base[ROOT].origin == _COPY_OF + scan.origin:
+        return []
+    return [path for path in stale if not is_directory(scan.entries[path])]
 
 
 def _find_finder_files(base: Entries, scan: Scan) -> set[str]:

@@ -7,6 +7,7 @@ carried out by `deploy.pipeline`.
     plan            `plan_project`, which orders the others, and the plan
     _installations  finds a project under Docker Compose, and keeps a plain `up` from ignoring its data
     take_over       adds the images and the data of such an installation
+    _binds          asks where the paths are that stay bind mounts
     _builds         which services with `build` are not built
     tasks           how tasks run, and which stopped servers start again
     data            what becomes of mounts, and which services stay with which data

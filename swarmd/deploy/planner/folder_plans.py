@@ -1,10 +1,11 @@
 """What is planned for one mounted folder, and how the plan and its refusals say that."""
 
+import re
 import shlex
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
-from swarmd.compose.project.mounts import Folder
+from swarmd.compose.project.mounts import BIND_KEY, Folder
 from swarmd.compose.project.versions import Scan, Update
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
@@ -14,6 +15,11 @@ from swarmd.model.storage.merge import FolderState, is_directory
 from swarmd.ports.trees import ROOT
 
 _MAX_NAMED_PATHS = 10
+#: The usual names of folders that people or programs on the host fill or read.
+_FOR_EXCHANGE = re.compile(
+    r"/(consume|import|export|inbox|outbox|incoming|ingest|watch|scan|download|backup|dump)s?$",
+    re.IGNORECASE,
+)
 
 
 @dataclass(kw_only=True, slots=True)
@@ -104,6 +110,20 @@ def describe_volume(item: FolderPlan) -> str:
     if item.scan.has_files:
         return f"{line}. If it is only read, add :ro, and it ties no service to a node"
     return f"{line}, and is new and empty"
+
+
+def describe_exchange(folders: Collection[Folder]) -> Iterator[str]:
+    """Yield warnings for those of these new volumes that may be meant as folders of the host."""
+    shown = [folder.shown for folder in folders if not folder.file_name]
+    if names := ", ".join(name for name in shown if name[0] == "." and _FOR_EXCHANGE.search(name)):
+        yield one_line(
+            f"The host will not share its files in {names} with the tasks. If it must, add "
+            f"`{BIND_KEY}: [{names}]` at the top of the Compose file"
+        )
+    if names := ", ".join(name for name in shown if name[0] == "~"):
+        yield one_line(
+            f"Empty volumes stand for {names}. To mount a node's folder, write its absolute path"
+        )
 
 
 def describe_changes(item: FolderPlan) -> Iterator[str]:

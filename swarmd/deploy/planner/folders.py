@@ -1,7 +1,7 @@
 """Gives each mounted folder of a project the version of its files that tasks are to get."""
 
 import os
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -23,6 +23,7 @@ from swarmd.deploy.planner.folder_plans import (
     check_not_stale,
     describe_changes,
     describe_conflicts,
+    describe_exchange,
     describe_omissions,
     describe_volume,
 )
@@ -44,7 +45,7 @@ class FolderPlanner:
         items: one for each folder.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - all that the outcome depends on
         self,
         facts: Facts,
         plan: DataPlan,
@@ -53,13 +54,16 @@ class FolderPlanner:
         keep: Sequence[str] = (),
         overwrite: Sequence[str] = (),
         adopted: Collection[str] = (),
+        checkouts: Mapping[str, str] | None = None,
     ) -> None:
         """Scan and plan.  `levels` is `GET /swarmd/versions`; a take-over fills `adopted`.
 
+        `checkouts` names the folder from which it fills each of those.
         `keep` and `overwrite` are paths from the project's folder.  Raises SwarmError.
         """
         self.facts, self._swarm, self._levels = facts, plan.swarm, levels
         self._project, self._adopted = Path(plan.files.loaded.folder), adopted
+        self._checkouts = checkouts or {}
         self._keep = self._resolve(keep, plan.files.folders)
         self._overwrite = self._resolve(overwrite, plan.files.folders)
         self.items = [self._plan_folder(folder, plan) for folder in plan.files.folders]
@@ -78,7 +82,8 @@ class FolderPlanner:
         """Group the paths that a flag names by their volume, relative to its root."""
         paths: dict[str, list[str]] = {}
         for name in names:
-            full = os.path.normpath(self._project / name)
+            path = Path(name).expanduser() if name.startswith("~/") else self._project / name
+            full = os.path.normpath(path)
             holders = [folder for folder in folders if is_within(full, folder.path)]
             if not holders:
                 choices = (
@@ -126,7 +131,7 @@ class FolderPlanner:
     def _plan_update(self, item: FolderPlan) -> Update:
         folder = item.folder
         if item.is_seeded or folder.volume in self._adopted:
-            return plan_adoption(item.scan, item.state)
+            return plan_adoption(item.scan, item.state, self._checkouts.get(folder.volume, ""))
 
         def inspect(paths: Collection[str]) -> Entries:
             if item.is_new or not item.node_id:
@@ -199,6 +204,13 @@ class FolderPlanner:
         """Yield a warning for the project's files that are not sent."""
         for item in self.items:
             yield from map(one_line, describe_omissions(item))
+        yield from describe_exchange(
+            [
+                item.folder
+                for item in self.items
+                if item.is_new or item.folder.volume in self._adopted
+            ]
+        )
 
     def list_changed(self) -> list[str]:
         """The folders that have a volume already, and get a new version."""

@@ -9,6 +9,7 @@ from swarmd import compose
 from swarmd.compose import api
 from swarmd.compose.fixed_options import check_volume_options
 from swarmd.compose.project.backups import describe_backup_stops
+from swarmd.compose.project.binds import Binds
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.departures import describe_departures
 from swarmd.compose.project.inheritance import inherit
@@ -20,9 +21,11 @@ from swarmd.compose.project.risks import (
     has_routes,
 )
 from swarmd.compose.project.tasks import check_data_nodes, choose_proxy_node
+from swarmd.compose.project.versions import name_checkout
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen, only
 from swarmd.deploy.messages import SILENT, record_warnings
+from swarmd.deploy.planner._binds import plan_binds
 from swarmd.deploy.planner._builds import prefer_pulls, skip_builds
 from swarmd.deploy.planner._installations import check_installations, find_origin
 from swarmd.deploy.planner._writers import check_writers
@@ -69,6 +72,7 @@ class Plan:
     former_specs: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
     #: those that the steps have given so far
     warnings: list[str] = field(default_factory=list)
+    binds: Binds = field(default_factory=Binds)
 
     @property
     def needs_build(self) -> bool:
@@ -107,6 +111,7 @@ class Plan:
         removed = {name: spec for name, spec in before.items() if is_pruned and name not in known}
         after = {name: spec for name, spec in before.items() if name not in removed}
         after |= self.specs.services
+        yield from self.binds.warnings
         yield from describe_unmounted(before, after.values())
         yield from describe_unprotected({**self.former_specs, **removed}, after)
         orphans = {name: spec for name, spec in after.items() if name not in known}
@@ -118,6 +123,7 @@ class Plan:
         if self.take_over:
             yield from self.take_over.describe()
         yield from self.folders.describe()
+        yield from self.binds.describe()
         yield from self.data.lines()
         if self.volumes:
             yield from self.volumes.lines(self.take_over.filled if self.take_over else ())
@@ -180,7 +186,7 @@ def plan_project(
     swarm = facts.look_at(project.name, request.ignored_nodes)
     if request.is_one_off:
         _drop_waits(loaded, wanted)
-    take_over = _plan_take_over(facts, project.name, loaded, swarm, request, warn)
+    loaded, binds, take_over = _plan_take_over(facts, project.name, loaded, swarm, request, warn)
     if take_over:
         loaded, swarm = take_over.loaded, take_over.swarm
     if request.no_build:
@@ -189,7 +195,7 @@ def plan_project(
         loaded = _prefer_pulls(facts, project.name, loaded, swarm, request)
     node = _choose_node(facts, project.name, loaded, swarm, request, take_over)
     tasks = plan_tasks(facts, project.name, loaded, swarm, wanted, scales=request.scales, node=node)
-    loaded = unbuilt(project, tasks.loaded, swarm)
+    loaded = unbuilt(project, binds.pin_services(tasks.loaded), swarm)
     if not take_over:
         is_published = functools.partial(_is_published, facts, request)
         former = find_former_specs(facts, project.name, loaded, swarm, is_published)
@@ -204,6 +210,7 @@ def plan_project(
             keep=request.keep_files,
             overwrite=request.overwrite_files,
             adopted=take_over.adopted if take_over else (),
+            checkouts=_name_checkouts(take_over) if take_over else None,
         )
     data, volumes = folders.plan, None
     if not request.is_one_off:
@@ -213,6 +220,7 @@ def plan_project(
         started = dict.fromkeys(volumes.adopters & tasks.stopped.keys(), "")
         data, tasks = volumes.plan, replace(tasks, stopped={**tasks.stopped, **started})
     specs = data.specs(data.files.loaded)
+    binds.check_nodes(specs, data.groups, swarm)
     _check_data(facts, data, specs, warn)
     check_generated(
         facts, specs, warn, is_take_over=take_over is not None, supplied=request.supplied_secrets
@@ -233,7 +241,16 @@ def plan_project(
         deployed=deployed,
         former_specs=_find_former_protected(facts, data, specs),
         warnings=warnings,
+        binds=binds,
     )
+
+
+def _name_checkouts(take_over: TakeOver) -> dict[str, str]:
+    origin, loaded = take_over.origin, take_over.loaded
+    return {
+        origin.name_volume(loaded, use): name_checkout(origin.host, use.mount.source)
+        for use in origin.list_uses(loaded.model["services"])
+    }
 
 
 def _find_former_protected(
@@ -253,21 +270,22 @@ def _plan_take_over(
     swarm: Swarm,
     request: Request,
     warn: Callable[[str], None],
-) -> TakeOver | None:
+) -> tuple[compose.Loaded, Binds, TakeOver | None]:
     """Plan a take-over if requested; else refuse services that would lack their Compose data."""
     if not request.take_over:
+        loaded, binds = plan_binds(facts, stack, loaded, swarm)
         wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
         for warning in check_installations(facts, stack, loaded, swarm, wanted):
             warn(warning)
-        return None
+        return loaded, binds, None
     if facts.is_limited():
         raise PreconditionError("a take-over reads a host's folders: it needs the role administer")
     if not swarm.has_safeguards():
         raise PreconditionError("a take-over needs swarmd 0.4: upgrade all managers")
     is_published = functools.partial(_is_published, facts, request)
-    return TakeOver(
-        find_origin(facts, stack, swarm, request.node, warn), loaded, swarm, is_published
-    )
+    origin = find_origin(facts, stack, swarm, request.node, warn)
+    loaded, binds = plan_binds(facts, stack, loaded, swarm, origin)
+    return loaded, binds, TakeOver(origin, loaded, swarm, is_published)
 
 
 def _drop_waits(loaded: compose.Loaded, names: Iterable[str]) -> None:
@@ -303,7 +321,8 @@ def plan_pull(facts: Facts, project: Project, request: Request) -> ImagePlanner:
     if not swarm.has_safeguards():
         raise PreconditionError("the managers are too old for this: use `swarmd up --pull always`")
     loaded = _prefer_pulls(facts, project.name, loaded, swarm, request)
-    loaded = plan_tasks(facts, project.name, loaded, swarm, ()).loaded
+    loaded, binds = plan_binds(facts, project.name, loaded, swarm)
+    loaded = binds.pin_services(plan_tasks(facts, project.name, loaded, swarm, ()).loaded)
     data = plan_data(project, unbuilt(project, loaded, swarm), swarm)
     specs = data.specs(only(data.files.loaded, wanted))
     policies = read_policies(loaded, project.name, "")

@@ -5,6 +5,7 @@ import functools
 import io
 import itertools
 import os
+import platform
 import shutil
 import tarfile
 from collections.abc import Mapping
@@ -16,7 +17,7 @@ import pytest
 from swarmd.agent.folders import store as folder_store
 from swarmd.agent.folders.store import add_to_store, apply_version, inspect_paths, read_state
 from swarmd.compose.project.mounts import Folder
-from swarmd.compose.project.versions import Update, plan_update
+from swarmd.compose.project.versions import Update, name_checkout, plan_adoption, plan_update
 from swarmd.deploy.folder_scans import pack_version, scan_folder
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.linux.trees import _HostTree, run_with_trees
@@ -70,7 +71,9 @@ class Site:
         )
 
     def send(self, files: Files, **flags: Any) -> str:
-        update = self.plan(files, **flags)
+        return self.store_update(self.plan(files, **flags))
+
+    def store_update(self, update: Update) -> str:
         assert not update.merged.conflicts
         changes = update.merged.changes.items()
         sent = {self.project / p: e for p, e in changes if e and e.kind is EntryKind.FILE}
@@ -219,6 +222,21 @@ def test_a_write_between_the_listing_and_the_last_copy_is_no_edit(site: Site) ->
     write(site.volume, {"log": "123"})
     update = site.plan({"log": "12"})
     assert (update.stale, list(update.merged.conflicts)) == (["log"], [])
+
+
+@pytest.mark.parametrize("is_on_host", [True, False])
+def test_what_was_logged_during_a_take_over_is_not_warned_of(site: Site, is_on_host: bool) -> None:
+    write(site.project, {"log": "1"})
+    scan = scan_folder(site.project, Folder(str(site.project)))
+    checkout = name_checkout(platform.node() if is_on_host else "other", str(site.project))
+    adoption = plan_adoption(scan, site.edit(read_state), checkout)
+    write(site.project, {"log": "12", "log.1": "0"})
+    write(site.volume, live := {"log": "123"})
+    copied_at = (site.project / "log.1").stat().st_ctime_ns + 1
+    os.utime(site.volume.parent, ns=(copied_at, copied_at))
+    assert site.start(site.store_update(adoption)) == live
+    update = site.plan({})
+    assert (sorted(update.stale), update.version) == ([] if is_on_host else ["log", "log.1"], None)
 
 
 def test_another_checkout_edits_but_deletes_only_when_told_to(site: Site, tmp_path: Path) -> None:

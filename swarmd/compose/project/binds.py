@@ -1,0 +1,228 @@
+"""Decides which of a project's paths stay bind mounts, and where those are.
+
+The files have such a path as the client sees it.  Its node and its place there are known from
+Compose's container, and later from the deployed service.
+"""
+
+import copy
+import json
+import posixpath
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+import msgspec
+
+from swarmd.compose import api
+from swarmd.compose.convert import StackSpecs
+from swarmd.compose.data_notes import pins
+from swarmd.compose.load import Loaded
+from swarmd.compose.project.data import Group, Swarm
+from swarmd.compose.project.mounts import (
+    BIND_KEY,
+    Folder,
+    Use,
+    find_all_uses,
+    find_covered,
+    name_path,
+    read_bound_paths,
+)
+from swarmd.compose.project.take_over import Origin
+from swarmd.compose.relations import name_in
+from swarmd.errors import PreconditionError
+from swarmd.lib.printable import quote_word
+from swarmd.model.storage.writers import is_within
+
+#: No setting.  As JSON: a path's name → its host, and the target of its mount.
+_BINDS_LABEL = "io.swarmd.project.binds"
+
+
+class Location(NamedTuple):
+    """Where a path of the project is."""
+
+    host: str
+    path: str
+    is_writable: bool
+
+
+#: by `name_path`; None for a bind mount whose location is no longer known
+Locations = Mapping[str, Location | None]
+
+
+def read_locations(specs: Iterable[api.ServiceSpec]) -> Locations:
+    """What these services remember.
+
+    The path and its mode come from the mount, for which its author needed a grant.  By a label alone,
+    any deployer could choose what an administrator's next `up` mounts.
+    """
+    found: dict[str, Location | None] = {}
+    for spec in specs:
+        mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
+        binds = {mount["Target"]: mount for mount in mounts if mount["Type"] == "bind"}
+        for name, (host, target) in _read_label(spec).items():
+            earlier = found.setdefault(name, None)
+            if (mount := binds.get(target)) and not (earlier and earlier.is_writable):
+                found[name] = Location(host, mount["Source"], not mount.get("ReadOnly"))
+    return found
+
+
+def _read_label(spec: api.ServiceSpec) -> dict[str, tuple[str, str]]:
+    text = spec["Labels"].get(_BINDS_LABEL, "{}")
+    try:
+        return msgspec.json.decode(text, type=dict[str, tuple[str, str]])
+    except msgspec.DecodeError:
+        raise PreconditionError(
+            f"the label {_BINDS_LABEL} of {spec['Name']} was edited: put it back, or remove it and "
+            "write the absolute paths of that service's bind mounts into the files"
+        ) from None
+
+
+def find_locations(loaded: Loaded, origin: Origin) -> Locations:
+    """Where Compose's containers have the project's paths."""
+    found = {}
+    for uses in find_all_uses(loaded).values():
+        mounts = [
+            old.mount
+            for use in uses
+            for old in origin.list_uses([use.name])
+            if old.mount.target == posixpath.normpath(use.mount.get("target", ""))
+            if old.mount.source.startswith("/") and not old.mount.is_in_container
+        ]
+        if len({mount.source for mount in mounts}) == 1:
+            is_writable = any(mount.is_writable for mount in mounts)
+            found[name_path(loaded, uses)] = Location(origin.host, mounts[0].source, is_writable)
+    return found
+
+
+def list_candidates(loaded: Loaded) -> set[str]:
+    """The names of the paths that may stay bind mounts."""
+    paths = find_all_uses(loaded)
+    return set(choose_binds(loaded, {name_path(loaded, uses) for uses in paths.values()}, ()))
+
+
+def choose_binds(
+    loaded: Loaded, remembered: Collection[str], taken_over: Collection[str]
+) -> dict[str, list[Use]]:
+    """The mounts that stay, by their paths' names.  Raises ComposeError.
+
+    A take-over leaves what is written outside the project, because others may use that too.
+    """
+    paths, tops = find_all_uses(loaded), read_bound_paths(loaded)
+    for path, uses in paths.items():
+        name = name_path(loaded, uses)
+        is_known = name in remembered or (name in taken_over and _is_written(uses))
+        if is_known and not is_within(path, posixpath.normpath(loaded.folder)):
+            tops.append(path)
+    return {
+        name_path(loaded, uses): uses
+        for path, uses in paths.items()
+        if any(is_within(path, top) for top in tops)
+    }
+
+
+def _is_written(uses: Sequence[Use]) -> bool:
+    return not all(use.mount.get("read_only") for use in uses)
+
+
+class _Bind(NamedTuple):
+    name: str
+    location: Location
+    use: Use
+
+
+@dataclass(frozen=True, slots=True)
+class Binds:
+    """The mounts that stay on a known node."""
+
+    mounts: Sequence[_Bind] = ()
+    warnings: Sequence[str] = ()
+
+    def pin_services(self, loaded: Loaded) -> Loaded:
+        """Constrain their services to that node, and let them remember it."""
+        if not self.mounts:
+            return loaded
+        loaded = replace(loaded, model=copy.deepcopy(loaded.model))
+        labels: dict[str, dict[str, tuple[str, str]]] = {}
+        # Of a service's mounts of one path, the last is remembered.
+        for name, location, use in sorted(self.mounts, key=lambda bind: _is_written([bind.use])):
+            deploy = loaded.model["services"][use.name].setdefault("deploy", {})
+            constraints = deploy.setdefault("placement", {}).setdefault("constraints", [])
+            if (pin := f"node.hostname=={location.host}") not in constraints:
+                constraints.append(pin)
+            label = labels.setdefault(use.name, {})
+            label[name] = location.host, use.mount["target"]
+            deploy.setdefault("labels", {})[_BINDS_LABEL] = json.dumps(label, sort_keys=True)
+        return loaded
+
+    def check_nodes(self, specs: StackSpecs, groups: Sequence[Group], swarm: Swarm) -> None:
+        """Raises ComposeError if a service could not run on the node of its path."""
+        hostnames = {node_id: swarm.names({node_id}) for node_id in swarm.nodes}
+        for name, (host, path, _), use in self.mounts:
+            if not (spec := specs.services.get(name_in(specs.stack, use.name))):
+                continue
+            where = f"{name} is {path} on {host}"
+            advice = "To use another node's folder, write its absolute path in the files"
+            if host not in hostnames.values():
+                raise use.at.refusal(f"{where}, which is not in the swarm. {advice}")
+            for key, value in pins(spec):
+                other = hostnames.get(value, value)
+                if key in ("node.id", "node.hostname") and other.lower() != host.lower():
+                    raise use.at.refusal(
+                        f"{where}, so {use.name} cannot run on {other}: change --node or its "
+                        f"constraints. {advice}"
+                    )
+            for group in groups:
+                if spec["Name"] in group.services and hostnames.get(group.node_id, host) != host:
+                    raise use.at.refusal(
+                        f"{where}, but the data of {use.name} is on {hostnames[group.node_id]}: "
+                        f"first run `swarmd volume move {group.owner} {quote_word(host)}`. {advice}"
+                    )
+
+    def describe(self) -> Iterator[str]:
+        """Yield the plan as lines for the user."""
+        for name, (host, path, _) in {bind.name: bind.location for bind in self.mounts}.items():
+            users = ", ".join(sorted({bind.use.name for bind in self.mounts if bind.name == name}))
+            yield f"{name} stays {path} on {host}, without backups, and ties {users} to that node"
+
+
+def keep_binds(
+    loaded: Loaded, remembered: Locations, of_compose: Locations, *, is_take_over: bool
+) -> tuple[Loaded, Binds]:
+    """Give the mounts that stay their sources on the node.  Raises ComposeError."""
+    loaded = replace(loaded, model=copy.deepcopy(loaded.model))
+    written = [name for name, found in of_compose.items() if found and found.is_writable]
+    chosen = choose_binds(loaded, remembered, written if is_take_over else ())
+    warnings, mounts = [], []
+    for path, uses in find_all_uses(loaded).items():
+        if (name := name_path(loaded, uses)) not in chosen:
+            _check_apart(Folder(path, name, covered=find_covered(uses)), chosen)
+            if former := remembered.get(name):
+                warnings.append(
+                    f"{name} is no longer {former.path} on {former.host}, whose files stay behind: "
+                    f"to go on with them, list it in {BIND_KEY}"
+                )
+    sources = (of_compose, remembered) if is_take_over else (remembered, of_compose)
+    for name, uses in chosen.items():
+        location = sources[0].get(name) or sources[1].get(name)
+        for use in uses:
+            if location and (location.is_writable or not _is_written(uses)):
+                use.mount["source"] = location.path
+                mounts.append(_Bind(name, location, use))
+            elif use.mount.get("is_relative"):
+                raise use.at.refusal(
+                    f"{name} stays a bind mount, but no service or container of Compose has such a "
+                    "mount to tell where it is: write the absolute path that it has on the node, "
+                    f"in the mount and in {BIND_KEY}, and add --node"
+                )
+            use.mount.pop("is_relative", None)
+            use.mount["is_on_node"] = True
+    return loaded, Binds(mounts, warnings)
+
+
+def _check_apart(outer: Folder, chosen: Mapping[str, Sequence[Use]]) -> None:
+    for name, uses in chosen.items():
+        if outer.overlaps(posixpath.normpath(uses[0].mount["source"])):
+            raise uses[0].at.refusal(
+                f"{name} stays a bind mount, and {outer.shown} around it would not show its files: "
+                f"list {outer.shown} in {BIND_KEY} too"
+            )

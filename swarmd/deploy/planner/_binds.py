@@ -1,0 +1,41 @@
+"""Asks where the paths are that stay bind mounts."""
+
+import msgspec
+
+from swarmd import compose
+from swarmd.compose.project import binds
+from swarmd.compose.project.data import Swarm
+from swarmd.compose.project.mounts import check_bound_paths
+from swarmd.compose.project.take_over import Origin
+from swarmd.compose.relations import name_in
+from swarmd.deploy.planner.facts import Facts
+from swarmd.model.storage.take_over import Installation
+
+
+def plan_binds(
+    facts: Facts, stack: str, loaded: compose.Loaded, swarm: Swarm, origin: Origin | None = None
+) -> tuple[compose.Loaded, binds.Binds]:
+    """The project with those paths as their node has them.  `origin` is that of a take-over."""
+    check_bound_paths(loaded)
+    is_take_over, remembered = origin is not None, binds.read_locations(swarm.services.values())
+    candidates = binds.list_candidates(loaded)
+    if not (candidates or remembered):
+        return loaded, binds.Binds()
+    removed = {name_in(stack, name) for name in loaded.model["services"]} - swarm.services.keys()
+    if removed and candidates - remembered.keys():
+        former = binds.read_locations(facts.find_last_specs(stack, removed).values())
+        remembered = {**former, **remembered}
+    if not (origin or all(map(remembered.get, binds.choose_binds(loaded, remembered, ())))):
+        origin = _find_only_origin(facts, stack, swarm)
+    of_compose = binds.find_locations(loaded, origin) if origin else {}
+    return binds.keep_binds(loaded, remembered, of_compose, is_take_over=is_take_over)
+
+
+def _find_only_origin(facts: Facts, stack: str, swarm: Swarm) -> Origin | None:
+    """Compose's stopped containers still tell the paths after a take-over."""
+    answer = facts.find_installations(stack)
+    if not answer or len(node_ids := answer["Installations"].keys() & swarm.nodes.keys()) != 1:
+        return None
+    (node_id,) = node_ids
+    installation = msgspec.convert(answer["Installations"][node_id], Installation)
+    return Origin(stack, node_id, swarm.names(node_ids), installation)
