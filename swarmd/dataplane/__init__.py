@@ -10,6 +10,8 @@ open_requests        waits for the requests that proxies have sent to such a tas
 _resets              resets the connections to tasks that have ended, or are abandoned
 local_tasks          what the network loops need to know of this node's containers
 standalone           standalone containers in cluster networks
+_bridges             keeps the same containers in a host's bridge and in the overlay that extends it
+_bridge_members      decides what those containers need
 nameservers          the host's current name servers
 overlay              bridges and VXLAN
 dns                  answers the DNS queries of containers

@@ -15,6 +15,7 @@ import msgspec
 from swarmd.agent.node_local import LocalNetworks
 from swarmd.agent.presence import LocalContainer
 from swarmd.autoscale.wake import Waker
+from swarmd.dataplane._bridges import ExtendedBridges
 from swarmd.dataplane._resets import ResetLoop
 from swarmd.dataplane.backend_filter import BackendFilter
 from swarmd.dataplane.dns.saved_names import SavedNames
@@ -129,6 +130,7 @@ class DataPlanes:
         self.local = LocalNetworks(ports.engine)
         #: tasks whose engine asks name servers of the user's
         self._with_own_servers: frozenset[TaskID] = frozenset()
+        self._bridges = ExtendedBridges(ports, self._follow_containers)
         self.standalone = StandaloneLoop(
             StandalonePorts(
                 engine=ports.engine,
@@ -137,6 +139,7 @@ class DataPlanes:
                 links=links,
                 attach=self._attach_standalone,
                 local=self.local,
+                refresh_bridges=self._bridges.refresh,
             ),
             on_tasks=self._follow_containers,
             on_needed=self._run_standalone,
@@ -181,6 +184,8 @@ class DataPlanes:
         group, self._group_for_standalone = self._group_for_standalone, None
         if group is not None:
             group.create_task(self._ports.supervise("standalone containers", self.standalone.run))
+            join = partial(self._bridges.run, self.standalone.connect)
+            group.create_task(self._ports.supervise("extended bridges", join))
 
     def _run_proxy(self) -> None:
         if (group := self._group_for_proxy) is not None and self.proxy.is_needed:
@@ -233,6 +238,8 @@ class DataPlanes:
         self._vips.follow(plane)
         self._resolver.follow(self._ipv6_nat.usable(plane))
         self._saved_names.note_change()
+        if self._bridges.follow(plane, self._tasks):
+            self.standalone.resync()
         self.standalone.follow(plane)
         self.proxy.follow(plane)
         self._run_proxy()
@@ -360,12 +367,13 @@ class DataPlanes:
         """`warnings`, without those of the paths to the nodes in `down`."""
         known = [*self._mesh.warnings, *self._overlay.warnings]
         known += [*self._prober.list_warnings(down), *self._tunnel_prober.list_warnings(down)]
-        known += [*self._resolver.warnings, *self._ipv6_nat.warnings]
+        known += [*self._resolver.warnings, *self._ipv6_nat.warnings, *self._bridges.warnings]
         return (*self._repairs.warnings(known), *self.proxy.warnings)
 
     def list_network_faults(self) -> tuple[str, ...]:
         """Those of `warnings` that make up the fault of the kind `NETWORK`."""
-        return self._repairs.warnings((*self._mesh.port_warnings, *self._resolver.warnings))
+        known = (*self._mesh.port_warnings, *self._resolver.warnings, *self._bridges.warnings)
+        return self._repairs.warnings(known)
 
     def list_faults(self) -> Iterator[Fault]:
         """The warnings about networks and ports that can make clients fail."""
@@ -415,7 +423,7 @@ class DataPlanes:
     def _follow_containers(self) -> None:
         """Those of tasks, and standalone ones."""
         tasks = (*self._tasks, *self.standalone.tasks)
-        self._vips.follow_tasks(tasks)
+        self._vips.follow_tasks(self._bridges.adapt(tasks))
         self._routes.follow_tasks(tasks)
         self._resets.follow_tasks(tasks)
         self._resolver.leave_to_users(self._with_own_servers | self.standalone.with_own_servers)
@@ -462,6 +470,7 @@ class DataPlanes:
         networks = TaskNetworks()
         if task.attachments:
             networks = await self._endpoints(task.id, [a.network_id for a in task.attachments])
+            networks = await self._bridges.add_to(task, networks)
         plane = self._backends.told
         inner = plane.own_addresses() if plane else ()
         own = set(self._ports.network.addresses()).difference(inner)

@@ -51,7 +51,7 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Container, Engine, Kernel, Random, Seconds
 from swarmd.wire.node_local import NodeLocal
 from swarmd.wire.packed import pack, unpack
-from swarmd.wire.standalone import connect_body, moved
+from swarmd.wire.standalone import Document, connect_body, moved
 from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 
 log = logging.getLogger(__name__)
@@ -84,6 +84,8 @@ class StandalonePorts(msgspec.Struct, frozen=True, kw_only=True):
     #: returns a container's endpoints once its networks are set up here
     attach: Callable[[TaskID, Sequence[NetworkID]], Awaitable[TaskNetworks]]
     local: LocalNetworks
+    #: awaited in each check, before the loops learn of new containers
+    refresh_bridges: Callable[[], Awaitable[None]] | None = None
 
 
 class StandaloneLoop:
@@ -204,7 +206,10 @@ class StandaloneLoop:
             plane, session = self._plane, self._session
             # Before the look: what is made meanwhile may not be seen.
             reserved = tuple(self._reserved)
-            self._found = await self._look(plane)
+            found = await self._look(plane)
+            if self._ports.refresh_bridges:
+                await self._ports.refresh_bridges()
+            self._found = found
             self._show()
             await self._lead_frames(plane)
             if session is None or not attachable(plane):
@@ -266,12 +271,25 @@ class StandaloneLoop:
             return
         extra = {"container": container.name, "network": network_id}
         log.warning("the container's address was reassigned: giving it a new one", extra=extra)
+        await self._connect(container_id, network_id, moved(container.ends[name].aliases), name)
+
+    async def connect(self, container_id: str, network_id: NetworkID, end: Document) -> None:
+        """Connect a container with these endpoint settings, unless it is gone or connected."""
+        container = await self._ports.engine.inspect_container(container_id)
+        if container and engine_name(network_id) not in container.ends:
+            await self._connect(container_id, network_id, end)
+
+    async def _connect(
+        self, container_id: str, network_id: NetworkID, end: Document, instead_of: str = ""
+    ) -> None:
+        first = engine_name(network_id)
         attached = await self.attach(network_id, container_id=container_id)
         try:
             networks = await self.endpoints(attached.id, [network_id])
             (endpoint,) = [e for e in networks.endpoints if without_segment(e.network) == first]
-            body = connect_body(container_id, endpoint, moved(container.ends[name].aliases))
-            await self._ports.engine.disconnect_network(name, container_id)
+            body = connect_body(container_id, endpoint, end)
+            if instead_of:
+                await self._ports.engine.disconnect_network(instead_of, container_id)
             await self._ports.engine.connect_network(endpoint.network, body)
         finally:
             self.release(attached.id)

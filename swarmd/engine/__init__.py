@@ -7,6 +7,7 @@ manifests that `content` reads from the engine's files.  `built` does so for the
 an image that a client has built.
 `_removal` removes images and partial pulls from a full disk.
 `compose` reads what Docker Compose has made, and `_installed` asks for its files and images.
+`bridges` tells which networks an overlay can extend.
 `log_settings` reads the engine's own settings for logs.
 `registries` verifies logins, and runs credential programs.  `tags` asks a registry for a digest.
 """

@@ -10,7 +10,7 @@ import msgspec
 from swarmd.engine.observe import decoded
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.storage.volumes import clean_paths
-from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL, SIDECAR_LABEL
+from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL, COMPOSE_SERVICE_LABEL, SIDECAR_LABEL
 from swarmd.ports import Volume
 from swarmd.ports.engine import Writer
 from swarmd.wire.container import CLUSTER_LABEL
@@ -184,7 +184,7 @@ def parse_writers(containers: bytes, cluster_id: str) -> Iterator[Writer]:
             is_running=is_running,
             task_id=task_id,
             project=labels.get(COMPOSE_PROJECT_LABEL, ""),
-            service=labels.get("com.docker.compose.service", ""),
+            service=labels.get(COMPOSE_SERVICE_LABEL, ""),
             anonymous_targets=tuple(sorted(mount.destination for mount in anonymous)),
         )
 

@@ -190,6 +190,8 @@ MANIFESTS_LEVEL = 10
 PROJECTS_LEVEL = 10
 #: The leader finishes a drain with data.
 DRAINS_LEVEL = 10
+#: Adds overlays that extend a host's bridge.
+EXTENSIONS_LEVEL = 10
 #: Leases that are renewed outside a session, or revoked for a failed pool, and a cold start's delay.
 RENEWALS_LEVEL = 10
 #: A node lists the slots that have snapshots in its pool, and prunes images by default.

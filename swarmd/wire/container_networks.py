@@ -117,7 +117,7 @@ def endpoint_settings(
         if families
         else None,
         mac_address=endpoint.mac if api_version >= ALL_NETWORKS_AT_CREATE else "",
-        links=unanswered(names) if api_version >= ALL_NETWORKS_AT_CREATE else (),
+        links=unanswered(names if api_version >= ALL_NETWORKS_AT_CREATE else endpoint.swarm_names),
         gw_priority=endpoint.gateway_priority if api_version >= GATEWAY_PRIORITY else 0,
         aliases=endpoint.aliases,
     )

@@ -16,6 +16,8 @@ class TaskEndpoint(Record, frozen=True, kw_only=True):
     gateway_priority: int = 0
     #: names that the engine answers with its address
     aliases: tuple[str, ...] = ()
+    #: `TaskNetworks.names`, if even an older engine may know them as aliases
+    swarm_names: tuple[str, ...] = ()
 
 
 class TaskNetworks(Record, frozen=True, kw_only=True):

@@ -28,6 +28,7 @@ from swarmd.model.names import (
     match_stack,
 )
 from swarmd.model.network import ENCRYPTED, MTU_OPTION, NetworkSpec
+from swarmd.model.networking.extensions import EXTENDS_LABEL
 from swarmd.model.payload import payload_references
 from swarmd.model.project import container_name
 from swarmd.model.spec import (
@@ -125,6 +126,8 @@ def network_needs(spec: NetworkSpec) -> Iterator[Need]:
     yield from payload_needs(spec)
     if spec.ingress:
         yield Need("Ingress", "")
+    if EXTENDS_LABEL in spec.labels:
+        yield Need(f"Labels[{EXTENDS_LABEL}]", "")
     chosen = {
         "Driver": spec.is_node_local,
         "Options": spec.options.keys() - {ENCRYPTED, MTU_OPTION},

@@ -28,6 +28,7 @@ from swarmd.errors import (
 from swarmd.model.features import (
     AUXILIARY_LEVEL,
     ENCRYPTION_LEVEL,
+    EXTENSIONS_LEVEL,
     IPAM_OPTIONS_LEVEL,
     IPV6_LEVEL,
     NODE_LOCAL_LEVEL,
@@ -49,6 +50,7 @@ from swarmd.model.network import (
     wished_vnis,
 )
 from swarmd.model.networking.devices import NETWORK_LABEL
+from swarmd.model.networking.extensions import EXTENDS_LABEL, read_extended
 from swarmd.model.node import NodeState
 from swarmd.model.routes import is_in_mesh
 from swarmd.model.settings import encrypts_data
@@ -178,7 +180,23 @@ def create(request_id: RequestID, spec: NetworkSpec) -> Decide:
     return decide
 
 
+def _check_extension(view: View, spec: NetworkSpec) -> None:
+    check_level(view, EXTENSIONS_LEVEL, "shared networks")
+    bridge = read_extended(spec.labels)
+    is_plain = spec.attachable and not spec.is_node_local and len(spec.ipam_configs) <= 1
+    if not (bridge and view.node(bridge.node_id) and is_plain):
+        raise InvalidArgumentError(
+            f"label {EXTENDS_LABEL} needs the value NODE_ID/BRIDGE, and an attachable overlay with "
+            "one subnet: `swarmd up --take-over` creates such a network"
+        )
+    for other in view.networks().values():
+        if read_extended(other.spec.labels) == bridge:
+            raise ConflictError(f"network {other.spec.name} extends that bridge already: use it")
+
+
 def _check_levels(view: View, spec: NetworkSpec) -> None:
+    if EXTENDS_LABEL in spec.labels:
+        _check_extension(view, spec)
     if any(config.auxiliary for config in spec.ipam_configs):
         check_level(view, AUXILIARY_LEVEL, "reserved addresses")
     if spec.ipam_options:
@@ -312,7 +330,10 @@ def _check_unused(view: View, network: Network) -> None:
             if task.is_active and is_attached:
                 raise PreconditionError(f"network {network.id} is in use by task {task.id}")
 
+    bridge = read_extended(network.spec.labels)
     for container in view.containers().values():
+        if bridge and bridge.node_id == container.node_id:
+            continue  # its node disconnects it, and it keeps the bridge
         if container.is_running and container.in_network(network.id) is not None:
             # Docker's text ends with the id, which no command shows.
             node = view.node(container.node_id)

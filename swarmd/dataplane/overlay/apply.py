@@ -137,7 +137,7 @@ async def _remove_unwanted(engine: Engine, kernel: Kernel, work: Work) -> list[R
     """Apply a plan's removals, and return those that are not complete yet."""
     lines, left = list(work.orphans), []
     for removal in work.removals:
-        if removal.is_replaced:
+        if removal.is_replaced or removal.is_extension:
             await _disconnect_standalone(engine, removal.name)
         is_removed = await _remove(engine, removal.engine_id)
         if is_removed:

@@ -35,6 +35,7 @@ from swarmd.model.networking.devices import (
     tunnel_address,
     vxlan_name,
 )
+from swarmd.model.networking.extensions import EXTENDS_LABEL
 from swarmd.ports import EngineNetwork, Link, Vxlan
 from swarmd.wire.bridge import BRIDGE_OPTION, GATEWAY_MODE, OPEN, BridgeNetwork, bridge_request
 
@@ -93,6 +94,8 @@ class Removal(msgspec.Struct, frozen=True, kw_only=True):
     leaves_bridge: bool = False
     #: a wanted network has its VXLAN id or subnet, so the swarm no longer has this one
     is_replaced: bool = False
+    #: swarmd has connected its standalone containers, which must be able to start without it
+    is_extension: bool = False
 
 
 class Work(msgspec.Struct, frozen=True, kw_only=True):
@@ -163,6 +166,7 @@ def _removals(wanted: Sequence[PlaneNetwork], observed: Observed) -> Iterator[Re
             links=tuple(f"link del {port}" for port in ports),
             leaves_bridge=there is not None and there.alias == REBUILT_ALIAS,
             is_replaced=any(_conflicts(network, other) for other in wanted),
+            is_extension=EXTENDS_LABEL in network.labels,
         )
 
 
@@ -264,6 +268,7 @@ def _labels(network: PlaneNetwork, own: Iterable[str]) -> Labels:
         _SUBNETS_LABEL: ",".join(network.subnets),
         "swarmd.gateways": ",".join(own),
         "swarmd.internal": str(network.is_internal).lower(),
+        **({EXTENDS_LABEL: network.bridge} if network.bridge else {}),
     }
 
 

@@ -25,6 +25,7 @@ from swarmd.dispatcher.control.published import own_ports
 from swarmd.dispatcher.control.step import CHANGE_TASKS
 from swarmd.model.ids import NetworkID, NodeID
 from swarmd.model.network import VNIS, IPAMConfig, Network
+from swarmd.model.networking.extensions import read_extended
 from swarmd.model.node import Node, NodeAddress
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.routes import is_in_mesh
@@ -310,6 +311,21 @@ def allocate_nodes(view: View) -> list[Change]:
     for node in {node.id: node for node in itertools.chain(*portions)}.values():
         changes.extend(_allocate_node_addresses(view, node, ingress, addresses))
     return [*changes, *addresses.cursor_changes()]
+
+
+def allocate_bridge_nodes(view: View) -> list[Change]:
+    """Give a node its address in an overlay that extends its bridge, even without a task there.
+
+    A round takes one such overlay; its changes make the next round due.
+    """
+    for network in view.networks().values():
+        bridge = read_extended(network.spec.labels)
+        node = view.node(bridge.node_id) if bridge else None
+        if node is None or node.address_in(network.id):
+            continue
+        if changes := allocate_node(view, node.id, [network.id]):
+            return changes
+    return []
 
 
 def allocate_node(view: View, node_id: NodeID, also: Sequence[NetworkID] = ()) -> list[Change]:

@@ -22,6 +22,7 @@ from typing import assert_never
 import msgspec
 
 from swarmd.dispatcher.control.allocate import (
+    allocate_bridge_nodes,
     allocate_networks,
     allocate_node,
     allocate_nodes,
@@ -106,6 +107,7 @@ def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
     if dirty_set.has_nodes:
         # Every node takes part in the ingress network: the mesh answers on all of them.
         draft.add(allocate_nodes(draft.after))
+        draft.add(allocate_bridge_nodes(draft.after))
     draft.add(unused(view, draft.after, draft.deletes))
     return Plan(
         changes=tuple(draft.changes()),

@@ -33,6 +33,7 @@ from swarmd.model.networking.dataplane_delta import (
     Part,
     ServicePart,
 )
+from swarmd.model.networking.extensions import read_extended
 from swarmd.model.networking.port_addresses import addresses_of, port_addresses
 from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.node import Node, NodeDescription, NodeState
@@ -267,6 +268,7 @@ def plane_node(node: Node) -> PlaneNode | None:
 
 def network_part(network: Network) -> NetworkPart:
     """A network's header."""
+    bridge_node_id, bridge = read_extended(network.spec.labels) or ("", "")
     return NetworkPart(
         id=network.id,
         created_at=network.meta.created_at,
@@ -282,6 +284,8 @@ def network_part(network: Network) -> NetworkPart:
             is_attachable=network.spec.attachable,
             mtu=_parse_mtu(network),
             is_encrypted=network.spec.is_encrypted,
+            bridge=bridge,
+            bridge_node_id=bridge_node_id,
         ),
     )
 

@@ -340,11 +340,17 @@ def _output_nat_chain(*rules: str) -> Chain:
 def _outbound_chains(plane: DataPlane, task: LocalTask) -> Iterator[Chain]:
     """Yield the chains that translate a container's outgoing connections and DNS queries."""
     yield _output_nat_chain(
+        *(f"ip daddr {old} ip daddr set {new}" for old, new in task.forwards),
         _udp_counter_rule(IPV4),
         *_self_vip_rules(plane, task),
         "ip daddr vmap @vips",
+        # The rewritten packet has found no virtual address, and its connection still needs NAT.
+        *(f"ct original ip daddr {old} dnat to {new}" for old, new in task.forwards),
         *_dns_redirect_rules(plane, task),
     )
+    if task.forwards:
+        rules = tuple(f"ct original ip daddr {old} masquerade" for old, _ in task.forwards)
+        yield Chain("forwarded", rules, hook("nat", "postrouting", 91))
     if task.resolver:
         outside = 'iifname != "lo" ip daddr 127.0.0.0/8 drop'
         yield Chain("guard_loopback", (outside,), hook("filter", "prerouting", -300))
@@ -362,7 +368,9 @@ def _dns_redirect_rules(plane: DataPlane, task: LocalTask) -> Iterator[str]:
     if not task.resolver:
         return
     names = (
-        n for n in _dns_names(plane, task.addresses) if len(n.lower().encode()) <= _MAX_NAME_BYTES
+        n
+        for n in _dns_names(plane, task.addresses)
+        if len(n.lower().encode()) <= _MAX_NAME_BYTES and n.lower() not in task.engine_names
     )
     for name in islice(dict.fromkeys(names), _MAX_NAMES):
         question = f"ip daddr {_ENGINE_RESOLVER} udp dport 53 {' '.join(_qname_matches(name))}"

@@ -8,6 +8,7 @@ Modules:
     segments         overlays with a bridge for each subnet
     devices          names of swarmd's interfaces and bridges
     standalone       standalone containers in cluster networks
+    extensions       overlays that extend a host's own bridge
     open_requests    how long a stop waits for the requests of routes
     floating         which nodes answer routes, and may hold the floating address
     port_addresses   the addresses on which published ports answer, stored in a label

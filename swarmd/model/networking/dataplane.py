@@ -87,6 +87,9 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
     segments: tuple[Segment, ...] = ()
     #: set in a split plane where this node has a segment's shared gateway address
     gateway_mac: str = ""
+    #: the user's bridge that it extends (`model.networking.extensions`), and the node of that
+    bridge: str = ""
+    bridge_node_id: str = ""
 
     @property
     def has_ipv6(self) -> bool:
@@ -291,10 +294,14 @@ class LocalTask(Record, frozen=True, kw_only=True, gc=False):
     addresses: Mapping[NetworkID, tuple[str, ...]]
     #: (protocol, port of the container) of what its engine publishes (mode=host)
     host_ports: tuple[tuple[str, int], ...] = ()
-    #: our resolver, for a standalone container whose engine was not told of it; else empty
+    #: our resolver, if the engine would not ask it for all of the swarm's names; else empty
     resolver: str = ""
     #: of a task with `swarmd.compose`: the address of its host name; else empty
     main_address: str = ""
     #: the routing mesh's ports, and the ports of routes, as the task's own version has them
     mesh_ports: tuple[PlanePort, ...] = ()
     routed_ports: tuple[int, ...] = ()
+    #: names that its engine answers in spite of `resolver`, in lower case
+    engine_names: frozenset[str] = frozenset()
+    #: (vacant address that it may remember, present address of the same service)
+    forwards: tuple[tuple[str, str], ...] = ()

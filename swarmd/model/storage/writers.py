@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 #: With the value `yes`, a container outside the swarm may write to the data of tasks.
 SIDECAR_LABEL = "swarmd.sidecar"
 COMPOSE_PROJECT_LABEL = "com.docker.compose.project"
+COMPOSE_SERVICE_LABEL = "com.docker.compose.service"
 #: The message of a task that its node does not start because of a foreign writer.
 WAITING_FOR_WRITER = "waiting for another container to stop"
 

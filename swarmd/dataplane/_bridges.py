@@ -1,0 +1,130 @@
+"""Keeps the same containers in each extended bridge of this host and in its overlay.
+
+Level-triggered: Compose creates containers on the engine's own socket, and the bridge may come and go.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable, Collection, Sequence
+
+import msgspec
+
+from swarmd.dataplane import _bridge_members as members
+from swarmd.engine.bridges import find_bridges
+from swarmd.errors import SwarmError
+from swarmd.lib.bell import Bell
+from swarmd.model.ids import NetworkID
+from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork
+from swarmd.model.networking.devices import engine_name
+from swarmd.model.task import Task
+from swarmd.ports import Container, Seconds
+from swarmd.ports.bundle import Ports
+from swarmd.wire.standalone import Document
+from swarmd.wire.task_networks import TaskNetworks
+
+log = logging.getLogger(__name__)
+
+_FILE = "agent/bridge-addresses"
+_RETRY_INTERVAL_S: Seconds = 2.0
+
+
+class ExtendedBridges:
+    """The bridges of one engine that overlays extend."""
+
+    def __init__(self, ports: Ports, on_change: Callable[[], None]) -> None:
+        self._ports, self._on_change = ports, on_change
+        self._plane = DataPlane()
+        #: the engine's id → (marker in its list, what it said then)
+        self._inspected: dict[str, tuple[str, Container | None]] = {}
+        #: the members, and their neighbours in other networks
+        self._containers: Sequence[Container] = ()
+        self._missing: Sequence[tuple[PlaneNetwork, Container]] = ()
+        #: by address; None until they are read from the disk
+        self._owners: dict[str, members.Owner] | None = None
+        self._seen: object = None
+        self._bell = Bell()
+        #: about the containers that have failed to join twice in a row
+        self.warnings: tuple[str, ...] = ()
+
+    def follow(self, plane: DataPlane, tasks: Sequence[LocalTask]) -> bool:
+        """Switch to the newest data plane, and return whether `refresh` is due."""
+        self._plane, before = plane, self._seen
+        extensions = members.list_extensions(plane)
+        self._seen = (extensions, members.list_virtual_ips(plane), tasks) if extensions else None
+        return self._seen != before
+
+    def adapt(self, tasks: Sequence[LocalTask]) -> Sequence[LocalTask]:
+        """Add what the rules in the members' namespaces need."""
+        if not self._containers:
+            return tasks
+        return tuple(members.adapt_tasks(self._plane, tasks, self._containers, self._owners or {}))
+
+    async def add_to(self, task: Task, networks: TaskNetworks) -> TaskNetworks:
+        """Add the bridges to the networks of a new task.  Raises EngineError."""
+        return members.add_bridges(self._plane, task, networks, await self._find_present())
+
+    async def _find_present(self) -> Collection[str]:
+        names = [network.bridge for network in members.list_extensions(self._plane)]
+        return await find_bridges(self._ports.engine, names)
+
+    async def refresh(self) -> None:
+        """Look at the engine's containers.  Raises EngineError."""
+        extensions = members.list_extensions(self._plane)
+        if not (extensions or self._containers):
+            return
+        known = await self._load() if self._owners is None else self._owners
+        present = await self._find_present()
+        found = await self._list({*present, *(engine_name(network.id) for network in extensions)})
+        self._containers = await self._list({name for member in found for name in member.ends})
+        self._inspected = {c.id: self._inspected[c.id] for c in self._containers}
+        self._missing = members.list_missing(
+            [network for network in extensions if network.bridge in present], self._containers
+        )
+        now = self._ports.clock.wall()
+        self._owners = members.track_owners(self._plane, self._containers, known, now)
+        self._on_change()
+        if self._missing and not self.warnings:
+            self._bell.ring()
+        if self._owners != known:
+            await self._save()
+
+    async def _list(self, networks: Collection[str]) -> list[Container]:
+        engine = self._ports.engine
+        markers = await engine.list_members(sorted(networks), "") if networks else {}
+        for key, marker in markers.items():
+            if key not in self._inspected or self._inspected[key][0] != marker:
+                self._inspected[key] = marker, await engine.inspect_container(key)
+        return [container for key in markers if (container := self._inspected[key][1])]
+
+    async def _load(self) -> dict[str, members.Owner]:
+        disk = self._ports.disk
+        try:
+            data = await disk.run(lambda: disk.read(_FILE))
+            return msgspec.json.decode(data or b"{}", type=dict[str, members.Owner])
+        except (OSError, ValueError, msgspec.DecodeError) as error:
+            log.warning("could not read the bridges' addresses", extra={"reason": str(error)})
+            return {}
+
+    async def _save(self) -> None:
+        disk, data = self._ports.disk, msgspec.json.encode(self._owners)
+        try:
+            await disk.run(lambda: disk.write(_FILE, data))
+        except OSError as error:
+            log.warning("could not save the bridges' addresses", extra={"reason": str(error)})
+
+    async def run(self, connect: Callable[[str, NetworkID, Document], Awaitable[None]]) -> None:
+        """Connect the containers that `refresh` finds to their overlays, until cancelled."""
+        failures: dict[str, str] = {}
+        while True:
+            await self._bell.wait(_RETRY_INTERVAL_S if failures else None)
+            before, failures = failures, {}
+            for network, container in self._missing:
+                end = {
+                    "Aliases": container.ends[network.bridge].aliases,
+                    "GwPriority": members.GATEWAY_PRIORITY,
+                }
+                try:
+                    await connect(container.id, network.id, end)
+                except (SwarmError, OSError) as error:
+                    text = f"container {container.name} cannot join network {network.name}"
+                    failures[text] = f"WARNING: {text}, so other nodes do not reach it: {error}"
+            self.warnings = tuple(failures[text] for text in failures if text in before)
