@@ -125,7 +125,10 @@ def plan_update(
     kept |= found.keys() & set(scan.covered) - base.keys()  # it serves as the mount point
     differing = {p for p in affected if not has_same_content(found.get(p), wanted.get(p))}
     untouchable = {path for path, entry in found.items() if entry.kind is EntryKind.UNTOUCHABLE}
-    stale = _find_stale(scan.changed_at, state, differing - kept - untouchable, forced)
+    # What this very folder had before its take-over came with the last copy, and is no edit.
+    is_copied = ROOT in base and base[ROOT].origin == _COPY_OF + scan.origin
+    changed = affected if is_copied else differing
+    stale = _find_stale(scan.changed_at, state, changed - kept - untouchable, forced)
     kept |= {parent for path in kept for parent in list_parents(path)} & differing
     skipped = stale | untouchable
     wanted = {path: entry for path, entry in wanted.items() if path not in skipped}
@@ -148,18 +151,11 @@ def plan_update(
         version=version if is_needed and (wanted != base or forced) else None,
         merged=merge(settled, wanted, found, forced),
         found=found,
-        stale=_list_unsent(scan, base, stale),
+        stale=[] if is_copied else [path for path in stale if not is_directory(scan.entries[path])],
         spared=[path for path in spared if not is_directory(base[path])],
         untouchable=untouchable,
         declined=version.declined,
     )
-
-
-def _list_unsent(scan: Scan, base: Entries, stale: Collection[str]) -> list[str]:
-    """None in the very folder that was taken over: the volume has got those with the last copy."""
-    if ROOT in base and base[ROOT].origin == _COPY_OF + scan.origin:
-        return []
-    return [path for path in stale if not is_directory(scan.entries[path])]
 
 
 def _find_finder_files(base: Entries, scan: Scan) -> set[str]:

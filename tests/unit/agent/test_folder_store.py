@@ -224,19 +224,22 @@ def test_a_write_between_the_listing_and_the_last_copy_is_no_edit(site: Site) ->
     assert (update.stale, list(update.merged.conflicts)) == (["log"], [])
 
 
-@pytest.mark.parametrize("is_on_host", [True, False])
-def test_what_was_logged_during_a_take_over_is_not_warned_of(site: Site, is_on_host: bool) -> None:
+@pytest.mark.parametrize(("is_on_host", "logged"), [(True, "12"), (True, "123"), (False, "123")])
+def test_what_was_logged_during_a_take_over_is_not_warned_of(
+    site: Site, is_on_host: bool, logged: str
+) -> None:
     write(site.project, {"log": "1"})
     scan = scan_folder(site.project, Folder(str(site.project)))
     checkout = name_checkout(platform.node() if is_on_host else "other", str(site.project))
     adoption = plan_adoption(scan, site.edit(read_state), checkout)
     write(site.project, {"log": "12", "log.1": "0"})
-    write(site.volume, live := {"log": "123"})
+    write(site.volume, live := {"log": logged})
     copied_at = (site.project / "log.1").stat().st_ctime_ns + 1
     os.utime(site.volume.parent, ns=(copied_at, copied_at))
     assert site.start(site.store_update(adoption)) == live
     update = site.plan({})
     assert (sorted(update.stale), update.version) == ([] if is_on_host else ["log", "log.1"], None)
+    assert site.start(site.send({"log.1": "1"}, overwrite=["log.1"])) == live | {"log.1": "1"}
 
 
 def test_another_checkout_edits_but_deletes_only_when_told_to(site: Site, tmp_path: Path) -> None:
