@@ -13,7 +13,13 @@ from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project import adoption
 from swarmd.compose.project.data import Swarm, groups
-from swarmd.compose.project.image_volumes import Paths, add_mounts, find_kept, plan_names
+from swarmd.compose.project.image_volumes import (
+    Paths,
+    add_mounts,
+    find_kept,
+    make_source,
+    plan_names,
+)
 from swarmd.compose.relations import name_in
 from swarmd.deploy import answers
 from swarmd.deploy.messages import Messages
@@ -25,7 +31,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.features import IMAGE_VOLUMES_LEVEL
 from swarmd.model.names import BUILT, is_image, tagged_image
 from swarmd.model.project import COMPOSE, read_adopted_paths
-from swarmd.model.settings import home_label, is_sticky
+from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 from swarmd.model.storage.undeclared import UNDECLARED_DATA, has_undeclared_data
 from swarmd.model.storage.volumes import SHARED_HOME, UNNAMED, clean_paths, expand_slot, home_slot
@@ -119,7 +125,7 @@ class VolumePlanner:
         planned = adoption.plan_adoptions(whole, self._swarm, self._chosen)
         self._adoptions = [item for item in planned if self._must_preserve(item.old.service, whole)]
         self._adopted = adoption.assume_adopted(self._swarm, self._adoptions)
-        self.plan = replace(self._base, adopted=self._find_adopted())
+        self.plan = replace(self._base, adopted=self._find_adopted(kept))
         if kept or self._adoptions:
             self.plan = replace(
                 self.plan, kept=kept, groups=groups(whole, self._adopted, self._chosen)
@@ -129,13 +135,23 @@ class VolumePlanner:
         self._check_silent_nodes()
         self._plan_homes()
 
-    def _find_adopted(self) -> Paths:
+    def _find_adopted(self, kept: Paths) -> Paths:
         deployed = self._swarm.services
         adopted = {name: read_adopted_paths(spec["Labels"]) for name, spec in deployed.items()}
         for item in self._adoptions:
             if not item.is_set_aside:
                 adopted[item.old.service].add(item.old.path)
+        for name in self._list_emptied_stores(kept):
+            adopted[name].add(UNDECLARED_DATA)
         return adopted
+
+    def _list_emptied_stores(self, kept: Paths) -> set[str]:
+        """The deployed stores that get their first volume."""
+        return {
+            name
+            for name, spec in self._swarm.services.items()
+            if _is_store(spec) and _lacks_data_mount(spec) and UNDECLARED_DATA in kept.get(name, ())
+        }
 
     def _find_paths(self, name: str, spec: api.ServiceSpec) -> Collection[str]:
         """The volume paths of the service's image or, if that is unknown, of its deployment."""
@@ -145,7 +161,16 @@ class VolumePlanner:
         deployed_image = self._swarm.services.get(name, {}).get("Labels", {}).get(IMAGE_LABEL)
         # A new mount alone must not replace a task, whose container has the only copy.
         may_mount = UNDECLARED_DATA in former or deployed_image != spec["Labels"].get(IMAGE_LABEL)
-        return {*paths, UNDECLARED_DATA} if name in self._stores and may_mount else paths
+        is_kept = (name in self._stores and may_mount) or self._has_data_volume(name, spec)
+        return {*paths, UNDECLARED_DATA} if is_kept else paths
+
+    def _has_data_volume(self, name: str, spec: api.ServiceSpec) -> bool:
+        """A store is known only by its image's name and its command, and may outlast both."""
+        if name in self._swarm.services:
+            return UNDECLARED_DATA in self._find_kept_mounts(name)
+        volume = expand_slot(make_source(self._stack, spec, UNDECLARED_DATA), 1)
+        has_home = self._swarm.labelled(lambda key: home_service(key).startswith(f"{self._stack}_"))
+        return bool(has_home and (self._swarm.find_current(volume) or self._swarm.copies(volume)))
 
     def _find_kept_mounts(self, name: str) -> Mapping[str, str]:
         spec = self._swarm.services.get(name)
@@ -215,7 +240,12 @@ class VolumePlanner:
                 f"A restart empties the anonymous volumes of {names}: upgrade swarmd on all nodes, "
                 "then run `swarmd up` again"
             )
-        if names := self._format_names(self.adopters):
+        emptied = self._list_emptied_stores(self.plan.kept) & self._chosen - self.adopters
+        if names := self._format_names(emptied):
+            texts.append(
+                f"This restart is the last to empty {UNDECLARED_DATA} of {names}, which had no volume"
+            )
+        if names := self._format_names(self.adopters | emptied):
             texts.append(
                 f"Earlier versions of {names} do not mount the new volumes, and would start empty: "
                 "so no rollback leads back to them"

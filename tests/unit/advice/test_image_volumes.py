@@ -88,7 +88,25 @@ def test_redis_keeps_its_directory_but_no_running_one_is_replaced_for_that(
     write(old={"image": "redis:9"}, new={"image": "redis:9"}, client=client)
     assert "has no volume" not in run(site, "swarmd up")
     assert read_rows(site, "old", "new", "client") == rows | {"old.1": []}
+    for command in ("swarmd service rollback blog_old", "swarmd stack rollback blog"):
+        assert "would start empty at /data" in site.user.refused(site.swarm.first, command)
     assert "Nothing had to change" in run(site, "swarmd up")
+
+
+@pytest.mark.parametrize("edit", [{"image": "our-store:1"}, {"command": ["--save", ""]}])
+def test_redis_keeps_its_volume_when_it_is_no_longer_recognised(site: Site, edit) -> None:
+    write(db={"image": "redis:8"})
+    run(site, "swarmd up")
+    write_rows(site, "db")
+    write(db={"image": "redis:8", **edit})
+    run(site, "swarmd up")
+    assert "Nothing had to change" in run(site, "swarmd up")
+    assert read_rows(site, "db") == {"db.1": ["row db.1"]}
+    run(site, "swarmd down")
+    run(site, "swarmd up")
+    assert read_rows(site, "db") == {"db.1": ["row db.1"]}
+    write(db={"image": "redis:8", "tmpfs": ["/data"], **edit})
+    assert "db no longer mounts blog_at.db.data" in run(site, "swarmd up")
 
 
 def test_each_replica_keeps_its_own_through_updates_a_drain_and_down(site: Site) -> None:
