@@ -25,6 +25,22 @@ def list_offered_callbacks(auth: ServiceSpec) -> list[Route]:
     return [route for route in routes if route.host not in own_hosts and not route.is_vague]
 
 
+def yields_host(
+    auth: ServiceSpec, route: Route, claimant: ServiceSpec, earlier: Iterable[ServiceSpec]
+) -> bool:
+    """Whether another stack may have the host of this route.  `earlier` are the stack's specs so far.
+
+    The route may as well be a second login page.  So the stack must have guarded its path with `auth`
+    before, or do so now and be admitted by its name.
+    """
+    stack = claimant.labels.get(NAMESPACE_LABEL, "")
+    if not admits_stack(auth, stack) or route not in list_offered_callbacks(auth):
+        return False
+    is_named = stack in settings.value(auth.labels, FORWARD_AUTH_FOR)
+    guards = [*earlier, claimant] if is_named else earlier
+    return any(is_callback(auth, route, [spec]) for spec in guards)
+
+
 def is_callback(auth: ServiceSpec, route: Route, owners: Iterable[ServiceSpec]) -> bool:
     """Whether `auth` guards the route that would get these requests, among those of `owners`."""
     around = [

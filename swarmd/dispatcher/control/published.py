@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Iterator
 
 from swarmd.defaults import VXLAN_PORT
-from swarmd.model.auth_callbacks import admits_stack, is_callback, list_offered_callbacks
+from swarmd.model.auth_callbacks import is_callback, list_offered_callbacks, yields_host
 from swarmd.model.features import AUTH_CALLBACKS_LEVEL
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
@@ -58,16 +58,27 @@ def taken_route(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
         if other.id == identity or not routes_of(other_spec):
             continue
         stack = other_spec.labels.get(NAMESPACE_LABEL, "")
-        # The route that makes one of these a callback may come later in the same deployment.
-        may_yield = allows_callbacks and admits_stack(other_spec, own_stack)
-        offered = list_offered_callbacks(other_spec) if may_yield else []
         for route in routes_of(other_spec):
-            if route.host in hosts and stack != own_stack and route not in offered:
+            is_foreign = route.host in hosts and stack != own_stack
+            if is_foreign and not (allows_callbacks and _may_share(view, spec, other_spec, route)):
                 owner = f"stack {stack}" if stack else f"service {other.name}, which is in no stack"
                 return f"host {route.host} belongs to {owner}: remove its routes there first"
             if route.address in addresses and not route.is_vague:
                 return f"route {route.address} leads to service {other.name}: remove it there first"
     return ""
+
+
+def _may_share(view: View, spec: ServiceSpec, auth: ServiceSpec, route: Route) -> bool:
+    """After `down`, the guarded service need not be the first to return, so revisions count too."""
+    stack = spec.labels.get(NAMESPACE_LABEL, "")
+    own = [s for s in _current_specs(view) if s.labels.get(NAMESPACE_LABEL, "") == stack]
+    claims = (
+        claim for s in own for claim in routes_of(s) if claim not in list_offered_callbacks(s)
+    )
+    if any(claim.host == route.host for claim in claims):
+        return route in list_offered_callbacks(auth)
+    former = (entry.service.spec for entry in view.stack_objects(stack).values() if entry.service)
+    return yields_host(auth, route, spec, former)
 
 
 def _list_callbacks(view: View, spec: ServiceSpec) -> list[Route]:

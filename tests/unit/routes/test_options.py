@@ -175,6 +175,24 @@ def test_an_auth_service_gets_only_a_path_that_it_guards(shop: Shop):
     assert "host sso.test belongs to" in shop(f"service update -d {own_host} shop_web").err
 
 
+@pytest.mark.parametrize(
+    ("admitted", "flags", "is_given"),
+    [
+        ("shop", "--route b.test:80", False),
+        ("shop", "--route b.test/other:80 --route-forward-auth auth:80/verify", False),
+        ("*", "--route b.test:80 --route-forward-auth auth:80/verify", False),
+        ("shop", "--route b.test:80 --route-forward-auth auth:80/verify", True),
+    ],
+)
+def test_an_auth_services_second_host_needs_its_consent_and_its_guard(
+    shop: Shop, admitted: str, flags: str, is_given: bool
+):
+    routes = "--route sso.test/login:80 --route b.test/login:80"
+    shop.ok(create("auth", f"--replicas 0 {routes} --route-forward-auth-for {admitted}"))
+    ran = shop(create("shop_web", f"--label com.docker.stack.namespace=shop {flags}"))
+    assert (ran.code == 0, "host b.test belongs to" in ran.err) == (is_given, not is_given)
+
+
 @pytest.mark.slow
 def test_forward_auth_is_closed_until_its_service_consents_and_can_be_reached(shop: Shop):
     labels = {"swarmd.route": "a.test:80", "swarmd.route-forward-auth": "auth:9091/verify"}
