@@ -375,7 +375,7 @@ class LazyGroup(click.Group):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Split off the group's own options; without a command, show help."""
-        if not args:
+        if not (args or self.invoke_without_command):
             click.echo(ctx.get_help())
             ctx.exit(0)
         try:

@@ -269,6 +269,7 @@ config = LazyGroup(
     },
     "Manage Swarm configs",
 )
+project.add_config_verb(config)
 
 network = LazyGroup(
     "network",

@@ -4,12 +4,15 @@ Services and names are sorted, keys stand in the format's order, lists are inden
 some YAML reader could take for something else is quoted; several lines become a block.
 """
 
+import copy
 import re
+from typing import cast
 
 import yaml
 
 from swarmd.compose.document import PLAIN_SCALARS
 from swarmd.compose.load import Loaded
+from swarmd.compose.model import DERIVED_MOUNT_KEYS
 
 #: What is no string to Compose; and what YAML 1.1 took for truth values and base-60 numbers.
 _LOOKS_OTHERWISE = re.compile(
@@ -25,13 +28,22 @@ _STRING = "tag:yaml.org,2002:str"
 _TOP = ("version", "services", "networks", "volumes", "secrets", "configs")
 
 
-def render(loaded: Loaded) -> str:
+def render(loaded: Loaded, project: str = "") -> str:
     """The merged files as YAML: validated, interpolated and in long syntax.
 
     A `$` is printed as it is: what is read again must not be interpolated again.
+    The name of a `project` takes the place of the version.
     """
-    model: dict[str, object] = {**loaded.written}
+    written = copy.deepcopy(loaded.written)
+    for service in written["services"].values():
+        for mount in service.get("volumes", ()):
+            for key in DERIVED_MOUNT_KEYS:
+                cast("dict[str, object]", mount).pop(key, None)
+    model: dict[str, object] = {**written}
     ordered = {key: model[key] for key in _TOP if model[key] or key == "services"}
+    if project:
+        del ordered["version"]
+        ordered = {"name": project, **ordered}
     extras = {key: model[key] for key in sorted(model) if key.startswith("x-")}
     return to_yaml({**ordered, **extras})
 

@@ -6,7 +6,20 @@ import click
 
 from swarmd.cli.command import Function, UsageError
 
-_VERBS = ("up", "down", "pull", "ps", "logs", "exec", "run", "stop", "start", "restart", "forward")
+_VERBS = (
+    "up",
+    "down",
+    "pull",
+    "ps",
+    "logs",
+    "exec",
+    "run",
+    "stop",
+    "start",
+    "restart",
+    "forward",
+    "config",
+)
 #: names, whether it may be repeated, help
 _FLAGS = (
     (("-f", "--file"), True, 'Path to a Compose file, or "-" to read from stdin'),
@@ -16,6 +29,10 @@ _FLAGS = (
     (("--profile",), True, 'Include the services of a profile, or "*" for all'),
 )
 OPTIONS = tuple(click.Option(names, multiple=many, help=text) for names, many, text in _FLAGS)
+_CONFIG_OPTIONS = (
+    click.Option(["-q", "--quiet"], is_flag=True, help="Only check the project's files"),
+    click.Option(["--services"], is_flag=True, help="Print the names of its services"),
+)
 
 
 def project_flags(*, with_profile: bool = True) -> Callable[[Function], Function]:
@@ -28,6 +45,25 @@ def project_flags(*, with_profile: bool = True) -> Callable[[Function], Function
         return function
 
     return decorate
+
+
+def add_config_verb(group: click.Group) -> None:
+    """Without a subcommand, the group of Swarm's configs is Compose's verb of that name."""
+    group.help = (
+        f"{group.help}\n\nWithout a command, print the merged files of the Compose project."
+    )
+    group.params += _CONFIG_OPTIONS
+    group.callback, group.invoke_without_command = _start_config, True
+
+
+@click.pass_context
+def _start_config(ctx: click.Context, /, *, quiet: bool, services: bool) -> None:
+    if ctx.invoked_subcommand is None:
+        from swarmd.cli.commands.daily.config import print_project  # noqa: PLC0415 - it is slow
+
+        print_project(ctx, is_quiet=quiet, lists_services=services)
+    elif quiet or services or ctx.obj.project_flags:
+        raise UsageError(f"leave out the project's flags before {ctx.invoked_subcommand}", 125)
 
 
 def read_flags(ctx: click.Context, flags: Mapping[str, object]) -> dict[str, object]:

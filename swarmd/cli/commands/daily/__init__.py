@@ -2,6 +2,7 @@
 
 target     finds the project, its services and their tasks
 ps logs    what runs, and what it prints
+config     prints the merged files
 execute    `exec`
 run        its flags, and the creation of a one-off service
 overrides  its ports and mounts
