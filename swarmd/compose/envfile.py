@@ -15,12 +15,12 @@ from collections.abc import Callable, Iterator, Mapping
 from swarmd.compose.budget import TOO_LARGE, Budget, file_steps
 from swarmd.compose.interpolate import TemplateError, substitute, substitute_as_compose
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.env_comments import strip_comment
 
 _ASSIGNMENT = re.compile(r"[ \t]*(?:export[ \t]+)?([^\s=:#]+)[ \t]*([=:][ \t]*)?")
 _SINGLE = re.compile(r"'([^']*)'")
 _DOUBLE = re.compile(r'"((?:[^"\\]|\\.)*)"', re.DOTALL)
 _BARE = re.compile(r"[^\n]*")
-_COMMENT = re.compile(r"(?:^|[ \t])#.*$")
 _REST_OF_LINE = re.compile(r"[ \t]*(?:#[^\n]*)?(?:\n|$)")
 _SKIPPED = re.compile(r"(?:[ \t]*(?:#[^\n]*)?\n)*[ \t]*(?:#[^\n]*$)?")
 #: `export NAME=value`, `NAME = value` or `NAME: value`.
@@ -177,7 +177,7 @@ def _value(text: str, at: int) -> tuple[tuple[bool, str], int]:
         return (False, re.sub(r"\\(.)", _unescaped, double[1], flags=re.DOTALL)), double.end()
     bare = _BARE.match(text, at)
     assert bare is not None  # it matches the empty string
-    return (False, _COMMENT.sub("", bare[0]).strip()), bare.end()
+    return (False, strip_comment(f" {bare[0]}")), bare.end()
 
 
 def _unescaped(match: re.Match[str]) -> str:

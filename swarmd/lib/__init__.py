@@ -18,6 +18,7 @@ sites        the hosts and paths that routes may have
 password_cost  the CPU time of a password's hash
 memo         caches results computed from immutable objects
 layered      cheap copies of large dicts and sets, and their differences
+env_comments  the comments in a file of variables
 golang       parses durations, sizes, CPUs and command lines as Docker does
 gotemplate/  Go's text/template
 """

@@ -222,6 +222,11 @@ def short_image(image: str) -> str:
     return image.partition("@")[0].rpartition("/")[2]
 
 
+def image_basename(image: str) -> str:
+    """An image without its registry, path, tag and digest: `redis`."""
+    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+
+
 def shorten_built_images(text: str) -> str:
     """The text with each built image as its service and twelve digits."""
     return _BUILT_NAME.sub(lambda match: short_image(match[0]), text)

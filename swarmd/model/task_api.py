@@ -14,6 +14,11 @@ _REMEDY = (
 )
 
 
+def is_engine_socket(source: str) -> bool:
+    """Whether a mount's source is the socket of an engine, wherever its host keeps that."""
+    return source.endswith(f"/{SOCKET}")
+
+
 def socket_warning(source: str) -> str:
     """The warning for a bind mount of Docker's or swarmd's socket; empty for any other source."""
     path = posixpath.normpath(source).removeprefix("/var")

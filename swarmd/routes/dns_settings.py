@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.env_comments import strip_comment
 from swarmd.model import routes
 from swarmd.model.features import DNS_CHALLENGE_LEVEL
 from swarmd.ports import Crypto
@@ -23,7 +24,6 @@ _CNAME_ONLY = "cname"
 _ASSIGNMENT = re.compile(r"(?:export\s+)?(LEXICON_[A-Z0-9]+_[A-Z0-9_]+)\s*=(.+)")
 #: Quotes and comments are those of a `.env` file.  A `$` or `\` is a part of the value.
 _QUOTED = re.compile(r"""(["'])(.+?)\1(?:[ \t]++#.*)?""")
-_COMMENT = re.compile(r"[ \t]#")
 #: Lexicon would also take a path for these, and read that file on whichever manager leads.
 _KEY_VARIABLES = (
     "LEXICON_GOOGLECLOUDDNS_AUTH_SERVICE_ACCOUNT_INFO",
@@ -140,4 +140,4 @@ def _parse_value(text: str) -> str:
     if text.lstrip().startswith(("'", '"')):
         quoted = _QUOTED.fullmatch(text.lstrip())
         return quoted[2] if quoted else ""
-    return _COMMENT.split(text, maxsplit=1)[0].strip()
+    return strip_comment(text)

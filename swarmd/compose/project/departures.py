@@ -11,6 +11,7 @@ from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
 from swarmd.compose.relations import name_in
 from swarmd.model.project import COMPOSE
 from swarmd.model.routes import ROUTE, option
+from swarmd.model.task_api import is_engine_socket
 
 
 def describe_departures(
@@ -68,7 +69,5 @@ def _check_service(stack: str, written: model.Service, spec: api.ServiceSpec) ->
         and not written.keys() & {"hostname", "network_mode"},
         "the host name has several addresses": has_ingress_port
         or bool(option(spec["Labels"], ROUTE)),
-        "the engine's socket shows no labels of Compose": any(
-            source.endswith("/docker.sock") for source in sources
-        ),
+        "the engine's socket shows no labels of Compose": any(map(is_engine_socket, sources)),
     }

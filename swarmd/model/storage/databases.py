@@ -4,7 +4,7 @@ import posixpath
 import re
 
 from swarmd.lib.memo import Memo
-from swarmd.model.names import STACK_IMAGE_LABEL
+from swarmd.model.names import STACK_IMAGE_LABEL, image_basename
 from swarmd.model.spec import ContainerSpec, ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.model.storage.writers import is_within
@@ -41,7 +41,7 @@ def find_database_volumes(spec: ServiceSpec) -> tuple[str, ...]:
     # After a take-over, or `up` of a local image, the spec may have only the image's id.
     is_id = _IMAGE_ID.fullmatch(container.image)
     reference = spec.labels.get(STACK_IMAGE_LABEL, "") if is_id else container.image
-    image = reference.partition("@")[0].rpartition("/")[2].partition(":")[0]
+    image = image_basename(reference)
     for programs, (directories, images) in _DATABASES.items():
         program = _find_program(container)
         if program in programs or (not program and image in images):

@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from itertools import pairwise
 
+from swarmd.model.names import image_basename
+
 #: The images of Redis 8 and of current Valkey declare no `VOLUME` for the directory that they save to.
 UNDECLARED_DATA = "/data"
 _UNDECLARED_STORES = ("redis", "valkey")
@@ -10,7 +12,7 @@ _UNDECLARED_STORES = ("redis", "valkey")
 
 def has_undeclared_data(image: str, entrypoint: Sequence[str], command: Sequence[str]) -> bool:
     """Whether this starts a known store that saves into `UNDECLARED_DATA`."""
-    name = image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+    name = image_basename(image)
     if name not in _UNDECLARED_STORES or "bitnami" in image:  # that one has another directory
         return False
     if ("--save", "") in pairwise(command) and ("--appendonly", "yes") not in pairwise(command):
