@@ -147,7 +147,8 @@ class _Converter:
         """The ServiceSpec.  Raises ComposeError."""
         full_name = name_in(self.stack, self.name)
         if problem := dns_name_problem(full_name):
-            is_stacks = len(full_name) > MAX_DNS_NAME and len(self.stack) > len(self.name)
+            could_fit = len(name_in("a", self.name)) <= MAX_DNS_NAME < len(full_name)
+            is_stacks = could_fit and (self.loaded.is_compose or len(self.stack) > len(self.name))
             advice = ": give the stack a shorter name, for `up` with -p" if is_stacks else ""
             raise self._at().refusal(f'"{full_name}": {problem}{advice}')
         deploy = self._service.get("deploy", {})

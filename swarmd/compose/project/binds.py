@@ -137,6 +137,11 @@ class Binds:
     mounts: Sequence[_Bind] = ()
     warnings: Sequence[str] = ()
 
+    def find_node(self, swarm: Swarm) -> str | None:
+        """The id of that node."""
+        hosts = {bind.location.host for bind in self.mounts}
+        return next((node_id for node_id in swarm.nodes if swarm.names({node_id}) in hosts), None)
+
     def pin_services(self, loaded: Loaded) -> Loaded:
         """Constrain their services to that node, and let them remember it."""
         if not self.mounts:

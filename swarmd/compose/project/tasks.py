@@ -7,15 +7,19 @@ from dataclasses import replace
 from typing import Final
 
 from swarmd.compose import api, model
+from swarmd.compose.containers import volume_name
 from swarmd.compose.data_notes import pins
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.data import Group, Swarm
+from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.project import COMPOSE, START_DEADLINE
 from swarmd.model.rollout import HEALTH_WAIT
 from swarmd.model.settings import autoscaled_hint, is_autoscaled
+from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
+from swarmd.model.task_api import is_engine_socket
 
 #: Remembers `--node` for the next `up`.  It is no setting: only the command line reads it.
 _NODE_LABEL = "io.swarmd.project.node"
@@ -76,8 +80,8 @@ def choose_nodes(loaded: Loaded, stack: str, swarm: Swarm, node: str | None) -> 
 def choose_proxy_node(loaded: Loaded, stack: str, swarm: Swarm, origin: str | None) -> str | None:
     """The node for a new project whose proxy finds its containers by the engine's socket.
 
-    `origin` is the node from which it is taken over.  None if the project has no such proxy, or if
-    its files or its data have a say in the placement.
+    `origin` is the node from which it is taken over, or that of its bind mounts.  None if the project
+    has no such proxy, or if its files or its data have a say in the placement.
     """
     services = loaded.model["services"].values()
     deploys = [service.get("deploy", {}) for service in services]
@@ -88,8 +92,7 @@ def choose_proxy_node(loaded: Loaded, stack: str, swarm: Swarm, origin: str | No
         return None
     if origin:
         return origin
-    volumes = swarm.volumes()["Volumes"]
-    homes = {volume["NodeID"] for volume in volumes if volume["Name"].startswith(f"{stack}_")}
+    homes = _find_data_nodes(loaded, stack, swarm)
     if len(homes) > 1 or any(v.get("external") for v in loaded.model["volumes"].values()):
         return None
     usable = {
@@ -106,8 +109,23 @@ def choose_proxy_node(loaded: Loaded, stack: str, swarm: Swarm, origin: str | No
     return min(usable & (homes or usable), key=rank, default=None)
 
 
+def _find_data_nodes(loaded: Loaded, stack: str, swarm: Swarm) -> set[str]:
+    """Where the project's volumes are by their records.  Only one without a record goes by its copies."""
+    names = {volume_name(stack, name, volume) for name, volume in loaded.model["volumes"].items()}
+    prefixes = f"{stack}_{DATA_DIRECTORY}", f"{stack}_{UNNAMED}"
+    listed = {copy["Name"] for copy in swarm.volumes()["Volumes"]}
+    listed |= {record["Name"] for record in swarm.volumes().get("Kept", ())}
+    set_aside = {name for name in listed if KEPT_SUFFIX.search(name) or INCOMING_INFIX in name}
+    names |= {name for name in listed - set_aside if name.startswith(prefixes)}
+    nodes: set[str] = set()
+    for name in names:
+        current = (copy["NodeID"] for copy in swarm.copies(name) if copy["State"] != "old copy")
+        nodes.update(swarm.find_current(name) or current)
+    return nodes
+
+
 def _mounts_socket(service: model.Service) -> bool:
-    return any(m.get("source", "").endswith("/docker.sock") for m in service.get("volumes", ()))
+    return any(is_engine_socket(m.get("source", "")) for m in service.get("volumes", ()))
 
 
 def _is_discovered(service: model.Service) -> bool:
@@ -176,7 +194,7 @@ def warn_of_sockets(services: Mapping[str, api.ServiceSpec], swarm: Swarm) -> It
     """A warning for each service that may watch another engine than the project's."""
     for name, spec in services.items() if len(swarm.nodes) > 1 else ():
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
-        has_socket = any(mount.get("Source", "").endswith("/docker.sock") for mount in mounts)
+        has_socket = any(is_engine_socket(mount.get("Source", "")) for mount in mounts)
         if has_socket and "Replicated" in spec["Mode"] and not pins(spec):
             yield (
                 f"{name} mounts the engine's socket, which shows only the containers of its node: "

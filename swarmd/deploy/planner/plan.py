@@ -193,7 +193,8 @@ def plan_project(
         loaded = skip_builds(loaded, project.name, swarm.services, wanted)
     else:
         loaded = _prefer_pulls(facts, project.name, loaded, swarm, request)
-    node = _choose_node(facts, project.name, loaded, swarm, request, take_over)
+    origin_id = take_over.origin.node_id if take_over else binds.find_node(swarm)
+    node = _choose_node(facts, project.name, loaded, swarm, request, origin_id)
     tasks = plan_tasks(facts, project.name, loaded, swarm, wanted, scales=request.scales, node=node)
     loaded = unbuilt(project, binds.pin_services(tasks.loaded), swarm)
     if not take_over:
@@ -220,8 +221,7 @@ def plan_project(
         started = dict.fromkeys(volumes.adopters & tasks.stopped.keys(), "")
         data, tasks = volumes.plan, replace(tasks, stopped={**tasks.stopped, **started})
     specs = data.specs(data.files.loaded)
-    binds.check_nodes(specs, data.groups, swarm)
-    _check_data(facts, data, specs, warn)
+    _check_data(facts, data, binds, specs, warn)
     check_generated(
         facts, specs, warn, is_take_over=take_over is not None, supplied=request.supplied_secrets
     )
@@ -300,12 +300,12 @@ def _choose_node(
     loaded: compose.Loaded,
     swarm: Swarm,
     request: Request,
-    take_over: TakeOver | None,
+    origin_id: str | None,
 ) -> str | None:
     """`--node`, or its default.  Only the leader knows which nodes an app or a token may use."""
     if request.node is not None or request.is_one_off or request.source is Source.APP:
         return request.node
-    node = choose_proxy_node(loaded, stack, swarm, take_over.origin.node_id if take_over else None)
+    node = choose_proxy_node(loaded, stack, swarm, origin_id)
     return node if node and not facts.is_limited() else None
 
 
@@ -338,8 +338,13 @@ def _prefer_pulls(
 
 
 def _check_data(
-    facts: Facts, data: DataPlan, specs: compose.StackSpecs, warn: Callable[[str], None]
+    facts: Facts,
+    data: DataPlan,
+    binds: Binds,
+    specs: compose.StackSpecs,
+    warn: Callable[[str], None],
 ) -> None:
+    binds.check_nodes(specs, data.groups, data.swarm)
     check_data_nodes(specs.services, data.groups, data.swarm)
     check_volume_options(specs, data.swarm)
     _check_home_owners(specs, data.swarm.services, warn)

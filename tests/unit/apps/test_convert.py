@@ -251,6 +251,16 @@ def test_what_looks_like_a_password_is_not_remembered(setting):
     assert (record.settings, record.passwords) == ({}, (name,))
 
 
+def test_a_password_that_only_the_compose_file_names_can_be_set():
+    toml, service = (
+        '[variables]\ndb_password = "${password}"',
+        {"environment": {"A": "$db_password"}},
+    )
+    app = make_app(toml, service, db_password="chosen")
+    assert get_web(app)["environment"] == {"A": '{{secret "db_password"}}'}
+    assert list(app.passwords.values()) == ["chosen"]
+
+
 def test_mounts_may_follow_an_empty_list_and_only_unknown_escapes_stay():
     toml = r"""[config]
 mounts = []  # it's "empty

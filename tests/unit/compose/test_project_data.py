@@ -11,7 +11,9 @@ import pytest
 from swarmd.api.writes.rehearsal import rehearse
 from swarmd.client.http import ApiError, Client
 from swarmd.compose import ComposeError
+from swarmd.compose.load import load
 from swarmd.compose.project.data import Swarm
+from swarmd.compose.project.tasks import choose_proxy_node
 from swarmd.compose.selection import chosen
 from swarmd.deploy.down import own_volumes
 from swarmd.deploy.planner.data import DataPlan, plan_data
@@ -148,6 +150,40 @@ def test_a_start_without_lost_data_is_warned_of(
     there.volumes()["LostSlots"] = [slot]
     warnings = planned(tmp_path, there, a="volumes: [one:/d]").warnings()
     assert all(words in text for words, text in zip(warned, warnings, strict=True))
+
+
+@pytest.mark.parametrize(
+    ("copies", "recorded", "node"),
+    [
+        ("s_one@n1 s_one@n3", "n3", "n3"),
+        ("", "n3", "n3"),
+        ("s_one@n1:old-copy s_one@n2", "", "n2"),
+        ("s_other_one@n1 s_dir.data@n2", "", "n2"),
+        ("named@n2", "", "n2"),
+        ("s_one@n3 named@n2", "n3", None),
+    ],
+)
+def test_a_proxy_goes_where_the_current_data_is(
+    copies: str, recorded: str, node: str | None
+) -> None:
+    text = """
+    services: {a: {image: a, labels: [traefik.enable=true], volumes: [/run/docker.sock:/s]}}
+    volumes: {one: {}, two: {name: named}}
+    """
+    there = swarm(copies)
+    for found in there.nodes.values():
+        found["Status"] = {"State": "ready"}
+    if recorded:
+        there.volumes()["Kept"] = [{"Name": "s_one", "NodeID": recorded, "Condition": "present"}]
+    loaded = load([("c.yml", text)], {}, is_compose=True)
+    assert choose_proxy_node(loaded, "s", there, None) == node
+
+
+def test_a_long_service_name_asks_for_a_shorter_project_name(tmp_path: Path) -> None:
+    texts = {"c.yml": "services: {snuba-subscription-consumer-generic-metrics-sets: {image: a}}"}
+    project = Project(name="sentry-self-hosted", folder=tmp_path, texts=texts, variables={})
+    with pytest.raises(ComposeError, match=r"63 characters or fewer: .* with -p"):
+        plan_data(project, project.load()[0], swarm())
 
 
 def test_copies_in_use_are_refused_with_the_step_that_frees_them(tmp_path: Path) -> None:
