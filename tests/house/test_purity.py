@@ -47,7 +47,7 @@ IO = {
         "background backup completion console_run docker_cli doctor front importing pipe project rebuild "
         "status token up_git user user_context app app_catalogue"
     ),
-    "cli.commands.daily": "attach execute forward overrides run target terminal",
+    "cli.commands.daily": "attach config execute forward overrides run target terminal",
     "cli.commands.hosts": "checkout installed remote rolling source",
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files from_git",
