@@ -1,11 +1,11 @@
-"""How long `swarmd up --take-over` stops an application.
+"""How long `swarmd up --take-over` and `swarmd down --hand-back` stop an application.
 
-    python -m benchmarks.take_over [--mebibytes 2048] [--files 20000]
+    python -m benchmarks.take_over [--mebibytes 2048] [--files 20000] [--nodes 2]
 
-Docker Compose runs one container with a bound folder of random data.  Until that container has
-stopped, the same 1 % of the data is overwritten every two seconds, at 200 places spread over all of it.
+Docker Compose runs one container with a bound folder of random data.  While it or the task
+runs, the same 1 % of the data is overwritten every two seconds, at 200 places spread over all of it.
 `away` is from the end of the old container to the start of the new one.
-Needs twice the data's size on the disk.
+With two nodes, the data moves to the second before the hand-back.  Needs four times the data's size on the disk.
 """
 
 import os
@@ -13,22 +13,26 @@ import subprocess
 import sys
 import tempfile
 import time
-from datetime import datetime
 from pathlib import Path
-from typing import Any
 
 from benchmarks.peers import arguments, dockerd, form, hosts, swarmd_on
 
 _PAGE_BYTES, _CHUNK_BYTES = 8192, 1 << 20
 _LONG_AGO = 10**9
-#: The container itself writes, so that nothing changes after its stop.
+#: The container itself writes, so that nothing changes after its stop.  Each new one waits for
+#: the word to begin, so that its copy can be compared.
 _FILE = """
 name: bench
 services:
   db:
     image: busybox
     init: true
-    command: sh -c 'while :; do sh /control/write; sleep 2; done'
+    command:
+      - sh
+      - -c
+      - trap 'touch /data/stopped; exit' TERM; touch /data/started;
+        until [ /control/go -nt /data/started ]; do sleep 0.2; done;
+        while :; do sh /control/write; sleep 2 & wait; done
     volumes: ["./data:/data", "{control}:/control:ro"]
 """
 _MAX_WRITES = 200
@@ -51,12 +55,22 @@ def _fill(folder: Path, size_bytes: int, files: int) -> str:
     )
 
 
+def _await_start(data: Path) -> float:
+    """Return the seconds from the last stop to the following start, over a second after that."""
+    started, stopped = data / "started", data / "stopped"
+    while not (started.exists() and started.stat().st_mtime > stopped.stat().st_mtime):
+        time.sleep(0.1)
+    time.sleep(1.1)  # the container compares whole seconds
+    return started.stat().st_mtime - stopped.stat().st_mtime
+
+
 def main() -> None:
     """Run and print."""
-    options = arguments(__doc__, mebibytes=2048, files=20_000)
-    with tempfile.TemporaryDirectory() as folder, hosts(1) as lab:
-        node, project, control = swarmd_on(lab, 1), Path(folder, "project"), Path(folder, "control")
-        form([node], managers=1)
+    options = arguments(__doc__, mebibytes=2048, files=20_000, nodes=2)
+    with tempfile.TemporaryDirectory() as folder, hosts(options.nodes) as lab:
+        nodes = [swarmd_on(lab, number + 1) for number in range(options.nodes)]
+        node, project, control = nodes[0], Path(folder, "project"), Path(folder, "control")
+        form(nodes, managers=1)
         (project / "data").mkdir(parents=True)
         control.mkdir()
         (control / "write").write_text(
@@ -74,22 +88,29 @@ def main() -> None:
         def run(*argv: str) -> None:
             subprocess.run(argv, cwd=project, env=variables, stdout=sys.stderr, check=True)
 
-        def read_time(container: object, field: str) -> float:
-            state: Any = node.api().record("GET", f"/containers/{container}/json")["State"]
-            return datetime.fromisoformat(state[field]).timestamp()
+        def locate_volume(host: str) -> Path:
+            return lab.host_folder(host) / "docker/volumes/bench_dir.data/_data"
 
+        def measure(old: Path, new: Path, *command: str) -> None:
+            _await_start(old)
+            (control / "go").touch()
+            while (old / "0").stat().st_mtime < (control / "go").stat().st_mtime:
+                time.sleep(0.1)
+            began = time.perf_counter()
+            run(sys.executable, "-m", "swarmd", *command)
+            total_s, away_s = time.perf_counter() - began, _await_start(new)
+            run("diff", "-rq", str(old), str(new))
+            load = os.getloadavg()[0]
+            print(
+                f"{command[1][2:]} away {away_s:.1f} s of {total_s:.1f} s, at a load of {load:.1f}"
+            )
+
+        (data := project / "data").joinpath("stopped").touch()
         run("docker-compose", "up", "--detach")
-        # The task writes nothing, so that the copy can be compared.
-        (project / "compose.override.yaml").write_text("services: {db: {command: sleep 1000}}")
-        began = time.perf_counter()
-        run(sys.executable, "-m", "swarmd", "up", "--take-over", "--detach", "--pull=never")
-        total_s = time.perf_counter() - began
-        (task,) = node.api().rows("/containers/json")
-        away_s = read_time(task["Id"], "StartedAt") - read_time("bench-db-1", "FinishedAt")
-        copy = lab.host_folder(node.host) / "docker/volumes/bench_dir.data/_data"
-        run("diff", "-rq", "data", str(copy))
-        assert (copy / "0").stat().st_mtime > _LONG_AGO, "nothing has changed meanwhile"
-        print(f"away {away_s:.1f} s of {total_s:.1f} s, at a load of {os.getloadavg()[0]:.1f}")
+        measure(data, locate_volume(node.host), "up", "--take-over", "--detach", "--pull=never")
+        for other in nodes[1:]:
+            run(sys.executable, "-m", "swarmd", "volume", "move", "bench_db", other.host)
+        measure(locate_volume(nodes[-1].host), data, "down", "--hand-back")
 
 
 if __name__ == "__main__":

@@ -28,6 +28,7 @@ from swarmd.api.extensions import (
     whatif,
 )
 from swarmd.api.extensions._deploy import deploy
+from swarmd.api.extensions._handovers import HandoverHandlers
 from swarmd.api.extensions.expiries import ExpiryHandlers
 from swarmd.api.extensions.logins import Logins
 from swarmd.api.extensions.plan import Planning
@@ -42,6 +43,7 @@ from swarmd.api.message import Handler, Response
 from swarmd.ports import Crypto
 from swarmd.routes.samples import ProxyCalls
 from swarmd.store.entry import Kind
+from swarmd.volumes.take_over.calls import TakeOverCalls
 
 
 async def _answer_branch(name: str, call: Call) -> Response:
@@ -94,6 +96,7 @@ class ClusterHandlers:
         volumes: VolumeHandlers | None = None,
         *,
         depart: swarm.Depart | None = None,
+        get_take_overs: Callable[[], TakeOverCalls] | None = None,
     ) -> None:
         payloads = {
             **Payloads(Kind.SECRET, crypto).handlers(),
@@ -107,6 +110,7 @@ class ClusterHandlers:
             **Logins(crypto).handlers(),
             **Receivers(crypto).handlers(),
             **ExpiryHandlers(volumes).handlers(),
+            **HandoverHandlers(crypto, get_take_overs).handlers(),
             **TimeResets(crypto).handlers(),
             **payloads,
             "secret_reveal": partial(reveal_secret, crypto),

@@ -174,6 +174,12 @@ _OURS = """
     POST   /swarmd/stacks/{id}/expiry              stack_expiry_update  deploy      stack
     GET    /swarmd/stacks/{id}/installations       stack_installations  deploy      stack
     POST   /swarmd/stacks/{id}/take-over           stack_take_over      administer  swarm
+    GET    /swarmd/stacks/{id}/hand-back           hand_back_plan       administer  swarm
+    POST   /swarmd/stacks/{id}/hand-back           hand_back            administer  swarm
+    GET    /swarmd/stacks/{id}/handover            handover_inspect     administer  swarm
+    POST   /swarmd/stacks/{id}/handover            handover_take_over   administer  swarm
+    POST   /swarmd/stacks/{id}/handover/release    handover_release     administer  swarm
+    POST   /swarmd/stacks/{id}/handover/cancel     handover_cancel      administer  swarm
     POST   /swarmd/stacks/{id}/pull                stack_pull           deploy      stack
     GET    /swarmd/stacks/{id}/layers              stack_layers         deploy      stack
     GET    /swarmd/stacks/{id}/images              stack_image_nodes    deploy      stack

@@ -53,6 +53,7 @@ class ManagerApi:
             events=daemon.events,
             volumes=self.volumes,
             depart=partial(depart, lambda: daemon.node),
+            get_take_overs=lambda: managing().take_overs,
         )
         self.images = ImageHandlers(daemon.view, lambda: managing().images)
         self.routes = RouteHandlers(

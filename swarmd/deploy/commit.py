@@ -41,6 +41,11 @@ class Commit:
     #: see `DeployedProject.premises`; None if the writes rest only on what they read themselves
     premises: Mapping[str, str] | None = None
 
+    def send(self, write: Write, messages: Messages) -> Deployment:
+        """Make the writes as one, if the leader can do that.  Raises SwarmError."""
+        send_all = self.send_in_parts if self.premises is None else self.send_whole
+        return send_all(write, messages)
+
     def send_whole(self, write: Write, messages: Messages) -> Deployment:
         """Dry-run the writes, and have the leader carry them out as one.  Raises SwarmError."""
         attempt = 1
@@ -77,13 +82,17 @@ class Commit:
             service_ids = write(sender, record_warnings(messages, record))
         return Deployment(stack=self.stack, service_ids=service_ids, revision=sender.revision)
 
-    def _post(self, planned: PlannedClient, warnings: Sequence[str], messages: Messages) -> Json:
-        body = {
+    def build_body(self, planned: PlannedClient, warnings: Sequence[str]) -> Json:
+        """The request that commits a dry run's writes."""
+        return {
             **planned.describe_writes(),
             "Files": self.files,
             "Warnings": [self.mask(warning) for warning in (*self.warnings, *warnings)],
             "Premises": self.premises,
         }
+
+    def _post(self, planned: PlannedClient, warnings: Sequence[str], messages: Messages) -> Json:
+        body = self.build_body(planned, warnings)
         try:
             response = DeploymentClient(self.host, self.terms).post(
                 path("swarmd", "stacks", self.stack, "deploy"), body

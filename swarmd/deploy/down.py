@@ -10,6 +10,7 @@ from swarmd.client.polling import Deadline, poll, retry
 from swarmd.compose import api, model
 from swarmd.compose.containers import volume_name
 from swarmd.compose.project.data import Swarm
+from swarmd.compose.project.inheritance import is_taken_over
 from swarmd.compose.project.mounts import (
     DATA_DIRECTORY,
     UNNAMED,
@@ -17,7 +18,7 @@ from swarmd.compose.project.mounts import (
     name_data_directory,
     show_path,
 )
-from swarmd.deploy.facts import look_at
+from swarmd.deploy.facts import stack_services
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.up import relabel
 from swarmd.errors import ErrorCode, NotPermittedError, UnavailableError
@@ -26,33 +27,38 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import home_service
 from swarmd.model.storage.folders import FILE_SUFFIX
 from swarmd.model.storage.operation import KEPT_SUFFIX
-from swarmd.model.storage.volumes import old_copy_label
+from swarmd.model.storage.volumes import expand_slot, old_copy_label
+from swarmd.model.storage.volumes import volumes as volumes_of
 from swarmd.model.storage.writers import describe_holders
 
 #: A node removes the containers of a removed service a little later.
 _RELEASE_TIMEOUT_S, _POLL_INTERVAL_S = 30.0, 0.5
 _STALE_FOLDERS = (
     "The current files of these paths stay in the swarm, for the next `swarmd up`. Docker Compose "
-    "would start on older ones: fetch them first."
+    "would start on older ones: `swarmd down --hand-back` returns them, and these export them:"
 )
 
 
-def describe_stale_folders(client: Client, stack: str, loaded: compose.Loaded) -> list[str]:
-    """Lines on the project's paths that lack what its deployed services have written there."""
-    writers = {
-        source: writer
-        for source, uses in sorted(find_uses(loaded).items())
-        if (writer := next((use for use in uses if not use.mount.get("read_only")), None))
-    }
-    swarm, lines = look_at(client, stack) if writers else None, []
-    for source, writer in writers.items():
-        volume = f"{stack}_{name_data_directory(loaded.folder, source)}"
-        if swarm and (any(swarm.users(volume)) or any(swarm.users(volume + FILE_SUFFIX))):
-            mount = quote_word(f"{writer.name}:{writer.mount.get('target')}")
-            archive = quote_word(f"{volume}.tar")
-            command = f"swarmd volume export -p {quote_word(stack)} {mount} {archive}"
-            lines.append(one_line(f"  {show_path(loaded, source)}: `{command}`"))
-    return [_STALE_FOLDERS, *lines] if lines else []
+def describe_stale_folders(client: Client, stack: str, loaded: compose.Loaded | None) -> list[str]:
+    """Lines on the folders and anonymous volumes that lack what the deployed services have written."""
+    paths = {}
+    if loaded:
+        for source in find_uses(loaded):
+            paths[f"{stack}_{name_data_directory(loaded.folder, source)}"] = show_path(
+                loaded, source
+            )
+    lines = {}
+    for spec in (service["Spec"] for service in stack_services(client, stack)):
+        name = spec["Name"].removeprefix(f"{stack}_")
+        # The anonymous volumes of a project that Compose has never run are nobody's concern.
+        infixes = (DATA_DIRECTORY, UNNAMED) if is_taken_over(spec) else (DATA_DIRECTORY,)
+        for mount in volumes_of(spec):
+            volume = expand_slot(mount.name, 1)
+            if mount.is_writable and volume.removeprefix(f"{stack}_").startswith(infixes):
+                shown = paths.get(volume.removesuffix(FILE_SUFFIX), f"{mount.target} of {name}")
+                words = map(quote_word, (stack, f"{name}:{mount.target}", f"{volume}.tar"))
+                lines[volume] = one_line(f"  {shown}: `swarmd volume export -p {' '.join(words)}`")
+    return [_STALE_FOLDERS, *sorted(lines.values())] if lines else []
 
 
 def external_objects(loaded: compose.Loaded | None) -> set[tuple[str, str]]:

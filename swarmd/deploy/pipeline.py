@@ -8,7 +8,7 @@ import contextlib
 import functools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Self, cast
+from typing import TYPE_CHECKING, Self, cast
 
 from swarmd import compose
 from swarmd.client.http import Client, Json, path
@@ -37,6 +37,9 @@ from swarmd.deploy.steps import Options, send
 from swarmd.deploy.up import check_builds, set_homes
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.settings import is_one_off
+
+if TYPE_CHECKING:
+    from swarmd.deploy.take_over.switch import Switch
 
 #: How long a caller that awaits no deployment waits for changed files to arrive in their volumes.
 _ARRIVAL_TIMEOUT_S = 30.0
@@ -111,14 +114,15 @@ class ProjectPlan(planner.Plan):
         self.rehearse(self.specs)
         if on_accepted:
             on_accepted()
+        if switch := self._make_switch(messages):
+            switch.release_swarm_copies()
         copies = PendingCopies(self.client, self.project.name)
         specs = self.prepare(messages, is_build_quiet=is_build_quiet, copies=copies)
         if not self.request.is_one_off:
             deployed, list_changed = self.data.swarm.services, lambda: self._list_changed(specs)
             await_migrations(self.client, self.project.name, deployed, list_changed, messages)
-        with self._hand_over(messages) as mark_deployed:
-            sent = self.deploy(specs, terms, messages)
-            mark_deployed()
+        with switch.recovering() if switch else contextlib.nullcontext():
+            sent = self.deploy(specs, terms, messages, switch)
             if wait:
                 wait(sent, copies)
         self._uploader.check_arrival(timeout_s=0 if wait else _ARRIVAL_TIMEOUT_S)
@@ -149,17 +153,12 @@ class ProjectPlan(planner.Plan):
                     f"{user} would be restarted with it: use the deployed file, or deploy this one first"
                 )
 
-    @contextlib.contextmanager
-    def _hand_over(self, messages: Messages) -> Iterator[Callable[[], None]]:
-        """See `Switch.guard`.  Yields what to call when the services are written."""
+    def _make_switch(self, messages: Messages) -> "Switch | None":
         if self.take_over is None:
-            yield lambda: None
-            return
+            return None
         from swarmd.deploy.take_over.switch import Switch  # noqa: PLC0415 - slow to import
 
-        switch = Switch(self.client, self.take_over, messages)
-        with switch.guard():
-            yield switch.mark_deployed
+        return Switch(self.client, self.take_over, messages)
 
     def prepare(
         self,
@@ -213,7 +212,11 @@ class ProjectPlan(planner.Plan):
         return data
 
     def deploy(
-        self, specs: compose.StackSpecs, terms: Sequence[str], messages: Messages
+        self,
+        specs: compose.StackSpecs,
+        terms: Sequence[str],
+        messages: Messages,
+        switch: "Switch | None" = None,
     ) -> Deployment:
         """Commit the specs of `prepare` as one revision."""
         is_regular = not self.request.is_one_off
@@ -228,13 +231,18 @@ class ProjectPlan(planner.Plan):
         commit = replace(commit, mask=self.project.mask, premises=self.deployed.premises)
 
         def write(client: Client, messages: Messages) -> list[str]:
-            service_ids = self._write(client, specs, self.options, messages)
+            service_ids = self._write(
+                client, specs, self.options, messages, sets_homes=not (switch and switch.is_led)
+            )
             if is_regular:
                 start_servers(client, self.tasks)
             return service_ids
 
-        send_all = commit.send_in_parts if commit.premises is None else commit.send_whole
-        return replace(send_all(write, messages), has_starts=self.tasks.starts_services)
+        if switch:
+            sent = switch.deploy(commit, write, self.volumes.plan if self.volumes else self.data)
+        else:
+            sent = commit.send(write, messages)
+        return replace(sent, has_starts=self.tasks.starts_services)
 
     def _simulate(
         self, specs: compose.StackSpecs, options: Options, messages: Messages
@@ -245,10 +253,19 @@ class ProjectPlan(planner.Plan):
         return planned
 
     def _write(
-        self, client: Client, specs: compose.StackSpecs, options: Options, messages: Messages
+        self,
+        client: Client,
+        specs: compose.StackSpecs,
+        options: Options,
+        messages: Messages,
+        *,
+        sets_homes: bool = True,
     ) -> list[str]:
         data = self.volumes.plan if self.volumes else self.data
-        set_homes(client, self.take_over.add_homes(data) if self.take_over else data)
+        if self.take_over is None:
+            set_homes(client, data)
+        elif sets_homes:
+            set_homes(client, self.take_over.add_homes(data))
         service_ids = send(client, specs, options, messages)
         if not self.request.is_one_off:
             service_ids += self._uploader.update_others(client, specs)

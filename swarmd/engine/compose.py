@@ -3,7 +3,7 @@
 import json
 import posixpath
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from swarmd.engine.observe import decoded
@@ -13,6 +13,9 @@ from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL, is_within
 from swarmd.ports.compose import MAX_WRITTEN_DIRECTORIES, ComposeContainer, ComposeMount
 
 _PREFIX = "com.docker.compose."
+_REPLACES_LABEL = "io.swarmd.replaces"
+#: The data plane connects containers to these.
+_OVERLAY = re.compile("swarmd-[0-9a-z]{25}")
 _ENDPOINT_KEYS = ("Aliases", "Links", "IPAMConfig", "DriverOpts", "GwPriority")
 _NETWORK_KEYS = (
     *("Name", "Driver", "IPAM", "Internal", "Attachable"),
@@ -54,12 +57,18 @@ def parse_container(data: bytes) -> ComposeContainer | None:
         manifest_digest=(found.get("ImageManifestDescriptor") or {}).get("digest", ""),
         restart_policy=(policy["Name"] or "no", policy["MaximumRetryCount"]),
         depends_on=tuple(entry.partition(":")[0] for entry in dependencies if entry),
+        conditions={
+            parts[0]: parts[1] for entry in dependencies if (parts := entry.split(":"))[1:]
+        },
+        request=json.dumps({**found["Config"], "HostConfig": found["HostConfig"]}),
+        replaces=labels.get(_REPLACES_LABEL, ""),
         mounts=tuple(sorted(mounts, key=lambda mount: mount.target)),
         endpoints={
             name: json.dumps(
                 {"Container": found["Id"], "EndpointConfig": _select(endpoint, _ENDPOINT_KEYS)}
             )
             for name, endpoint in (found["NetworkSettings"]["Networks"] or {}).items()
+            if not _OVERLAY.fullmatch(name)
         },
     )
 
@@ -135,6 +144,40 @@ def build_network_request(inspected: bytes) -> bytes:
             # Engines report it with a prefix length, which they refuse as input: moby/moby#49520.
             pool["Gateway"] = gateway.partition("/")[0]
     return json.dumps({**settings, "CheckDuplicate": True}).encode()
+
+
+def drop_subnets(network_request: bytes) -> bytes:
+    """The same request, with the choice of subnets left to the engine."""
+    request = json.loads(network_request)
+    request["IPAM"]["Config"] = []
+    return json.dumps(request).encode()
+
+
+def build_replacement_request(
+    container: ComposeContainer, volumes: Mapping[str, str], names: Mapping[str, str]
+) -> bytes:
+    """The request that creates a container again, in its first network.
+
+    `volumes` are its anonymous ones by their targets, and `names` those of its partners by their ids.
+    """
+    request = json.loads(re.sub("[0-9a-f]{64}", lambda m: names.get(m[0], m[0]), container.request))
+    host, (policy, max_retries) = request["HostConfig"], container.restart_policy
+    mounts = [m for m in host.get("Mounts") or () if posixpath.normpath(m["Target"]) not in volumes]
+    bound = {bind.partition(":")[0] for bind in host.get("Binds") or ()}
+    for target, name in volumes.items():
+        if name not in bound:
+            mounts.append({"Type": "volume", "Source": name, "Target": target})
+    host |= {"Mounts": mounts, "RestartPolicy": {"Name": policy, "MaximumRetryCount": max_retries}}
+    network = host.get("NetworkMode", "")
+    if endpoint := container.endpoints.get(network):
+        settings = json.loads(endpoint)["EndpointConfig"]
+        request["NetworkingConfig"] = {"EndpointsConfig": {network: settings}}
+    is_borrowed = network.startswith("container:") or host.get("UTSMode") == "host"
+    request |= {"Image": container.image, "Hostname": "" if is_borrowed else container.hostname}
+    if network.startswith("container:"):
+        request["ExposedPorts"] = None  # they are its image's, but would be refused
+    request["Labels"][_REPLACES_LABEL] = container.replaces
+    return json.dumps(request).encode()
 
 
 def build_holder_request(image_id: str, volumes: Iterable[str]) -> bytes:

@@ -24,6 +24,7 @@ tokens       tokens in use that expire
 expiries     stacks that do not expire as their TTL says
 writers      containers outside the swarm that write to a task's data
 writer_faults  what a node reports about them
+_handovers   projects that are down between Docker Compose and the swarm
 shortages    names what waiting tasks lack
 survey       the leader's facts beside the records: disks, writers, and which managers answer
 

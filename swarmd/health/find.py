@@ -6,6 +6,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.health import deployments, hosts, jobs, upkeep
+from swarmd.health._handovers import find_stalled_handovers
 from swarmd.health.answers import find_failed_answers
 from swarmd.health.branches import find_branch_problems
 from swarmd.health.clocks import find_wrong_clocks
@@ -127,6 +128,7 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
     yield from upkeep.backups(view, now)
     yield from upkeep.routes(view, crypto, now)
     yield from find_stalled_expiries(view, now)
+    yield from find_stalled_handovers(view, now)
     yield from find_expiring_tokens(view, now)
     yield from upkeep.find_leftover_txt_records(view)
     yield from upkeep.logins(view)

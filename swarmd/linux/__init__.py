@@ -36,6 +36,7 @@ Networking:
     patching      updates the copy of a large file in place
     port_users    the programs that listen at a port
     socket_tables whether a container has clients
+    staging       replaces the content of a host's folder, and follows no link
     ruleset       tables of nftables as values, and their differences (pure)
     table_writer  changes such tables without losing a packet
     nftables      runs transactions through libnftables

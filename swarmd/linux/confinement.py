@@ -65,7 +65,7 @@ def confine_thread(volumes: Sequence[str], old_kernel: OldKernel = OldKernel.REF
     _mount(Path("/"), _MS_REC | _MS_SLAVE)
     for volume in (Path(path).resolve() for path in volumes):
         _mount(volume, _MS_BIND | _MS_REC)
-        for mount_point in (volume, *_list_mounts_below(volume)):
+        for mount_point in (volume, *list_mounts(volume)):
             _restrict(mount_point)
         # An older kernel ignores the flag.
         if os.statvfs(volume).f_flag & _ST_NOSYMFOLLOW or old_kernel is OldKernel.RUN:
@@ -125,11 +125,21 @@ def _restrict(mount_point: Path) -> None:
     _mount(mount_point, _MS_REMOUNT | _MS_BIND | _RESTRICTIONS | read_only)
 
 
-def _list_mounts_below(directory: Path) -> list[Path]:
-    """Parents come before their children."""
+def enter_directory(path: str) -> None:
+    """Make it a confined thread's working directory.  Raises ProgramError or OSError.
+
+    A path below `/proc/self/fd` leads round the thread's mounts, so it is resolved first.
+    """
+    os.chdir(Path(path).resolve())
+    if not Path().samefile(path):
+        raise ProgramError(f"{Path.cwd()} was replaced meanwhile")
+
+
+def list_mounts(directory: Path) -> list[Path]:
+    """The mount points below the directory.  Parents come before their children."""
     lines = Path("/proc/thread-self/mountinfo").read_bytes().split(b"\n")
     paths = {_unescape(line.split(b" ")[4]) for line in lines if line}
-    return sorted(Path(path) for path in paths if path.startswith(f"{directory}/"))
+    return sorted(Path(path) for path in paths if directory in Path(path).parents)
 
 
 def _unescape(field: bytes) -> str:

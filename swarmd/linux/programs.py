@@ -20,7 +20,13 @@ import msgspec
 
 from swarmd.errors import ProgramError
 from swarmd.lib.printable import one_line
-from swarmd.linux.confinement import OldKernel, OldKernelError, confine_thread, remove_link_trees
+from swarmd.linux.confinement import (
+    OldKernel,
+    OldKernelError,
+    confine_thread,
+    enter_directory,
+    remove_link_trees,
+)
 
 #: restic removes its lock after an interrupt.
 _INTERRUPT_S = 5.0
@@ -99,10 +105,12 @@ async def run(  # noqa: PLR0913 - options of a process
 
     # Not asyncio's: see `kernel._Command`.
     def start() -> "subprocess.Popen[bytes]":
+        if volumes:
+            enter_directory(cwd)
         return subprocess.Popen(
             [find("setpriv"), "--pdeathsig=KILL", "--", find(argv[0]), *argv[1:]],
             env={**passed, **(environment or {})},
-            cwd=cwd,
+            cwd=None if volumes else cwd,
             stdin=stdin,
             stdout=subprocess.PIPE if callable(stdout) else stdout,
             stderr=subprocess.PIPE,

@@ -31,5 +31,6 @@ Only on the leader:
     atomic_deployments  watches them, and takes failed ones back
     branch_following    has the new commits of git branches deployed
     stack_expiry        counts TTLs down, and removes expired stacks with their volumes
+    _handovers          carries out take-overs and hand-backs
     stack_cleanup       deletes expired plans and the revisions of removed stacks
 """

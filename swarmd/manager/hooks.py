@@ -16,6 +16,7 @@ from swarmd.routes.samples import ProxyCalls, ReadSamples
 from swarmd.store.store import Store
 from swarmd.usage.collector import CollectUsage
 from swarmd.volumes.report import VolumeReports
+from swarmd.volumes.take_over.calls import TakeOverCalls
 
 
 class ApiHooks(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,6 +61,8 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     proxies: ProxyCalls | None = None
     volumes: VolumeReports | None = None
     ensure_on: EnsureOn | None = None
+    #: the calls to the nodes, and `ApiHooks.forward`
+    handovers: tuple[TakeOverCalls, Handler] | None = None
 
 
 class ManagerHooks(msgspec.Struct, frozen=True, kw_only=True):

@@ -14,6 +14,7 @@ from swarmd.store.view import Contact, View
 from swarmd.volumes.report import VolumeReports
 
 _BRANCHES, _IMAGES, _EXPIRY = "git branches", "followed images", "stack expiry"
+_HANDOVERS = "handovers"
 
 
 class LazyLoop:
@@ -58,7 +59,19 @@ def make_lazy_loops(
         assert volumes is not None
         await ExpiryLoop(store, volumes, Catalog(ports)).run()
 
-    runs = {_BRANCHES: run_branches, _IMAGES: run_images, _EXPIRY: run_expiry}
+    async def run_handovers() -> None:
+        from swarmd.manager import _handovers
+
+        assert node is not None
+        assert node.handovers is not None
+        await _handovers.run_handovers(store, ports, *node.handovers)
+
+    runs = {
+        _BRANCHES: run_branches,
+        _IMAGES: run_images,
+        _EXPIRY: run_expiry,
+        _HANDOVERS: run_handovers,
+    }
     return {name: LazyLoop(run) for name, run in runs.items()}
 
 
@@ -68,6 +81,8 @@ def list_needed_loops(view: View, touched: Sequence[Touched] | None) -> Iterator
         yield _BRANCHES
     if view.expiries():
         yield _EXPIRY
+    if view.handovers():
+        yield _HANDOVERS
     changed = [item.id for item in touched or () if item.kind is Kind.SERVICE]
     for service in map(view.service, view.services() if touched is None else changed):
         if service and (service.following or view.spec(service).labels.get(FOLLOW_IMAGE)):

@@ -204,3 +204,5 @@ READMISSION_LEVEL = 10
 REPOSITORY_CHECKS_LEVEL = 10
 #: An auth service may route a path of a host that it guards for another stack.
 AUTH_CALLBACKS_LEVEL = 10
+#: The leader carries out take-overs and hand-backs.
+HANDOVER_LEVEL = 10

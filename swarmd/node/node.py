@@ -90,7 +90,6 @@ class Node:
         self._ports, self._settings, self._hooks = ports, settings, hooks
         own, credentials = self._own, lambda: self.identity.credentials
         self._writer = IdentityWriter(identity, own, ports, self._describe_anew)
-
         # Each part is made after those that it calls.  What it reports goes to a method of the node.
         self.trust = Trust(own, self._records, ports.clock, ports.crypto)
         self.links = ConnectionPool(ports.network, credentials, self.trust.judge_manager)
@@ -117,7 +116,7 @@ class Node:
         self._mirrors, self.stamps = self._runner.mirrors, self._runner.stamps
         files, remove, slots = ports.volume_files, self.stamps.remove, self._mirrors.list_slots
         self.volumes = VolumeReports(ports.engine, own, self.peers, files, remove, slots)
-        self.take_overs = TakeOverCalls(ports, own, self.peers, remove)
+        self.take_overs = TakeOverCalls(ports, own, self.peers, remove, self._runner.transfers)
         parts = self.planes, self.take_overs.own, self._mirrors.list_faults
         self._faults = NodeFaults(ports, identity.cluster_id, *parts, self.images.list_unrecorded)
         self._listing = InventorySource(ports.engine)
@@ -189,6 +188,7 @@ class Node:
             usage=self.collector.current,
             writers=self.volumes.collect_writers,
             volumes=self.volumes,
+            handovers=(self.take_overs, self._hooks.api.forward),
             samples=partial(read_samples, self._own, self.peers, self.planes.proxy.samples),
             proxies=ProxyCalls(self._own, self.peers, self.planes.proxy.traffic.handlers),
             pull_on=self.images.pull_on,

@@ -78,6 +78,10 @@ RELEASE_VOLUME = "node.release-volume"
 NAME_VOLUME = "node.name-volume"
 INSTALLATION = "node.installation"
 TAKE_OVER = "node.take-over"
+#: A project → Site.
+COMPOSE_SITE = "node.compose-site"
+#: A Handover with the addresses of its senders → Step.
+HAND_BACK = "node.hand-back"
 INVENTORY = "node.inventory"
 SUMMON = "node.summon"
 ENLIST = "raft.enlist"
@@ -164,6 +168,8 @@ RULES: Mapping[str, Access] = {
     NAME_VOLUME: Access.MANAGERS,
     INSTALLATION: Access.MANAGERS,
     TAKE_OVER: Access.MANAGERS,
+    COMPOSE_SITE: Access.MANAGERS,
+    HAND_BACK: Access.MANAGERS,
     INVENTORY: Access.MANAGERS,
     SUMMON: Access.MANAGERS,
     ENLIST: Access.MANAGERS,

@@ -1,5 +1,6 @@
 """What the engine says of the containers that Docker Compose has made."""
 
+import re
 from collections.abc import Mapping
 from typing import Literal, TypeAlias
 
@@ -31,6 +32,8 @@ class Writes(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     directories: tuple[str, ...] = ()
     #: of all that it has written
     size_bytes: int = 0
+    #: why the engine has not told
+    error: str = ""
 
 
 class ComposeContainer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -61,3 +64,20 @@ class ComposeContainer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal
     manifest_digest: str = ""
     #: the node adds these before a take-over; None if they are not known
     writes: Writes | None = None
+    #: by service, the conditions of `depends_on`
+    conditions: Mapping[str, str] = {}
+    #: the JSON that creates it again.  It has the environment, and never leaves the node
+    request: str = ""
+    #: the id of the container in whose place a hand-back has created it
+    replaces: str = ""
+
+    @property
+    def has_run(self) -> bool:
+        """Whether it was ever started.  The engine gives the year 1 otherwise."""
+        return not self.started_at.startswith("0")
+
+    @property
+    def has_default_hostname(self) -> bool:
+        """Whether its host name is one that an engine or swarmd has made up."""
+        is_derived = bool(self.replaces and re.fullmatch("[0-9a-f]{12}", self.hostname))
+        return is_derived or self.hostname == self.id[:12]

@@ -5,6 +5,7 @@ OSError.
 """
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from typing import Protocol, TypeAlias, TypeVar
 
 import msgspec
@@ -105,6 +106,30 @@ class VolumeFiles(Protocol):
 
     async def rename(self, renames: Sequence[tuple[str, str]]) -> None:
         """Rename directories or links, in order, durably, all or none.  A target is empty or missing."""
+        ...
+
+    async def create_staged(self, root: str, name: str) -> None:
+        """Make a private directory for the new content of a host's path at or below `root`.
+
+        Like the next three methods, it follows no link.
+        """
+        ...
+
+    def open_staged(self, root: str, name: str) -> AbstractContextManager[str]:
+        """Yield a `path` of that directory, for `copy` and `receive`."""
+        ...
+
+    async def install_staged(
+        self, root: str, name: str, path: str, suffix: str, file_name: str
+    ) -> str:
+        """Give the host's `path` that content, or its file `file_name`, durably.
+
+        Returns where the former content is now, under a name with the suffix; empty if there was none.
+        """
+        ...
+
+    async def discard_staged(self, root: str) -> None:
+        """Remove all that is staged for `root`."""
         ...
 
 

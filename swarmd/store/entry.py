@@ -27,6 +27,7 @@ from swarmd.model.receiver import Receiver
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import Expiry, SavedPlan, StackObject, StackRevision
 from swarmd.model.storage.failover import Failover
+from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
@@ -61,6 +62,7 @@ class Kind(StrEnum):
     STACK_OBJECT = "stack object"
     PLAN = "plan"
     EXPIRY = "expiry"
+    HANDOVER = "handover"
     OPERATION = "operation"
     CERTIFICATE = "certificate"
     LOGIN = "login"
@@ -154,6 +156,12 @@ class PutExpiry(_Change, frozen=True, kw_only=True, tag="ex"):
 
     record: Expiry
     reason: Reason | None = None
+
+
+class PutHandover(_Change, frozen=True, kw_only=True, tag="ho"):
+    """A take-over or a hand-back.  From `model.features.HANDOVER_LEVEL` on."""
+
+    record: Handover
 
 
 class PutPlan(_Change, frozen=True, kw_only=True, tag="sp"):
@@ -252,6 +260,7 @@ Put = (
     | PutStackObject
     | PutPlan
     | PutExpiry
+    | PutHandover
     | PutOperation
     | PutCertificate
     | PutLogin

@@ -31,6 +31,7 @@ from swarmd.store.entry import (
     PutContainer,
     PutExpiry,
     PutFailover,
+    PutHandover,
     PutLogin,
     PutLoss,
     PutMirror,
@@ -274,6 +275,14 @@ ROWS: tuple[Row[Any], ...] = (
         each=lambda view: view.volumes().values(),
         write=Tables.put_volume,
         delete=Tables.delete_volume,
+    ),
+    Row(
+        kind=Kind.HANDOVER,
+        put=PutHandover,
+        find=lambda view, object_id: view.handovers().get(object_id),
+        each=lambda view: view.handovers().values(),
+        write=Tables.put_handover,
+        delete=Tables.delete_handover,
     ),
 )
 

@@ -23,6 +23,7 @@ from swarmd.model.receiver import Incident, Receiver
 from swarmd.model.service import AnswerCheck, Following, JobStatus, StoredSpec, Trial, UpdateStatus
 from swarmd.model.stack import Atomic, Expiry, SavedPlan, StackRevision
 from swarmd.model.storage.failover import Failover, LostWrites
+from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.mirror import MirrorCopy
 from swarmd.model.storage.operation import Backup, Operation
 from swarmd.model.task import Task, TaskStatus
@@ -50,6 +51,7 @@ _EVENTS: Mapping[type, str] = {
     StackRevision: "created_at changed_at",
     Atomic: "failed_at",
     Expiry: "counted_at created_at",
+    Handover: "since",
     Operation: "queued_at since owed_since",
     Failover: "served_until cold_start_at pool_failed_at",
     LostWrites: "copied_at down_at fenced_at",

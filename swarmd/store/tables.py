@@ -29,6 +29,7 @@ from swarmd.model.receiver import Receiver
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.stack import Expiry, SavedPlan, StackObject, StackRevision, stack_in
 from swarmd.model.storage.failover import Failover
+from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
@@ -246,6 +247,16 @@ class Tables(CopyOnWrite):
         """Delete the TTL of a stack."""
         self._unshare("_expiries")
         self._expiries.pop(stack, None)
+
+    def put_handover(self, handover: Handover) -> None:
+        """Add or replace the handover of a stack."""
+        self._unshare("_handovers")
+        self._handovers[handover.id] = handover
+
+    def delete_handover(self, stack: str) -> None:
+        """Delete the handover of a stack."""
+        self._unshare("_handovers")
+        self._handovers.pop(stack, None)
 
     def put_plan(self, plan: SavedPlan) -> None:
         """Add a saved plan."""

@@ -36,6 +36,7 @@ from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import Replicated, ServiceMode, ServiceSpec
 from swarmd.model.stack import Expiry, SavedPlan, StackObject, StackRevision
 from swarmd.model.storage.failover import Failover
+from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
@@ -104,6 +105,7 @@ class View:
         self._operations: MutableMapping[str, Operation] = {}
         self._open_operations: MutableMapping[str, Operation] = {}
         self._expiries: MutableMapping[str, Expiry] = {}
+        self._handovers: MutableMapping[str, Handover] = {}
         self._losses: MutableMapping[str, Loss] = {}
         self._failovers: MutableMapping[str, Failover] = {}
         self._mirrors: MutableMapping[str, Mirror] = {}
@@ -258,6 +260,10 @@ class View:
     def stack_objects(self, stack: str) -> Mapping[str, StackObject]:
         """The object versions in all revisions of a stack, by id."""
         return self._stack_objects.get(stack, {})
+
+    def handovers(self) -> Mapping[str, Handover]:
+        """The latest take-over or hand-back of each stack."""
+        return self._handovers
 
     def expiries(self) -> Mapping[str, Expiry]:
         """The TTLs of stacks, by stack."""

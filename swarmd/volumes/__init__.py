@@ -35,7 +35,7 @@ Act:
     archives    carries an import or export between a manager and the node
     mirrors     keeps a copy of a slot on a second node, by btrfs snapshots
     stamps      keeps the stamps on the disks and the records of volumes in step
-    take_over   a node hands the data of Docker Compose's containers to a stack
+    take_over   a node hands the data of Docker Compose's containers to a stack, and back
     catalog     a manager creates the repository, and lists backups
     report      a node lists or removes its volumes, and a manager asks for that
     restic      the Archive port

@@ -1,6 +1,6 @@
 """Copies a slot's volumes from its home to the node that it moves to.
 
-The receiver opens one connection for each `Ask`.  The sender answers only if its own session names
+The receiver opens one connection for each `Ask`.  The sender answers only if the leader has named
 that very move, and reads only that slot's volumes.
 """
 
@@ -22,6 +22,7 @@ from swarmd.wire.packed import pack, unpack
 
 #: The sender may learn of a move later than the receiver.
 _SESSION_TIMEOUT_S: Seconds = 20.0
+_OFFER_LIFETIME_S: Seconds = 30.0
 _POLL_INTERVAL_S: Seconds = 0.1
 
 
@@ -52,6 +53,12 @@ class Transfers:
         self._files, self._clock, self._local = ports.volume_files, ports.clock, LocalVolumes(ports)
         self._peers, self._operations = peers, operations
         self.archives = ArchiveConnections(operations)
+        #: by run, each with the time at which it ends
+        self._offers: dict[str, tuple[Operation, float]] = {}
+
+    def offer(self, move: Operation) -> None:
+        """For a short while, serve a copy that the leader has named outside the session."""
+        self._offers[move.run] = move, self._clock.monotonic() + _OFFER_LIFETIME_S
 
     async def serve(self, connection: Connection) -> None:
         """Answer one receiver's request with a volume, or with the size of all."""
@@ -70,7 +77,10 @@ class Transfers:
             await self._files.send(path, connection)
 
     def _find_move(self, run: str, receiver: str) -> Operation | None:
-        moves = (operation for operation in self._operations() if operation.action is Action.MOVE)
+        moves = [operation for operation in self._operations() if operation.action is Action.MOVE]
+        now = self._clock.monotonic()
+        self._offers = {key: offer for key, offer in self._offers.items() if offer[1] > now}
+        moves += (move for move, _ in self._offers.values())
         return next((move for move in moves if (move.run, move.node_id) == (run, receiver)), None)
 
     async def _prepare_answer(self, move: Operation, request: Ask) -> tuple[Answer, str]:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from swarmd.errors import ProgramError
-from swarmd.linux import programs, tar
+from swarmd.linux import programs, staging, tar
 from swarmd.linux.confinement import OldKernel
 from swarmd.linux.patching import patch_files
 from swarmd.linux.peer_socket import run_connected
@@ -221,6 +221,24 @@ class HostVolumeFiles:
     async def rename(self, renames: Sequence[tuple[str, str]]) -> None:
         """See `VolumeFiles`."""
         await asyncio.to_thread(_rename, [(Path(old), Path(new)) for old, new in renames])
+
+    async def create_staged(self, root: str, name: str) -> None:
+        """See `VolumeFiles`."""
+        await asyncio.to_thread(staging.create, root, name)
+
+    def open_staged(self, root: str, name: str) -> contextlib.AbstractContextManager[str]:
+        """See `VolumeFiles`."""
+        return staging.open_staged(root, name)
+
+    async def install_staged(
+        self, root: str, name: str, path: str, suffix: str, file_name: str
+    ) -> str:
+        """See `VolumeFiles`."""
+        return await asyncio.to_thread(staging.install, root, name, path, suffix, file_name)
+
+    async def discard_staged(self, root: str) -> None:
+        """See `VolumeFiles`."""
+        await asyncio.to_thread(staging.discard, root)
 
 
 async def _run(path: str, *argv: str) -> None:

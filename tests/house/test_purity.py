@@ -86,12 +86,12 @@ IO = {
     "linux": (
         "trees background ca_roots clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
         "netlink nft_batch nft_sockets nftables patching port_users programs rtnetlink thread "
-        "_resets _scrub_speed arp exec_guard free_space overlay_sockets peer_socket pool pool_setup sandbox socket_tables tar task_probes"
+        "_resets _scrub_speed arp exec_guard free_space overlay_sockets peer_socket pool pool_setup sandbox socket_tables staging tar task_probes"
     ),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts gossip_keys "
         "branch_following leader_loops manager raft_membership role_watcher secret_keys "
-        "stack_cleanup stack_expiry timekeeper _quorum_watch _unapplied witness"
+        "stack_cleanup stack_expiry timekeeper _handovers _quorum_watch _unapplied witness"
     ),
     "manager.following": "loop pulls",
     "net": "caller contexts datagrams https serve streams tls",
@@ -113,7 +113,7 @@ IO = {
     "volumes": "archives catalog images local loop report runner steps transfer restic volume_files",
     "volumes.mirrors": "_pool_health keeper pool streams",
     "volumes.stamps": "keeper",
-    "volumes.take_over": "installation runner",
+    "volumes.take_over": "_hand_back installation runner",
 }
 
 

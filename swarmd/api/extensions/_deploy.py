@@ -8,7 +8,7 @@ from swarmd.api.cluster import Call
 from swarmd.api.extensions._one_write import combine_requests
 from swarmd.api.extensions.plan import Asked, Planning
 from swarmd.api.extensions.stacks import check_files, list_upload_removals, written
-from swarmd.api.message import Response
+from swarmd.api.message import Request, Response
 from swarmd.api.read import read_json
 from swarmd.errors import BadRequestError, ConflictError, ErrorCode
 from swarmd.model.stack import AtomicState, StackFile
@@ -33,20 +33,26 @@ class _Body(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     premises: Mapping[str, str] | None = None
 
 
-async def deploy(planning: Planning, call: Call) -> Response:
-    """Respond with the revision that the requests have made."""
-    stack = call.request.params["id"]
-    body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
-    files, warnings = body.files, []
-    try:
-        check_files(files)
-    except BadRequestError as error:
-        files, warnings = (), [f"The files were not saved with the revision: {error}"]
+def read_deployment(request: Request) -> _Body:
+    """Raises BadRequestError for a body that cannot be one write."""
+    body = read_json(request, msgspec.json.Decoder(_Body).decode, _Body())
     if not body.seed:
         raise BadRequestError("a deployment needs a Seed: send a random text")
     if len(body.requests) > _MAX_REQUESTS:
         error_text = f"one write takes at most {_MAX_REQUESTS} requests: send them one by one"
         raise BadRequestError(error_text).with_code(ErrorCode.TOO_LARGE)
+    return body
+
+
+async def deploy(planning: Planning, call: Call) -> Response:
+    """Respond with the revision that the requests have made."""
+    stack = call.request.params["id"]
+    body = read_deployment(call.request)
+    files, warnings = body.files, []
+    try:
+        check_files(files)
+    except BadRequestError as error:
+        files, warnings = (), [f"The files were not saved with the revision: {error}"]
     if (index := call.view.answered(call.request_id)) is not None:  # a retry
         call.index = index
         return written(call, warnings)

@@ -1,7 +1,10 @@
 """`/swarmd/stacks/{id}/project`: what a client has to know before it deploys a stack."""
 
+from msgspec.structs import replace
+
 from swarmd.api import respond
 from swarmd.api.cluster import Call
+from swarmd.api.extensions._handovers import report_handover
 from swarmd.api.message import Response
 from swarmd.stacks.manual_settings import list_manual_settings
 from swarmd.stacks.premises import list_premises
@@ -13,6 +16,9 @@ async def inspect_project(call: Call) -> Response:
     view, stack = call.view, call.request.params["id"]
     services, branch = view.services_in(stack), find_branch(view, stack)
     manual = {service.name: list_manual_settings(view, service) for service in services}
+    handover = report_handover(view, stack)
+    if handover and not call.rights.is_root:  # errors may name anybody's containers
+        handover = replace(handover, kept=(), error="", revert_error="")
     return respond.json(
         {
             "IsCompose": is_project(view, stack),
@@ -20,6 +26,7 @@ async def inspect_project(call: Call) -> Response:
             "Source": find_source(view, stack),
             "Branch": branch.spec if branch else None,
             "ManualSettings": {name: labels for name, labels in manual.items() if labels},
+            "Handover": handover,
             "Premises": list_premises(view, stack),
         }
     )

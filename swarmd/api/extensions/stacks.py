@@ -191,11 +191,16 @@ def _is_empty(view: View, revision: StackRevision) -> bool:
     return not any(member.service for member in content) and any(v.service for v in versions)
 
 
+def summarize_deployment(call: Call, deployment: str) -> object:
+    """The revision that a deployment has made of the call's stack; None if there is none."""
+    view = call.view
+    revision = _made_by(view, call.request.params["id"], deployment)
+    return _summary(view, revision, call.rights) if revision else None
+
+
 def written(call: Call, warnings: Sequence[str] = ()) -> Response:
     """Respond with the revision that this request made; `Revision` is null if nothing changed."""
-    view = call.view
-    revision = _made_by(view, call.request.params["id"], call.request_id)
-    summary = _summary(view, revision, call.rights) if revision else None
+    summary = summarize_deployment(call, call.request_id)
     return respond.json({"Revision": summary, **({"Warnings": warnings} if warnings else {})})
 
 

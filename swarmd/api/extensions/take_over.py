@@ -47,17 +47,22 @@ class TakeOverHandlers:
     async def send_order(self, request: Request) -> Response:
         """Pass an order to the node in `node`, and respond with its status."""
         view, stack = self._view(), request.params["id"]
-        check_level(view, TAKE_OVER_LEVEL, "a take-over from Compose")
-        if stack in view.expiries():
-            raise ConflictError(f"data that is taken over must not expire: end the TTL of {stack}")
         order = read_json(request, msgspec.json.Decoder(Order).decode, Order())
-        if not _RUN.fullmatch(order.run):
-            raise BadRequestError("Run must be 8 to 64 lowercase letters and digits")
-        if any("/" in copy.file_name or copy.file_name in (".", "..") for copy in order.copies):
-            raise BadRequestError("FileName must be the name of a file, without a folder")
+        check_order(view, stack, order)
         node = find_node(view, request.query.get("node", ""))
         status = await self._calls().send(node, stack, order)
         if status.phase is order.goal:
             extra = {"stack": stack, "phase": status.phase, "by": request.principal}
             log.info("a client advanced a take-over", extra=extra)
         return respond.json(status)
+
+
+def check_order(view: View, stack: str, order: Order) -> None:
+    """Raises SwarmError for an order that no node may get."""
+    check_level(view, TAKE_OVER_LEVEL, "a take-over from Compose")
+    if stack in view.expiries():
+        raise ConflictError(f"data that is taken over must not expire: end the TTL of {stack}")
+    if not _RUN.fullmatch(order.run):
+        raise BadRequestError("Run must be 8 to 64 lowercase letters and digits")
+    if any("/" in copy.file_name or copy.file_name in (".", "..") for copy in order.copies):
+        raise BadRequestError("FileName must be the name of a file, without a folder")

@@ -21,6 +21,8 @@ rollback                    returns a whole stack to one of its revisions
 verdict                     promotes or aborts a canary by its figures; fails an update by its answers
 atomic                      ends an atomic deployment, or takes it back
 cleanup                     deletes old plans, revisions and retired networks
+handovers                   the stages of a take-over or a hand-back
+handover_guards             keeps tasks from starting beside Compose
 policies                    what every write passes: quotas, branches, TTLs, backups, revisions
 transaction                 combines several writes into one log entry
 rehearsal                   those of a stack, against a swarm that has nothing

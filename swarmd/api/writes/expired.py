@@ -1,7 +1,7 @@
 """Decides what an expired stack takes along.  Pure.  In doubt, data stays."""
 
 import contextlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import TypeAlias
 
@@ -18,7 +18,7 @@ from swarmd.model.storage.folders import STORE_SUFFIX, is_store
 from swarmd.model.storage.operation import KEPT_SUFFIX, Action
 from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.ports import Timestamp, Volume
-from swarmd.stacks.content import EXPIRE, KINDS, everything, forked, revisions
+from swarmd.stacks.content import EXPIRE, KINDS, Key, everything, forked, revisions
 from swarmd.stacks.expiring import end_expiry
 from swarmd.stacks.recording import Author, purged, recorded
 from swarmd.store.entry import Change, Delete, Kind, PutNode
@@ -113,8 +113,21 @@ def remove_objects(
     view: View, expiry: Expiry, now: Timestamp, *, keeps_generated: bool
 ) -> Sequence[Change]:
     """Return the removal of the stack's objects that nothing else uses, as one revision."""
+    changes = remove_members(view, expiry.id, now, keeps_generated=keeps_generated)
+    return recorded(view, changes, now, Author(PRINCIPAL, f"expiry {expiry.counted_at}", EXPIRE))
+
+
+def remove_members(
+    view: View,
+    stack: str,
+    now: Timestamp,
+    *,
+    keeps_generated: bool = True,
+    kept: Container[Key] = (),
+) -> Sequence[Change]:
+    """Return the removal of any stack's objects that nothing else uses, except those `kept`."""
     write = Transaction(view, now)
-    own = [(Kind(key[0]), member) for key, member in everything(view) if member.stack == expiry.id]
+    own = [(Kind(key[0]), m) for key, m in everything(view) if m.stack == stack and key not in kept]
     for kind, member in sorted(own, key=lambda item: -KINDS.index(item[0])):  # services first
         if kind is Kind.SERVICE:
             decide = service.remove(member.id)
@@ -124,9 +137,7 @@ def remove_objects(
             decide = payload.remove(kind, member.id, force=not keeps_generated)
         with contextlib.suppress(InvalidArgumentError, PreconditionError):  # in use, or kept
             write.add(decide(write.view, now))
-    return recorded(
-        view, write.changes, now, Author(PRINCIPAL, f"expiry {expiry.counted_at}", EXPIRE)
-    )
+    return write.changes
 
 
 def finish(

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from swarmd.api.writes._data_guards import check_data_guards
 from swarmd.api.writes.backups import add_inherited_backups
+from swarmd.api.writes.handover_guards import guard_handovers
 from swarmd.api.writes.quota import check_quotas
 from swarmd.model.user import Caller
 from swarmd.ports import Timestamp
@@ -32,6 +33,7 @@ def apply_policies(
 ) -> Sequence[Change]:
     """The changes with their effects on stacks and backups.  Raises SwarmError for a refusal."""
     check_refusals(view, changes, now)
+    changes = guard_handovers(view, changes, now, author, remarks.source)
     changes = add_suspensions(view, changes, author, caller, remarks.source)
     changes = track_expiries(view, changes, author)
     changes = recorded(view, add_inherited_backups(view, changes, now), now, author)

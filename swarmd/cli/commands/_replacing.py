@@ -1,4 +1,4 @@
-"""Asks for the user's word before a deployment replaces a followed branch or an app."""
+"""Asks for the user's word before a command replaces a followed branch, an app or data."""
 
 import sys
 
@@ -11,7 +11,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.project import Source
 
 replace_flag = switch(
-    "--replace", text="Deploy even though the project follows a branch, or is an app"
+    "--replace", text="Replace a followed branch or an app; with --take-over, the swarm's data too"
 )
 
 
@@ -24,8 +24,13 @@ def confirm_replacement(stack: str, deployed: DeployedProject, *, is_given: bool
         f"project {stack} {deployed.describe_source()}, and this would replace its services, which "
         f"then have its data. For changes, {usual}. For another project, choose a name with -p"
     )
+    confirm(problem, "replace it", "--replace")
+
+
+def confirm(problem: str, action: str, flag: str) -> None:
+    """Ask on a terminal, and name the flag elsewhere.  Raises PreconditionError without a yes."""
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
-        raise PreconditionError(f"{problem}. To replace it, add --replace")
+        raise PreconditionError(f"{problem}. To {action}, add {flag}")
     click.echo(f"{problem[0].upper()}{problem[1:]}.", err=True)
-    if not click.confirm("Replace it?", err=True):
-        raise PreconditionError("nothing was deployed")
+    if not click.confirm(f"{action[0].upper()}{action[1:]}?", err=True):
+        raise PreconditionError("nothing was changed")

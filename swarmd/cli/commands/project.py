@@ -2,7 +2,7 @@
 
 import functools
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -10,7 +10,7 @@ import click
 
 from swarmd import compose
 from swarmd.cli.command import Parsed, Session, SeveralError, command, repeated, switch
-from swarmd.cli.commands._replacing import confirm_replacement, replace_flag
+from swarmd.cli.commands._replacing import confirm, confirm_replacement, replace_flag
 from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.ttl import TtlPlan, ttl_flag
 from swarmd.cli.commands.stack.wait import wait_for
@@ -144,6 +144,7 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
         _print_plan(plan)
     ttl = TtlPlan(client, project.name, flags["ttl"], is_deployed=bool(plan.data.swarm.services))
     ttl.check(is_take_over=request.take_over)
+    _settle_conflict(plan, flags)
     if flags["dry_run"]:
         return _show_preview(plan, changes_ttl=ttl.is_change)
     timeout = flags["timeout"] or flags["wait_timeout"] * nanoseconds("1s")
@@ -179,6 +180,15 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
             click.echo(hint)
         print_addresses_once()
     return 0
+
+
+def _settle_conflict(plan: ProjectPlan, flags: Mapping[str, Any]) -> None:
+    """If Compose and the swarm have both written, only the user may choose."""
+    conflict = plan.take_over.describe_conflict() if plan.take_over else ""
+    if conflict and (flags["dry_run"] or flags["replace"]):
+        _warn(f"{conflict[0].upper()}{conflict[1:]}")
+    elif conflict:
+        confirm(conflict, "go on with Compose's data", "--replace")
 
 
 def _add_source(
@@ -305,6 +315,8 @@ def pull(session: Session, names: list[str], /, **flags: Any) -> None:
 @command("down")
 @project_flags(with_profile=False)
 @switch("-v", "--volumes", text="Delete the project's volumes too, on all nodes")
+@switch("--hand-back", text="Let Docker Compose run the project again, with the current data")
+@switch("-y", "--yes", text="Accept the risks that the plan of a hand-back names")
 @switch("--remove-orphans", text="Has no effect: all services of the project are removed")
 def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     """Remove the services, networks, secrets and configs of a Compose project.
@@ -315,6 +327,8 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     from swarmd.cli.commands.stack.follow import stop_following  # noqa: PLC0415 - keep `up` lean
     from swarmd.cli.commands.stack.manage import remove_stacks  # noqa: PLC0415 - keep `up` lean
 
+    if flags["hand_back"] and flags["volumes"]:
+        raise InvalidArgumentError("--hand-back gives the data to Compose: leave out --volumes")
     project, client = _open_project(session, flags, needs_files=False)
     try:
         loaded = project.load(["*"] * flags["volumes"])[0] if project.texts else None
@@ -322,18 +336,35 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         other = f"`swarmd stack rm {project.name}` reads no files, and keeps all volumes."
         raise SeveralError([str(error), other]) from error
     external = external_objects(loaded)
+    if flags["hand_back"]:
+        _hand_back(client, project.name, external, is_accepted=flags["yes"])
+        stop_following(client, project.name)
+        return
     if not flags["volumes"]:
-        stale = describe_stale_folders(client, project.name, loaded) if loaded else []
+        stale = describe_stale_folders(client, project.name, loaded)
         stop_following(client, project.name)
         remove_stacks(session, [project.name], detach=False, purge=False, kept=external)
         for line in stale:
             click.echo(line)
         return
+    _remove_with_volumes(session, project, loaded, flags)
+
+
+def _remove_with_volumes(
+    session: Session, project: Project, loaded: compose.Loaded | None, flags: Mapping[str, Any]
+) -> None:
+    from swarmd.cli.commands.stack.follow import stop_following  # noqa: PLC0415 - keep `up` lean
+    from swarmd.cli.commands.stack.manage import remove_stacks  # noqa: PLC0415 - keep `up` lean
+
+    client, external = session.client, external_objects(loaded)
     swarm = look_at(client, project.name)
     are_its_files = bool(flags["file"]) or not flags["project_name"]  # as in Compose
     is_own = own_volumes(project.name, swarm, loaded, are_its_files=are_its_files)
     listed = swarm.volumes()
     named = [volume for volume in listed["Volumes"] if is_own(volume["Name"])]
+    if (handover := fetch_project(client, project.name).handover) and handover.is_returned:
+        click.echo("Docker Compose has the project's data, so only old copies are deleted.")
+        named = [volume for volume in named if volume["State"] == "old copy"]
     volumes = list(skip_foreign_volumes(project.name, named, PRINTED))
     check_may_remove(client, project.name, swarm, volumes)
     stop_following(client, project.name)
@@ -356,3 +387,18 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         remove_generated(client, generated, PRINTED, has_data=has_data or bool(kept))
     if problems:
         raise SeveralError(problems)
+
+
+def _hand_back(
+    client: Client, stack: str, external: set[tuple[str, str]], *, is_accepted: bool
+) -> None:
+    from swarmd.deploy.take_over.hand_back import hand_back  # noqa: PLC0415 - keep `up` lean
+
+    def ask(risks: Sequence[str], alternative: str) -> None:
+        for risk in risks:
+            _warn(one_line(risk))
+        if not is_accepted:
+            problem = f"the hand-back has the risks above. For containers with the current images and mounts, {alternative}"
+            confirm(one_line(problem), "hand it back as it is", "--yes")
+
+    hand_back(client, stack, external, PRINTED, ask)

@@ -8,7 +8,7 @@ copies of that image between nodes                       until its image changes
 import copy
 from dataclasses import replace
 
-from swarmd.compose import model
+from swarmd.compose import api, model
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.data import Swarm
@@ -42,9 +42,14 @@ def inherit(loaded: Loaded, stack: str, swarm: Swarm, origin: Origin | None) -> 
         elif origin and (containers := origin.list_replicas(name)):
             _keep_image(service, image, origin.host, stays=_count_replicas(service) is not None)
             has_data = any(use.has_data for use in origin.list_uses([name]))
-            if has_data and containers[0].hostname == containers[0].id[:12]:
+            if has_data and containers[0].has_default_hostname:
                 _keep_hostname(service, containers[0].hostname)
     return loaded
+
+
+def is_taken_over(spec: api.ServiceSpec) -> bool:
+    """Whether the service still has something of Compose's container."""
+    return TAKEN_FROM_LABEL in spec["Labels"] or _HOSTNAME_LABEL in spec["Labels"]
 
 
 def _count_replicas(service: model.Service) -> int | None:

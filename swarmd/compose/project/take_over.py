@@ -19,13 +19,25 @@ from swarmd.compose.project.folders import SUBPATH_ENGINE
 from swarmd.compose.project.mounts import find_uses, name_anonymous_volume, name_data_directory
 from swarmd.compose.relations import name_in
 from swarmd.errors import PreconditionError
-from swarmd.lib.printable import one_line, quote_word
+from swarmd.lib.printable import one_line
+from swarmd.model.features import HANDOVER_LEVEL
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.storage.folders import FILE_SUFFIX
 from swarmd.model.storage.take_over import Copy, Installation
 from swarmd.model.storage.volumes import expand_slot, home_slot, old_copy_label
 from swarmd.model.storage.writers import describe_source, is_within
 from swarmd.ports.compose import ComposeContainer, ComposeMount
+
+
+def has_handovers(swarm: Swarm) -> bool:
+    """Whether the leader carries out take-overs, and can set the swarm's earlier copies aside."""
+    return swarm.versions().get("FeatureLevel", 0) >= HANDOVER_LEVEL
+
+
+def _list_live_copies(swarm: Swarm, volume: str) -> set[str]:
+    """The nodes whose copy is not known to be old."""
+    listed = {copy["NodeID"] for copy in swarm.copies(volume) if copy["State"] != "old copy"}
+    return {*listed, *swarm.find_current(volume)} - swarm.labelled(old_copy_label(volume).__eq__)
 
 
 class Use(NamedTuple):
@@ -119,7 +131,39 @@ class Origin:
         """The data that these services would start without, unless they are taken over."""
         uses = (use for use in self.list_uses(names) if use.has_data)
         pairs = ((use, self.name_volume(loaded, use)) for use in uses)
-        return sorted({use.title for use, name in pairs if name and not swarm.has_volume(name)})
+        return sorted(
+            {use.title for use, name in pairs if name and self._is_missing(use, name, swarm)}
+        )
+
+    def _is_missing(self, use: Use, volume: str, swarm: Swarm) -> bool:
+        if volume == use.mount.source or any(swarm.users(volume)):
+            return not swarm.has_volume(volume)
+        return not (swarm.has_volume(volume) and _list_live_copies(swarm, volume))
+
+    def find_rivals(self, use: Use, volume: str, swarm: Swarm) -> set[str]:
+        """The nodes on which the swarm has gone on with another copy of a mount's data."""
+        if volume != use.mount.source:
+            return _list_live_copies(swarm, volume)
+        current = swarm.find_current(volume)
+        return set() if self.node_id in current else set(current)
+
+    def find_diverged(self, loaded: Loaded, swarm: Swarm, names: Collection[str]) -> list[str]:
+        """The data of these services of which the swarm has a copy of its own."""
+        uses = (use for use in self.list_uses(names) if use.has_data)
+        return sorted(
+            {
+                use.title
+                for use in uses
+                if self.find_rivals(use, self.name_volume(loaded, use), swarm)
+            }
+        )
+
+    def advise_swarm_data(self) -> str:
+        """How to give up what Compose has written."""
+        return (
+            f"To go on with the swarm's data, remove Compose's containers on {self.host}, and deploy "
+            "without --take-over"
+        )
 
     def check_containers(self, loaded: Loaded) -> None:
         """Refuse containers that would stop, or lose their data, without a successor."""
@@ -167,16 +211,26 @@ class Origin:
         names = self.name_volumes(loaded) - {use.mount.source for use in uses}
         homes = {home_label(name_in(self.stack, u.container.service), u.slot) for u in uses}
         nodes: dict[str, api.Node] = {}
+        # The leader makes this node's copies the current ones.
+        claimed = self.name_volumes(loaded) if has_handovers(swarm) else set()
+        obsolete = homes | set(map(old_copy_label, claimed))
         for node_id, node in swarm.nodes.items():
-            labels = {key: text for key, text in node["Spec"]["Labels"].items() if key not in homes}
+            labels = {
+                key: text for key, text in node["Spec"]["Labels"].items() if key not in obsolete
+            }
             labels |= dict.fromkeys(homes if node_id == self.node_id else (), "yes")
             nodes[node_id] = {**node, "Spec": {**node["Spec"], "Labels": labels}}
         listed = swarm.volumes().copy()
         new: api.Volume = {"NodeID": self.node_id, "Driver": "local", "State": "idle"}
         new |= {"Hostname": self.host, "UsedBy": [], "IsAnonymous": False}
         added: list[api.Volume] = [{**new, "Name": name} for name in sorted(names)]
-        # `plan_copies` refuses an earlier volume of such a name.
-        listed["Volumes"] = [*(v for v in listed["Volumes"] if v["Name"] not in names), *added]
+        others = [v for v in listed["Volumes"] if v["Name"] not in names | claimed]
+        named = (v for v in listed["Volumes"] if v["Name"] in claimed - names)
+        added += [
+            {**volume, "State": "idle"} for volume in named if volume["NodeID"] == self.node_id
+        ]
+        listed["Volumes"] = [*others, *added]
+        listed["Kept"] = [copy for copy in listed.get("Kept", ()) if copy["Name"] not in claimed]
         listed["Writers"] = {**listed.get("Writers", {}), self.node_id: self._list_strangers(swarm)}
         return replace(swarm, nodes=nodes, volumes=lambda: listed)
 
@@ -267,19 +321,6 @@ class Origin:
             return f"mount that absolute path at {use.mount.target} of {service}. If it is only read, add :ro"
         return f"give {service} a new, writable named volume at {use.mount.target}, which gets the data"
 
-    def _check_current(self, copy: Copy, swarm: Swarm) -> None:
-        current = swarm.find_current(copy.volume)
-        if self.node_id not in current and (others := set(current)):
-            update, mark = "swarmd node update", old_copy_label(copy.volume)
-            unmark = self.node_id in swarm.labelled(mark.__eq__)
-            commands = [f"`{update} --label-add {mark}=yes {key}`" for key in sorted(others)]
-            commands += [f"`{update} --label-rm {mark} {self.node_id}`"] if unmark else []
-            raise self.refuse(
-                f"the swarm has gone on with volume {copy.volume} on {swarm.names(others)}. To run "
-                "on that, remove Compose's containers, and leave out --take-over. Only if Compose's "
-                f"copy is the one that counts, first run {' and '.join(commands)}"
-            )
-
     def _check_copy(self, use: Use, copy: Copy, swarm: Swarm) -> None:
         engine = swarm.nodes[self.node_id].get("Description", {}).get("Engine", {})
         major = engine.get("EngineVersion", "").partition(".")[0]
@@ -288,14 +329,15 @@ class Origin:
                 f"the writable file {use.title} needs Engine {SUBPATH_ENGINE}: upgrade that. If the "
                 "file is only read, add :ro"
             )
-        for other in swarm.copies(copy.volume) if copy.volume != use.mount.source else ():
-            where = f"--node {quote_word(swarm.names({other['NodeID']}))} {copy.volume}"
+        if (
+            copy.volume != use.mount.source
+            and swarm.copies(copy.volume)
+            and not has_handovers(swarm)
+        ):
             raise self.refuse(
-                f"volume {copy.volume} exists already, and may have newer data than {use.title}. To "
-                "run on it, leave out --take-over. Only if nothing in it counts, delete it with "
-                f"`swarmd volume rm --force {where}`"
+                f"volume {copy.volume} exists already, and may have newer data than {use.title}. "
+                f"{self.advise_swarm_data()}. To go on with Compose's, first upgrade all managers"
             )
-        self._check_current(copy, swarm)
         for writer in self._list_strangers(swarm):
             is_shared = any(is_within(source, use.mount.source) for source in writer["Sources"])
             if is_shared and writer["IsRunning"]:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import replace
 
 import msgspec
 
@@ -11,9 +12,11 @@ from swarmd.compose.project.take_over import Origin
 from swarmd.compose.relations import name_in
 from swarmd.deploy import answers
 from swarmd.deploy.planner.facts import Facts
-from swarmd.errors import PreconditionError
+from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.printable import one_line
+from swarmd.model.project import TAKEN_FROM_LABEL
 from swarmd.model.storage.take_over import Installation, Phase
+from swarmd.model.storage.volumes import old_copy_label
 
 
 def _read_installations(
@@ -60,7 +63,15 @@ def find_origin(
             raise PreconditionError(
                 one_line(f"Docker Compose has {stack} on {hosts}: choose one with --node")
             )
-        if not origin.installation.phase.is_busy:
+        handover = facts.fetch_project(stack).handover
+        if handover and handover.lacks_start and origin.installation.phase is Phase.DEPLOYED:
+            # Its start under Compose has failed, so the node still has the last take-over.
+            installation = msgspec.structs.replace(origin.installation, phase=Phase.NONE)
+            origin = replace(origin, installation=installation)
+        if not (origin.installation.phase.is_busy or (handover and not handover.stage.has_ended)):
+            if attempt and facts.look_at(stack, ()).services != swarm.services:
+                error = PreconditionError(f"{stack} has moved meanwhile")
+                raise error.with_code(ErrorCode.PLAN_OUTDATED)
             return origin
         if not attempt:
             warn(one_line(f"Waiting, because {_describe_busy(origin)}"))
@@ -75,6 +86,8 @@ def check_installations(
     if not new:
         return
     origins, missing = _read_installations(facts.find_installations(stack), stack, swarm)
+    if not swarm.services and (origins or _has_old_copies(swarm, stack)):
+        _check_returned(facts, stack, origins, swarm)
     for origin in origins:
         phase = origin.installation.phase
         if phase.is_busy or phase is Phase.COMMITTED:
@@ -94,9 +107,57 @@ def check_installations(
                 ),
             ]
             raise PreconditionError("\n".join(map(one_line, lines)))
+        diverged = origin.find_diverged(loaded, swarm, new)
+        if diverged and not swarm.services and _has_run_again(facts, origin, new):
+            lines = [
+                f"{state}, which has run since its take-over. The swarm's copies lack what it wrote to:",
+                *(f"  {title}" for title in diverged),
+                f"Run `swarmd up --take-over` to go on with Compose's data. {origin.advise_swarm_data()}.",
+            ]
+            raise PreconditionError("\n".join(map(one_line, lines)))
         yield one_line(f"{state}. `swarmd up --take-over` replaces it, with its images and data")
     for node_id, reason in missing.items():
         yield from _check_unsearched(stack, loaded, swarm, new, (node_id, reason))
+
+
+def _has_old_copies(swarm: Swarm, stack: str) -> bool:
+    return bool(swarm.labelled(lambda label: label.startswith(old_copy_label(f"{stack}_"))))
+
+
+def _check_returned(facts: Facts, stack: str, origins: Collection[Origin], swarm: Swarm) -> None:
+    """Refuse a project that was handed back, unless Compose is gone and the user has chosen copies."""
+    handover = facts.fetch_project(stack).handover
+    if handover is None or not handover.is_returned:
+        return
+    state = f"{stack} was handed back to Docker Compose on {handover.host or 'a former node'}, which has its data"
+    # A restored swarm may not know of a later take-over.
+    if any(handover.lacks_start or not o.installation.phase.is_committed for o in origins):
+        raise PreconditionError(one_line(f"{state}: move it in with `swarmd up --take-over`"))
+    names = {volume["Name"] for volume in swarm.volumes()["Volumes"]}
+    outdated = sorted(
+        name
+        for name in names
+        if name.startswith(f"{stack}_") and not swarm.find_current(name)
+        if {copy["NodeID"] for copy in swarm.copies(name)}
+        <= swarm.labelled(old_copy_label(name).__eq__)
+    )
+    if outdated:
+        flags = " ".join(f"--label-rm {old_copy_label(name)}" for name in outdated)
+        raise PreconditionError(
+            one_line(
+                f"{state}: let Compose create its containers there, and run `swarmd up --take-over`. Only to "
+                f"go on with the swarm's old copies (see `swarmd volume ls`), run `swarmd node update {flags} NODE`"
+            )
+        )
+
+
+def _has_run_again(facts: Facts, origin: Origin, names: Collection[str]) -> bool:
+    """A node before 0.5 forgets a take-over when Compose replaces its containers."""
+    if origin.installation.has_run_again:
+        return True
+    specs = facts.find_last_specs(origin.stack, {name_in(origin.stack, name) for name in names})
+    has_run = any(container.has_run for container in origin.installation.containers)
+    return has_run and any(TAKEN_FROM_LABEL in spec["Labels"] for spec in specs.values())
 
 
 def _check_unsearched(

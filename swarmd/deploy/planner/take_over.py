@@ -5,11 +5,13 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from msgspec import structs
+
 from swarmd import compose
 from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.compose.project.data import Swarm
-from swarmd.compose.project.take_over import Origin, Use
+from swarmd.compose.project.take_over import Origin, Use, has_handovers
 from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen
 from swarmd.deploy.planner._builds import replace_builds
@@ -20,6 +22,7 @@ from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.names import familiar_image, short_image
 from swarmd.model.project import TAKEN_FROM_LABEL
+from swarmd.model.settings import home_label
 from swarmd.model.storage.folders import FINDER_FILE
 from swarmd.model.storage.take_over import Copy, Order, Phase
 from swarmd.ports.compose import MAX_WRITTEN_DIRECTORIES, ComposeContainer
@@ -44,6 +47,7 @@ class TakeOver:
         self.origin, self._current_swarm = origin, swarm
         #: an earlier attempt has handed the data over, and only the deployment is left
         self.is_resumed = origin.installation.phase.is_committed
+        self.is_led = has_handovers(swarm)
         self._names = [name for name in loaded.model["services"] if origin.list_replicas(name)]
         self._check_preconditions(loaded)
         #: what the next `up` compares the files' image with
@@ -89,9 +93,7 @@ class TakeOver:
             return deployed["TaskTemplate"]["ContainerSpec"]["Image"]
         if not container.image_id:
             raise self.origin.refuse(
-                f"the engine no longer has the image of {container.name}: first run "
-                f"`docker compose up --detach --force-recreate --no-deps {name}` there. Files "
-                "outside that container's volumes are lost then"
+                f"the engine no longer has the image of {container.name}: {_advise_recreation(container)}"
             )
         written = loaded.written["services"][name]
         if "build" in written:
@@ -142,12 +144,57 @@ class TakeOver:
         """Add the take-over's homes, so that `set_homes` writes the labels that `swarm` assumes."""
         return replace(data, swarm=self._current_swarm, homes={**data.homes, **self._homes})
 
+    def list_homes(self, data: DataPlan) -> dict[str, str]:
+        """The node of each home label, for the leader."""
+        homes = {(group.owner, 1): group.node_id for group in data.groups}
+        homes |= self.add_homes(data).homes
+        return {home_label(*slot): node_id for slot, node_id in homes.items() if node_id}
+
+    def _find_rivals(self) -> dict[str, set[str]]:
+        """By volume, the nodes with a copy that may have writes which Compose lacks."""
+        rivals = {
+            copy.volume: self.origin.find_rivals(use, copy.volume, self._current_swarm)
+            for use, copy in self._copies
+        }
+        return {volume: nodes for volume, nodes in rivals.items() if nodes}
+
+    def describe_conflict(self) -> str:
+        """The question for the user if both sides may have written; else empty."""
+        if not (rivals := self._find_rivals()):
+            return ""
+        lines = [
+            f"both Compose on {self.origin.host} and the swarm have data of {self.origin.stack}, and each may have writes that the other lacks:",
+            *(
+                f"  volume {name} on {self._current_swarm.names(nodes)}"
+                for name, nodes in rivals.items()
+            ),
+            f"{self.origin.advise_swarm_data()}. A take-over goes on with Compose's, and sets these aside",
+        ]
+        return "\n".join(map(one_line, lines))
+
+    def describe_release(self) -> dict[str, object]:
+        """The request that makes the swarm's copies old ones; empty if none stands in the way."""
+        swarm, rivals = self._current_swarm, self._find_rivals()
+        homes = [home_label(*slot) for slot in self._homes]
+        is_lost = any(swarm.is_lost(owner) for owner, _ in self._homes)
+        if not (rivals or is_lost or swarm.labelled(homes.__contains__) - {self.origin.node_id}):
+            return {}
+        return {
+            "Volumes": {name: sorted(nodes) for name, nodes in rivals.items()},
+            "Shared": [
+                copy.volume for use, copy in self._copies if copy.volume == use.mount.source
+            ],
+            "Homes": homes,
+        }
+
     def make_order(self) -> Order:
         """Build the node's instructions: what to stop, copy and replace."""
         return Order(
             run=os.urandom(12).hex(),
             containers=tuple(container.id for container in self.origin.installation.containers),
-            copies=tuple(copy for _, copy in self._copies),
+            copies=tuple(
+                structs.replace(copy, may_replace=self.is_led) for _, copy in self._copies
+            ),
             networks=tuple(self.networks),
             dependencies={
                 name: tuple(sorted(chosen(self.loaded, [name], with_dependencies=True) - {name}))
@@ -215,11 +262,29 @@ def find_former_specs(
     }
 
 
+def _advise_recreation(container: ComposeContainer) -> str:
+    service = container.service
+    for mount in container.mounts:
+        if mount.is_in_container:
+            return (
+                f"a new container would lose {mount.target}. So run `docker compose stop {service}` and "
+                f"`docker cp --archive {container.name}:{mount.target} ./{service}-data` there, mount "
+                "that folder in its place, and let Compose start it again"
+            )
+    return (
+        f"first run `docker compose up --detach --force-recreate --no-deps {service}` there. Files "
+        f"outside its volumes are lost then: `docker diff {container.name}` lists them"
+    )
+
+
 def _describe_writes(container: ComposeContainer) -> str:
     """The warning for a container's files outside its mounts; empty if it has none."""
     advice = "If they are data, first copy them into a volume: each task starts without them"
-    if (writes := container.writes) is None:
-        return f"It is not known whether {container.name} has files outside volumes. {advice}"
+    if (writes := container.writes) is None or writes.error:
+        cause = writes.error if writes else "its node did not tell in time, or is too old"
+        return one_line(
+            f"It is not known whether {container.name} has files outside volumes ({cause}). {advice}"
+        )
     if not (writes.directories and writes.size_bytes):
         return ""
     shown = writes.directories[: MAX_WRITTEN_DIRECTORIES - 1]

@@ -1,6 +1,8 @@
-"""The client's part in `swarmd up --take-over` (docs/design/take-over.md).
+"""The client's part in `swarmd up --take-over` and `down --hand-back` (docs/design/take-over.md).
 
-switch  has a node copy and stop an installation, and brings it back after a failure
+switch     has an installation copied and stopped, and brings it back after a failure
+hand_back  shows the leader's plan for the way back, and asks for it
+_watch     follows the leader's work on either
 
 `planner` finds the installation, and plans its take-over.
 """

@@ -6,16 +6,22 @@ from typing import cast
 
 import msgspec
 
-from swarmd.client.http import Client, filters, path
-from swarmd.client.polling import Deadline, poll, retry
+from swarmd.client.http import ApiError, Client, filters, path
+from swarmd.client.planned import PlannedClient
+from swarmd.client.polling import Deadline, is_outage, poll, retry
 from swarmd.compose import api
-from swarmd.deploy.messages import SILENT, Messages
+from swarmd.deploy.commit import TOO_LARGE_WARNING, Commit, Write
+from swarmd.deploy.messages import SILENT, Messages, record_warnings
+from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.take_over import TakeOver
 from swarmd.deploy.remove import remove_all
-from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.deploy.revision import Deployment, DeploymentClient
+from swarmd.deploy.take_over._watch import Watch
+from swarmd.errors import ErrorCode, PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.storage.handover import Report, Stage
 from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Phase, Status
 from swarmd.model.task import UNPLACED_STATES, TaskState
 
@@ -48,14 +54,93 @@ class Switch:
         self._client, self._plan, self._messages = client, plan, messages
         self._origin, self._order = plan.origin, plan.make_order()
         self._status = Status(phase=Phase.NONE)
+        #: whether the leader gives the orders.  One before 0.5 leaves that to the client
+        self.is_led = plan.is_led and not plan.is_resumed
+        self._node_query = {"node": plan.origin.node_id}
+        self._texts = {
+            Stage.COPYING: f"Copying the data on {plan.origin.host}",
+            Stage.STOPPING: "Stopping Compose's containers, and copying the rest",
+            Stage.REVERTING: "Going back to Compose",
+        }
+        self._watch = Watch(client, plan.origin.stack, messages, self._texts)
+        #: whether the leader may be at work, and its first answer
+        self._is_with_leader = False
+        self._answer: object = None
         self._stack_filter = filters({"label": [f"{NAMESPACE_LABEL}={plan.origin.stack}"]})
 
     @contextlib.contextmanager
     def guard(self) -> Iterator[None]:
         """Hand the data over.  The block deploys the stack, calls `mark_deployed`, and waits."""
+        self.is_led = False
+        with self.recovering():
+            self._hand_over()
+            yield
+
+    def release_swarm_copies(self) -> None:
+        """Tell the leader that Compose's data counts, if the swarm has copies or homes from before."""
+        if self.is_led and (release := self._plan.describe_release()):
+            self._client.post(f"{self._watch.path}/release", release, self._node_query)
+
+    def deploy(self, commit: Commit, write: Write, data: DataPlan) -> Deployment:
+        """Hand the data over, and make the writes.  Call it within `recovering`."""
+        self._order = self._plan.make_order()
+        if not self.is_led:
+            self._hand_over()
+            sent = commit.send(write, self._messages)
+        elif led := self._run_on_leader(commit, write, data):
+            return led
+        else:
+            sent = commit.send_in_parts(write, self._messages)
+        self.mark_deployed()
+        return sent
+
+    def _run_on_leader(self, commit: Commit, write: Write, data: DataPlan) -> Deployment | None:
+        """Returns None if the writes are left to do, because they are too many for one."""
+        planned, warnings = PlannedClient(commit.host, self._plan.networks), list[str]()
+        service_ids = write(
+            planned, record_warnings(SILENT._replace(warn=self._messages.warn), warnings.append)
+        )
+        body = {"Order": msgspec.to_builtins(self._order), "Homes": self._plan.list_homes(data)}
+        deployment = {**commit.build_body(planned, warnings), "Premises": None}
+        sender, is_whole = DeploymentClient(commit.host, commit.terms), True
+        self._is_with_leader = True
         try:
-            if not self._plan.is_resumed:
-                self._hand_over()
+            self._answer = sender.post(
+                self._watch.path, {**body, "Deployment": deployment}, self._node_query
+            )
+        except ApiError as error:
+            if error.code is not ErrorCode.TOO_LARGE:
+                self._is_with_leader = is_outage(error)
+                raise
+            self._messages.warn(TOO_LARGE_WARNING)
+            self._answer, is_whole = (
+                self._client.post(self._watch.path, body, self._node_query),
+                False,
+            )
+        if (report := self._await_leader()).error:
+            raise PreconditionError(
+                one_line(f"the take-over failed on {report.host}: {report.error}")
+            )
+        if not is_whole:
+            return None
+        return Deployment(
+            stack=commit.stack, service_ids=service_ids, revision=self._watch.revision
+        )
+
+    def _await_leader(self) -> Report:
+        report = self._watch.wait(self._answer, _STEP_TIMEOUT_S)
+        if report.stage is Stage.DONE:
+            phase = Phase.DEPLOYED if self._watch.revision else Phase.COMMITTED
+        else:
+            phase = Phase(report.stage)
+        self._status = Status(phase=phase, kept=report.kept, revert_error=report.revert_error)
+        self._is_with_leader = False
+        return report
+
+    @contextlib.contextmanager
+    def recovering(self) -> Iterator[None]:
+        """If the block fails, bring Compose back where that loses no data."""
+        try:
             yield
         except SwarmError as error:
             raise PreconditionError(f"{error}\n{one_line(self._recover())}") from error
@@ -66,7 +151,7 @@ class Switch:
         self._report(f"{self._origin.stack} is taken over. {self._describe_kept()}")
         self._report(
             "What Compose keeps gets no more writes: point backups that read it at the swarm's "
-            "volumes, and do not start Compose again."
+            "volumes, and do not start Compose again. The way back is `swarmd down --hand-back`."
         )
 
     def mark_deployed(self) -> None:
@@ -77,12 +162,14 @@ class Switch:
         self._messages.progress(one_line(text))
 
     def _hand_over(self) -> None:
-        self._report(f"Copying the data on {self._origin.host}")
+        if self._plan.is_resumed:
+            return
+        self._report(self._texts[Stage.COPYING])
         self._advance_to(Phase.COPIED)
         self._client.list(
             "/services", self._stack_filter
         )  # nothing stops unless the leader answers
-        self._report("Stopping Compose's containers, and copying the rest")
+        self._report(self._texts[Stage.STOPPING])
         self._advance_to(Phase.STOPPED)
         self._advance_to(Phase.COMMITTED)
 
@@ -105,15 +192,21 @@ class Switch:
         """Send the order and return the status.  Orders are idempotent, so outages are retried."""
         target = path("swarmd", "stacks", self._origin.stack, "take-over")
         body = msgspec.to_builtins(msgspec.structs.replace(self._order, goal=goal))
-        query = {"node": self._origin.node_id}
         response = retry(
-            lambda: self._client.post(target, body, query), max_outage_s=CLIENT_TIMEOUT_S
+            lambda: self._client.post(target, body, self._node_query), max_outage_s=CLIENT_TIMEOUT_S
         )
         self._status = msgspec.convert(response, Status)
         return self._status
 
     def _recover(self) -> str:
         """Restore Compose's installation if that loses no data, and describe the outcome."""
+        try:
+            if self._is_with_leader:
+                self._answer = self._watch.cancel() or self._answer
+                if self._answer:
+                    self._await_leader()
+        except SwarmError as error:
+            return f"No data is lost, and the leader completes or reverts the take-over ({error})."
         host, phase = self._origin.host, self._status.phase
         try:
             if self._plan.is_resumed or (phase.is_committed and not self._remove_unused_stack()):
@@ -122,8 +215,9 @@ class Switch:
                     f"Tasks may have written to the data, so Compose stays stopped. {self._describe_kept()} "
                     f"Correct the cause, and run `swarmd up{flag}`."
                 )
-            self._report("Going back to Compose")
-            self._advance_to(Phase.REVERTED)
+            if phase is not Phase.REVERTED:
+                self._report(self._texts[Stage.REVERTING])
+                self._advance_to(Phase.REVERTED)
         except SwarmError as error:
             is_late = phase.is_committed or phase is Phase.STOPPED
             state = (
@@ -174,5 +268,5 @@ class Switch:
 
     def _describe_kept(self) -> str:
         kept = ", ".join(self._status.kept)
-        copies = f", and the named volumes as Compose left them: {kept}" if kept else ""
+        copies = f", and these earlier copies: {kept}" if kept else ""
         return f"{self._origin.host} keeps Compose's stopped containers with their folders and anonymous volumes{copies}."

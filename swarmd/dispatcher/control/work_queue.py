@@ -91,6 +91,7 @@ class WorkQueue:
                     | Kind.STACK_OBJECT
                     | Kind.PLAN
                     | Kind.EXPIRY
+                    | Kind.HANDOVER
                     | Kind.CERTIFICATE
                     | Kind.LOGIN
                     | Kind.RECEIVER

@@ -15,6 +15,7 @@ Modules:
     writers    containers outside the swarm that write to a task's data
     operation  a move, backup or restore of a slot's data
     take_over  the messages of a take-over from Docker Compose
+    handover   the leader's record of a take-over or a hand-back
     folders    the volumes of a project's folders, and how to tell a database
     merge      the three-way merge of such a folder
     databases  whether a spec starts the server of a known database

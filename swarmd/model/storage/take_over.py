@@ -47,6 +47,8 @@ class Installation(_Message, frozen=True, kw_only=True):
     #: each of its own networks → the containers in it that are not the project's
     networks: Mapping[str, tuple[str, ...]] = {}
     phase: Phase = Phase.NONE
+    #: Compose has started a container since a take-over
+    has_run_again: bool = False
 
 
 class Copy(_Message, frozen=True, kw_only=True):
@@ -59,6 +61,8 @@ class Copy(_Message, frozen=True, kw_only=True):
     labels: Mapping[str, str] = {}
     #: of a single file, in the volume
     file_name: str = ""
+    #: an existing volume of that name is an old copy, and is set aside
+    may_replace: bool = False
 
 
 class Order(_Message, frozen=True, kw_only=True):

@@ -153,6 +153,11 @@ def switch(
     )
 
 
+def release(record: VolumeRecord) -> VolumeRecord:
+    """The data goes on outside the swarm.  All copies are old, and no task starts without a choice."""
+    return switch(record, NO_NODE, record.generation, Condition.REPLACED)
+
+
 def note_own_writes(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
     """The node's old copy has writes that no other has, although a person has given them up."""
     copies = (

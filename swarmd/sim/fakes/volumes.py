@@ -5,6 +5,7 @@ by write, so one that is interrupted leaves a part.
 """
 
 import asyncio
+import contextlib
 import hashlib
 import itertools
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
@@ -25,6 +26,7 @@ from swarmd.sim.fakes.engine_state import EngineState, volume_path
 from swarmd.sim.fakes.trees import open_tree, unpack_files
 
 _T = TypeVar("_T")
+_STAGED = ".swarmd-incoming/"
 _DUMP = "dump"
 _CHUNK_BYTES = 256 << 10
 
@@ -178,6 +180,31 @@ class SimVolumeFiles(Programs):
                 self._state.links[new] = self._state.links.pop(old)
             else:
                 directories[new] = directories.pop(old)
+
+    async def create_staged(self, root: str, name: str) -> None:
+        """See `VolumeFiles`."""
+        (await self._work())[f"{root}{_STAGED}{name}"] = ()
+
+    def open_staged(self, root: str, name: str) -> contextlib.AbstractContextManager[str]:
+        """See `VolumeFiles`."""
+        return contextlib.nullcontext(f"{root}{_STAGED}{name}")
+
+    async def install_staged(
+        self, root: str, name: str, path: str, suffix: str, file_name: str
+    ) -> str:
+        """See `VolumeFiles`."""
+        del file_name
+        kept = path + suffix if await self.has_files(path) else ""
+        if kept:
+            await self.rename([(path, kept)])
+        await self.rename([(f"{root}{_STAGED}{name}", path)])
+        return kept
+
+    async def discard_staged(self, root: str) -> None:
+        """See `VolumeFiles`."""
+        directories = await self._work()
+        for path in [path for path in directories if path.startswith(root + _STAGED)]:
+            del directories[path]
 
 
 class SimArchive(Programs):

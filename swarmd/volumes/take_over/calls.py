@@ -6,19 +6,25 @@ from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.features import TAKE_OVER_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
+from swarmd.model.storage.handover import Handover, Site, Step
 from swarmd.model.storage.take_over import Installation, Order, Status
 from swarmd.peers import methods
 from swarmd.peers.fan_out import for_ready_nodes
 from swarmd.peers.identity import Identity
-from swarmd.peers.pool import ConnectionPool
+from swarmd.peers.pool import ConnectionPool, address_of
 from swarmd.ports import Peer, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.store.view import View
+from swarmd.volumes.take_over._hand_back import HandBack
+from swarmd.volumes.take_over._site import LocalSite
 from swarmd.volumes.take_over.copies import RemoveVolume
 from swarmd.volumes.take_over.runner import TakeOvers
+from swarmd.volumes.transfer import Transfers
 from swarmd.wire.packed import pack, unpack
 
 _CALL_TIMEOUT_S: Seconds = 20.0
+#: Well below the time that a request to the leader may take.
+_SITE_TIMEOUT_S: Seconds = 10.0
 
 
 class TakeOverCalls:
@@ -30,12 +36,18 @@ class TakeOverCalls:
         identity: Callable[[], Identity],
         peers: ConnectionPool,
         remove_volume: RemoveVolume | None = None,
+        transfers: Transfers | None = None,
     ) -> None:
         self._identity, self._peers = identity, peers
+        self._ports, self._transfers = ports, transfers or Transfers(ports, peers, tuple)
+        #: by project
+        self._hand_backs: dict[str, HandBack] = {}
         self.own = TakeOvers(ports, remove_volume)
         self.handlers = {
             methods.INSTALLATION: self._handle_describe,
             methods.TAKE_OVER: self._handle_order,
+            methods.COMPOSE_SITE: self._handle_site,
+            methods.HAND_BACK: self._handle_hand_back,
         }
 
     async def _handle_describe(self, _peer: Peer, payload: bytes) -> bytes:
@@ -46,6 +58,31 @@ class TakeOverCalls:
 
     async def _handle_order(self, _peer: Peer, payload: bytes) -> bytes:
         return pack(await self.own.follow(*unpack(payload, tuple[str, Order])))
+
+    async def _handle_site(self, _peer: Peer, payload: bytes) -> bytes:
+        project = unpack(payload, str)
+        try:
+            return pack(
+                await LocalSite(self._ports, project, self.own.get_journal(project)).describe()
+            )
+        except OSError as error:
+            raise PreconditionError(str(error)) from error
+
+    async def _handle_hand_back(self, _peer: Peer, payload: bytes) -> bytes:
+        """Compose's node works on the stage.  The others let it fetch their volumes."""
+        record, addresses = unpack(payload, tuple[Handover, dict[str, str]])
+        if record.node_id != (node_id := self._identity().node_id):
+            for item in record.returns:
+                if item.move.source == node_id:
+                    self._transfers.offer(item.move)
+            return pack(Step())
+        job = self._hand_backs.get(record.id)
+        if job is None or job.record.run != record.run:
+            if job:
+                job.cancel()
+            job = HandBack(self._ports, self.own, self._transfers, record, addresses)
+            self._hand_backs[record.id] = job
+        return pack(await job.follow(record.stage))
 
     async def _call(self, node: Node, method: str, payload: bytes) -> bytes:
         identity = self._identity()
@@ -80,3 +117,28 @@ class TakeOverCalls:
     async def send(self, node: Node, project: str, order: Order) -> Status:
         """Send an order to a node's `TakeOvers.follow`.  Raises SwarmError."""
         return unpack(await self._call(node, methods.TAKE_OVER, pack((project, order))), Status)
+
+    async def collect_sites(self, view: View, project: str) -> dict[NodeID, Site]:
+        """Return what each node that answers has for a hand-back of the project."""
+        sites = {}
+
+        async def query_node(node: Node) -> None:
+            sites[node.id] = unpack(
+                await self._call(node, methods.COMPOSE_SITE, pack(project)), Site
+            )
+
+        await for_ready_nodes(view, query_node, each_s=_SITE_TIMEOUT_S, all_s=_SITE_TIMEOUT_S)
+        return sites
+
+    async def hand_back(self, view: View, record: Handover) -> Step:
+        """Have the nodes work on a hand-back's stage.  Raises SwarmError."""
+        senders, own_address = [], self._identity().advertise_address
+        if record.stage.is_before_commit:
+            sources = {item.move.source for item in record.returns} - {record.node_id}
+            senders = [view.nodes()[node_id] for node_id in sorted(sources)]
+        payload = pack((record, {node.id: address_of(node, own_address) for node in senders}))
+        for node in senders:
+            await self._call(node, methods.HAND_BACK, payload)
+        return unpack(
+            await self._call(view.nodes()[record.node_id], methods.HAND_BACK, payload), Step
+        )

@@ -11,6 +11,7 @@ from swarmd.model.storage.folders import STORE_SUFFIX
 from swarmd.model.storage.operation import INCOMING_INFIX
 from swarmd.model.storage.take_over import Copy, Order
 from swarmd.model.storage.writers import describe_source, is_within
+from swarmd.ports import Clock, Seconds, Volume
 from swarmd.ports.bundle import Ports
 from swarmd.ports.compose import ComposeContainer
 from swarmd.volumes.local import LocalVolumes, name_kept_copy
@@ -18,9 +19,35 @@ from swarmd.volumes.take_over.installation import find_path
 
 #: Marks each volume that a take-over has created, with its run.  It removes no other volume.
 _RUN_LABEL = "io.swarmd.take-over"
+_SHORT_COPY_S: Seconds = 5.0
+_MAX_LIVE_COPIES = 3
 
 #: Removes a volume, if it exists, so that no slot waits for it.
 RemoveVolume = Callable[[str], Awaitable[None]]
+
+
+async def copy_until_quick(clock: Clock, copy: Callable[[], Awaitable[None]]) -> None:
+    """Repeat a copy of data in use while it takes long, so that little is left after the stop."""
+    for _ in range(_MAX_LIVE_COPIES):
+        started_at = clock.monotonic()
+        await copy()
+        if clock.monotonic() - started_at < _SHORT_COPY_S:
+            break
+
+
+async def set_aside(ports: Ports, volume: Volume, replacement: str = "") -> str:
+    """Move a volume's files to a new one, and return its name; empty if it has no files.
+
+    The directory `replacement` takes their place.
+    """
+    name, renames = "", []
+    if volume.link or await ports.volume_files.has_files(volume.path):
+        name = name_kept_copy(volume.name, ports.clock.wall())
+        renames.append((volume.mountpoint, (await ports.engine.create_volume(name, {})).path))
+    if replacement:
+        renames.append((replacement, volume.mountpoint))
+    await ports.volume_files.rename(renames)
+    return name
 
 
 class _Transfer(NamedTuple):
@@ -47,6 +74,10 @@ class Copies:
         self.done_bytes = self.total_bytes = 0
         #: each volume that stays in use → its copy
         self.kept: dict[str, str] = {}
+        #: the swarm's earlier volumes, under the names with which they were set aside
+        self.replaced: list[str] = []
+        #: see `Journal.paths`
+        self.paths: dict[str, str] = {}
 
     async def prepare(self, containers: Sequence[ComposeContainer]) -> None:
         """Create empty volumes, if there is room."""
@@ -73,6 +104,8 @@ class Copies:
         path = mount.target if mount.is_in_container else await find_path(self._ports, mount)
         if not path:
             raise refusal
+        if mount.source.startswith("/"):
+            self.paths[mount.source] = path
         name, labels = copy.volume, copy.labels
         if name == mount.source:
             name, labels = name_kept_copy(name, self._ports.clock.wall()), {}
@@ -89,9 +122,19 @@ class Copies:
             )
         return _Transfer(path, copy.file_name, incoming, created.path, name, labels)
 
-    async def _check_unused(self, name: str) -> None:
-        if await self._engine.inspect_volume(name):
+    async def _check_unused(self, name: str) -> Volume | None:
+        """Return the volume that has this name, if it may be set aside."""
+        if await self._engine.inspect_volume(name) is None:
+            return None
+        volume = next((v for v in await self._engine.list_volumes() if v.name == name), None)
+        may_replace = any(copy.may_replace and copy.volume == name for copy in self._order.copies)
+        if not (volume and may_replace) or volume.driver != "local" or volume.options:
             raise PreconditionError(f"volume {name} exists already: see `swarmd volume ls`")
+        for container in (*volume.running, *volume.stopped):
+            raise PreconditionError(
+                f"container {container} still has volume {name}: try again when it is gone"
+            )
+        return volume
 
     async def update(self, *, is_live: bool) -> None:
         """Copy what has changed since the last call."""
@@ -121,7 +164,8 @@ class Copies:
     async def publish(self) -> None:
         """Move the finished copies into volumes with their final names."""
         for transfer in self._transfers:
-            await self._check_unused(transfer.volume)
+            if old := await self._check_unused(transfer.volume):
+                self.replaced += filter(None, [await set_aside(self._ports, old)])
             await self._remove_volume(transfer.volume)  # a slot may still wait for a former one
             if store := await self._engine.inspect_volume(transfer.volume + STORE_SUFFIX):
                 await self._files.edit([store.path], forget_record)

@@ -2,11 +2,12 @@
 
 import asyncio
 import contextlib
+import logging
 from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from swarmd.engine.compose import build_holder_request, build_network_request
+from swarmd.engine.compose import build_holder_request, build_network_request, drop_subnets
 from swarmd.errors import EngineError, PreconditionError, SwarmError
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
@@ -14,10 +15,14 @@ from swarmd.model.storage.take_over import Installation
 from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL, is_system_path
 from swarmd.ports import Container, Seconds
 from swarmd.ports.bundle import Ports
-from swarmd.ports.compose import ComposeContainer, ComposeMount
+from swarmd.ports.compose import ComposeContainer, ComposeMount, Writes
+
+log = logging.getLogger(__name__)
 
 #: For all containers of a project.  A manager waits only a little longer for the whole answer.
 _WRITES_TIMEOUT_S: Seconds = 8.0
+_DEPENDENCY_TIMEOUT_S: Seconds = 120.0
+_POLL_INTERVAL_S: Seconds = 0.25
 
 
 async def find_path(ports: Ports, mount: ComposeMount) -> str:
@@ -58,7 +63,7 @@ class LocalInstallation:
                 await self._engine.inspect_container(key) for key in members.keys() - project_ids
             ]
             networks[name] = tuple(sorted(other.name for other in others if other))
-        described = [await self._describe_container(container) for container in containers]
+        described = [await self.describe_container(container) for container in containers]
         return Installation(containers=tuple(described), networks=networks)
 
     async def add_writes(self, installation: Installation) -> Installation:
@@ -67,12 +72,15 @@ class LocalInstallation:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_WRITES_TIMEOUT_S):
                 for index, container in enumerate(containers):
-                    with contextlib.suppress(EngineError):  # the plan says that it is not known
+                    try:
                         writes = await self._engine.inspect_writes(container)
-                        containers[index] = replace(container, writes=writes)
+                    except EngineError as error:
+                        writes = Writes(error=error.message)
+                    containers[index] = replace(container, writes=writes)
         return replace(installation, containers=tuple(containers))
 
-    async def _describe_container(self, container: ComposeContainer) -> ComposeContainer:
+    async def describe_container(self, container: ComposeContainer) -> ComposeContainer:
+        """Add its image and the content of its mounts, and leave out what only this node needs."""
         image = await self._engine.find_image_of(container)
         return replace(
             container,
@@ -80,6 +88,7 @@ class LocalInstallation:
             repo_digests=image.repo_digests if image else (),
             mounts=tuple([await self._describe_mount(mount) for mount in container.mounts]),
             endpoints={},
+            request="",
         )
 
     async def _describe_mount(self, mount: ComposeMount) -> ComposeMount:
@@ -133,7 +142,7 @@ class LocalInstallation:
     ) -> None:
         """Bring back the networks, the restart policies, and the containers that ran."""
         for name in sorted(networks.keys() - (await self._list_networks()).keys()):
-            await self._engine.create_network(networks[name])
+            await self._create_network(networks[name])
         network_ids = await self._list_networks()
         current = {c.id: c for c in await self._engine.list_compose_containers(self._project)}
 
@@ -145,6 +154,7 @@ class LocalInstallation:
                 request = container.endpoints[name].encode()
                 await self._engine.connect_network(network_ids[name], request)
             if container.is_running:
+                await self._await_dependencies(container, current.values())
                 await self._engine.start_container(container.id)
 
         errors = []
@@ -152,6 +162,31 @@ class LocalInstallation:
             errors += await _gather_errors(map(restore_container, group))
         for error in errors:
             raise error
+
+    async def _create_network(self, request: bytes) -> None:
+        """Another network may have got its subnet meanwhile.  The engine then chooses one."""
+        try:
+            await self._engine.create_network(request)
+        except EngineError as error:
+            if "overlap" not in error.message:
+                raise
+            log.warning("a network of Compose gets another subnet", extra={"stack": self._project})
+            await self._engine.create_network(drop_subnets(request))
+
+    async def _await_dependencies(
+        self, container: ComposeContainer, others: Iterable[ComposeContainer]
+    ) -> None:
+        """Wait until the conditions of its `depends_on` are decided, whether they hold or not."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_DEPENDENCY_TIMEOUT_S):
+                for other in others:
+                    condition = container.conditions.get(other.service)
+                    while condition:
+                        if not _is_awaited(
+                            await self._engine.inspect_container(other.id), condition
+                        ):
+                            break
+                        await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def hold_volumes(self, image_id: str, volumes: Collection[str]) -> None:
         """Keep `docker compose down --volumes` from deleting these while no task has them."""
@@ -163,6 +198,13 @@ class LocalInstallation:
     async def release_volumes(self) -> None:
         """Remove the placeholder container that `hold_volumes` created."""
         await self._engine.remove_container(self._holder)
+
+
+def _is_awaited(dependency: Container | None, condition: str) -> bool:
+    if dependency is None or dependency.status != "running":
+        return False
+    is_starting = condition == "service_healthy" and dependency.health == "starting"
+    return is_starting or condition == "service_completed_successfully"
 
 
 async def _gather_errors(calls: Iterable[Awaitable[None]]) -> list[Exception]:

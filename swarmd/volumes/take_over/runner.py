@@ -7,26 +7,34 @@ a silent client or a restart of swarmd restores it.  What leaves the application
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from typing import TypeVar
 
 from msgspec.structs import replace
 
-from swarmd.errors import ConflictError, EngineError, PreconditionError, SwarmError
+from swarmd.errors import (
+    ConflictError,
+    EngineError,
+    PreconditionError,
+    SwarmError,
+    UnavailableError,
+)
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.tasks import convert_bugs
-from swarmd.model.base import Record
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Installation, Order, Phase, Status
 from swarmd.ports import Container, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.ports.compose import ComposeContainer
-from swarmd.volumes.take_over.copies import Copies, RemoveVolume
+from swarmd.volumes.take_over._journal import Journal
+from swarmd.volumes.take_over.copies import Copies, RemoveVolume, copy_until_quick
 from swarmd.volumes.take_over.installation import LocalInstallation, capture_error
 from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
+_T = TypeVar("_T")
 _JOURNAL_FILE = "take-overs"
 #: The longest that an order waits for the next phase.
 _ANSWER_TIMEOUT_S: Seconds = 1.0
@@ -34,23 +42,7 @@ _RETRY_INTERVAL_S: Seconds = 1.0
 _INSPECT_TIMEOUT_S: Seconds = 5.0
 _MAX_REVERT_ATTEMPTS = 30
 _CLEANUP_INTERVAL_S: Seconds = 60.0
-#: While a copy takes longer than this, another one follows before the stop, up to a limit.
-_SHORT_COPY_S: Seconds = 5.0
-_MAX_LIVE_COPIES = 3
 _GOALS = (Phase.COPIED, Phase.STOPPED, Phase.COMMITTED, Phase.DEPLOYED, Phase.REVERTED)
-
-
-class _Journal(Record, frozen=True, kw_only=True):
-    """The saved state of a take-over."""
-
-    order: Order
-    phase: Phase = Phase.COPYING
-    #: the containers as they were before the stop; empty until then
-    containers: tuple[ComposeContainer, ...] = ()
-    #: name → the request that creates it again
-    networks: Mapping[str, bytes] = {}
-    #: by container, its last start before the stop
-    last_starts: Mapping[str, str] = {}
 
 
 class TakeOvers:
@@ -59,29 +51,53 @@ class TakeOvers:
     def __init__(self, ports: Ports, remove_volume: RemoveVolume | None = None) -> None:
         self._remove_volume = remove_volume
         self._ports, self._bell, self._save_lock = ports, Bell(), asyncio.Lock()
-        self._journals: dict[str, _Journal] = {}
+        self._journals: dict[str, Journal] = {}
         self._jobs: dict[str, _Job] = {}
+        self._group: asyncio.TaskGroup | None = None
 
     async def run(self) -> None:
         """Resume what the disk holds, and run new take-overs, until cancelled."""
         # Read synchronously, so that no request is answered before the journals are loaded.
         stored = self._ports.disk.read(_JOURNAL_FILE)
-        self._journals = unpack(stored, dict[str, _Journal]) if stored else {}
+        self._journals = unpack(stored, dict[str, Journal]) if stored else {}
         self._jobs = {
             project: self._make_job(project, journal, is_resumed=True)
             for project, journal in self._journals.items()
         }
         async with asyncio.TaskGroup() as group:
-            while True:
-                for job in self._jobs.values():
-                    job.task = job.task or group.create_task(job.run())
-                await self._bell.wait()
+            self._group = group
+            try:
+                while True:
+                    for job in self._jobs.values():
+                        job.task = job.task or self.spawn(job.run())
+                    await self._bell.wait()
+            finally:
+                self._group = None
 
-    def _make_job(self, project: str, journal: _Journal, *, is_resumed: bool) -> "_Job":
+    def spawn(self, work: Coroutine[object, None, _T]) -> asyncio.Task[_T]:
+        """Start work that outlasts a call, and ends with `run`.  Raises UnavailableError."""
+        if self._group is None:
+            work.close()
+            raise UnavailableError("swarmd is starting or stopping there")
+        return self._group.create_task(work)
+
+    def get_journal(self, project: str) -> Journal:
+        """That of the project's completed take-over; an empty one if there is none."""
+        journal = self._journals.get(project)
+        return journal if journal and journal.phase.is_committed else Journal(order=Order())
+
+    async def forget(self, project: str) -> None:
+        """Delete the journal of a project that Compose runs again."""
+        if (job := self._jobs.pop(project, None)) and job.task:
+            job.task.cancel()
+        if project in self._journals:
+            await self._save(project, None)
+
+    def _make_job(self, project: str, journal: Journal, *, is_resumed: bool) -> "_Job":
         copies = Copies(self._ports, journal.order, self._remove_volume)
         return _Job(self._ports, project, journal, self._save, copies=copies, is_resumed=is_resumed)
 
-    async def _save(self, project: str, journal: _Journal | None) -> None:
+    async def _save(self, project: str, journal: Journal | None) -> None:
         """Save the project's journal, or delete it if `journal` is None."""
         async with self._save_lock:
             disk, changed = self._ports.disk, {**self._journals, project: journal}
@@ -104,7 +120,8 @@ class TakeOvers:
             installation = await local.add_writes(installation)
         job = self._jobs.get(project)
         if job is None or self._has_run_again(project, installation):
-            return installation
+            has_run = self.get_journal(project).has_compose_run(installation.containers)
+            return replace(installation, has_run_again=bool(job) and has_run)
         return replace(installation, phase=previous if previous.is_busy else job.phase)
 
     def _has_run_again(self, project: str, installation: Installation) -> bool:
@@ -135,7 +152,7 @@ class TakeOvers:
                 raise ConflictError(f"another take-over of {project} is under way: wait for it")
             if job and job.task:
                 job.task.cancel()
-            job = self._make_job(project, _Journal(order=order), is_resumed=False)
+            job = self._make_job(project, Journal(order=order), is_resumed=False)
             self._jobs[project] = job
             self._bell.ring()
         return await job.follow(order.goal)
@@ -152,8 +169,8 @@ class _Job:
         self,
         ports: Ports,
         project: str,
-        journal: _Journal,
-        save: Callable[[str, _Journal | None], Awaitable[None]],
+        journal: Journal,
+        save: Callable[[str, Journal | None], Awaitable[None]],
         *,
         copies: Copies,
         is_resumed: bool,
@@ -165,6 +182,7 @@ class _Job:
         self._is_resumed = is_resumed
         self._error = "swarmd was restarted there" if is_resumed and journal.phase.is_busy else ""
         self._revert_error = ""
+        self._is_released = False
         #: whether Compose's containers were still as the take-over left them, at the last look
         self._is_left_stopped = False
         #: whether a container that is gone may have written; a restart of swarmd leaves that open
@@ -182,7 +200,7 @@ class _Job:
 
     def has_run_again(self, containers: tuple[ComposeContainer, ...]) -> bool:
         """Whether any of Compose's containers was started or replaced since the stop."""
-        return any(self._journal.last_starts.get(c.id) != c.started_at for c in containers)
+        return any(map(self._journal.has_changed, containers))
 
     def list_faults(self) -> Iterator[Fault]:
         if self._is_left_stopped and self.phase is Phase.COMMITTED:
@@ -219,7 +237,7 @@ class _Job:
             phase=self.phase,
             done_bytes=self._copies.done_bytes,
             total_bytes=self._copies.total_bytes,
-            kept=tuple(self._copies.kept.values()),
+            kept=(*self._copies.kept.values(), *self._copies.replaced),
             has_started=self._may_have_started or any(map(_has_run_on_data, tasks)),
             error=self._error,
             revert_error=self._revert_error,
@@ -281,11 +299,7 @@ class _Job:
         is_live = any(container.is_running for container in containers)
         await self._save_phase(Phase.COPYING)
         await self._copies.prepare(containers)
-        for _ in range(_MAX_LIVE_COPIES if is_live else 1):
-            started_at = self._ports.clock.monotonic()
-            await self._copy_while_wanted(is_live=is_live)
-            if self._ports.clock.monotonic() - started_at < _SHORT_COPY_S:
-                break
+        await copy_until_quick(self._ports.clock, lambda: self._copy_while_wanted(is_live=is_live))
         # The containerd store may have dropped the image of an orphan or of an old one-off.
         copied = {copy.container for copy in self._journal.order.copies}
         owner = next((container for container in containers if container.id in copied), None)
@@ -301,13 +315,15 @@ class _Job:
             replace(found, depends_on=found.depends_on or order.dependencies.get(found.service, ()))
             for found in await self._local.list_containers(order.containers)
         )
-        networks = await self._local.export_networks(order.networks)
+        networks = await self._local.export_networks(
+            {name for c in containers for name in c.endpoints} | {*order.networks}
+        )
         await self._save_phase(Phase.STOPPING, containers=containers, networks=networks)
         await self._local.stop(containers)
         starts = {c.id: c.started_at for c in await self._local.list_containers(order.containers)}
         await self._copy_while_wanted(is_live=False)
         await self._copies.export_from_containers()
-        await self._local.remove_networks(networks)
+        await self._local.remove_networks(order.networks)
         for container in await self._local.list_containers(order.containers):
             if container.is_running or container.started_at != starts[container.id]:
                 raise PreconditionError(
@@ -317,10 +333,10 @@ class _Job:
         await self._copies.publish()
         self._enter_phase(Phase.STOPPED)
         await self._wait_until(lambda: self._goal is not Phase.STOPPED)
-        await self._save_phase(Phase.COMMITTED, last_starts=starts)
+        await self._save_phase(Phase.COMMITTED, last_starts=starts, paths=self._copies.paths)
 
     async def _follow_commit(self) -> None:
-        """Take the client's next step, or forget the take-over once Compose's containers are gone."""
+        """Take the client's next step, or release the volumes once Compose's containers are gone."""
         interval_s = CLIENT_TIMEOUT_S if self.phase is Phase.COMMITTED else _CLEANUP_INTERVAL_S
         if self._goal is Phase.REVERTED:
             self._goal = self.phase  # it counts only while the client repeats it
@@ -331,11 +347,12 @@ class _Job:
         elif not await self._order_bell.wait(interval_s):
             containers = tuple(await self._ports.engine.list_compose_containers(self._project))
             self._is_left_stopped = bool(containers) and not self.has_run_again(containers)
-            if self._journal.last_starts.keys().isdisjoint(c.id for c in containers):
+            if not self._journal.has_run_again and self._journal.has_compose_run(containers):
+                await self._save_phase(self.phase, has_run_again=True)
+            if not (self._is_released or any(map(self._journal.find_original, containers))):
                 await asyncio.sleep(_CLEANUP_INTERVAL_S)  # Compose removes volumes after containers
                 await self._local.release_volumes()
-                await self._save(self._project, None)
-                self._enter_phase(Phase.NONE)
+                self._is_released = True
 
     async def _revert(self) -> None:
         """Remove the copies, and restore Compose's containers and networks."""

@@ -42,6 +42,7 @@ volumes: {rows: }
 """
 DOCKERFILE = "FROM busybox\nCOPY version /version\nVOLUME /declared\n"
 BUILD = "DOCKER_BUILDKIT=0 docker build -q -t notes.invalid/app -t notes-worker ."
+READ = "cat /version /key /media/photo; for f in /rows /media /declared; do stat -c %u:%g $f $f/log; cat $f/log; done"
 POLICIES = "docker inspect -f '{{.State.Running}} {{.HostConfig.RestartPolicy}}' notes-app-1 notes-worker-2"
 
 
@@ -87,17 +88,15 @@ def fail_before_any_start(operator: Operator) -> None:
     assert operator.run(1, "docker exec notes-worker-1 wget -qO- app/media/log") == "first\nstop\n"
 
 
+def list_expected(stops: int) -> list[str]:
+    return ["old", "secret", "photo", *["70:71", "70:71", "first", *["stop"] * stops] * 3]
+
+
 def check_data(operator: Operator, stops: int) -> None:
     swarm = operator.swarm
     (task,) = swarm.settled("notes_app", 1)
-    script = "cat /version /key /media/photo; for f in /rows /media /declared; do stat -c %u:%g $f $f/log; cat $f/log; done"
-    found = swarm.engine_docker(task.place, "exec", task.container_id, "sh", "-c", script)
-    assert found.split() == [
-        "old",
-        "secret",
-        "photo",
-        *["70:71", "70:71", "first", *["stop"] * stops] * 3,
-    ]
+    found = swarm.engine_docker(task.place, "exec", task.container_id, "sh", "-c", READ)
+    assert found.split() == list_expected(stops)
     swarm.eventually("the port answers", lambda: swarm.answers(2, swarm.ip(1), 8080))
 
 
@@ -130,6 +129,34 @@ def test_all_data_comes_along_under_the_images_that_ran(operator: Operator, tmp_
     # Its new node has the image, but not the tag.
     operator.run(1, "cd laptop && swarmd down && swarmd up --detach app")
     check_data(operator, stops=5)
+    hand_back_and_return(operator, tmp_path)
+
+
+def hand_back_and_return(operator: Operator, folder: Path) -> None:
+    """Compose's containers and network are gone, and the data is on the other node."""
+    hostname = operator.run(1, "swarmd exec app hostname")
+    operator.run(1, "cd laptop && swarmd down --hand-back --yes")
+    assert operator.run(1, POLICIES).splitlines() == ["true {always 0}", "true {on-failure 3}"]
+    assert operator.run(1, "docker compose exec app hostname") == hostname
+    assert operator.run(1, f"docker compose exec app sh -c '{READ}'").split() == list_expected(6)
+    assert operator.run(1, "docker exec notes-worker-1 wget -qO- app/key") == "secret\n"
+    assert [path.read_text() for path in folder.glob("media-before-*/log")] == [
+        "first\nstop\nstop\n"
+    ]
+    assert "Recreate" not in operator.run(1, "docker compose up -d --no-build app")
+    assert "was handed back" in operator.run(1, "cd laptop && swarmd up", status=1)
+    # The second worker was not deployed, so its volume has stayed in the swarm.
+    assert "declared..2 on" in operator.run(1, "cd laptop && swarmd up --take-over -d --replace")
+    check_data(operator, stops=7)
+    assert operator.run(1, "swarmd exec app hostname") == hostname
+    operator.run(1, "docker network create takes-its-subnet && swarmd down --hand-back")
+    operator.run(
+        1, "swarmd up --take-over -d && docker compose up --no-start --force-recreate --no-build"
+    )
+    assert "may be older than the data" in operator.run(1, "swarmd down --hand-back --yes")
+    assert operator.run(1, "docker compose exec app hostname") == hostname
+    assert operator.run(1, f"docker compose exec app sh -c '{READ}'").split() == list_expected(10)
+    operator.run(1, "docker compose down --timeout 1 && docker network rm takes-its-subnet")
 
 
 STORE_FILE = """
@@ -186,7 +213,7 @@ def test_a_stores_files_come_along_and_others_are_named(
             stack.enter_context(_containerd_store(swarm, swarm.host(1)))
             operator.run(1, "docker load -qi busybox.tar")
         stack.callback(operator.run, 1, "docker compose down; docker rmi -f notes.invalid/redis")
-        stack.callback(operator.run, 1, "swarmd down --volumes --yes", status=None)
+        stack.callback(operator.run, 1, "swarmd down --volumes", status=None)
         operator.run(1, "DOCKER_BUILDKIT=0 docker build -q -t notes.invalid/redis .")
         operator.run(1, "docker compose up -d && docker exec -u 70:71 store touch dump.rdb")
         if store == "containerd":
@@ -203,3 +230,8 @@ def test_a_stores_files_come_along_and_others_are_named(
         operator.run(1, "swarmd restart store")
         found = operator.run(1, "swarmd exec store sh -c 'stat -c %u:%g . dump.rdb; cat dump.rdb'")
         assert found.split() == ["70:71", "70:71", *["saved"] * (2 if store == "classic" else 3)]
+        operator.run(1, "swarmd down --hand-back")
+        assert operator.run(1, "docker exec store cat dump.rdb").split() == [
+            *found.split()[2:],
+            "saved",
+        ]

@@ -11,8 +11,16 @@ from collections.abc import Iterator
 from swarmd.sim.world import Machine, World
 
 DATA, FILES = "blog_data", "blog_files"
+#: Where Compose has what the swarm has in `FILES`.
+FOLDER = "/srv/blog/files"
 DATABASE = "postgres:16"
 _WRITE_INTERVAL_S = 1.0
+
+
+def _locate_data(host: Machine, container) -> dict[str, str]:
+    """The path of each volume that the container has."""
+    paths = {name: host.engine.locate(name) for name in host.engine.volumes_of(container.id)}
+    return paths | {FILES: FOLDER} if FOLDER in host.engine.sources[container.id] else paths
 
 
 class Judge:
@@ -29,6 +37,8 @@ class Judge:
         #: by volume, the host that took the last row, and whether that has died since
         self._last_host: dict[str, Machine] = {}
         self._orphaned: set[str] = set()
+        #: the container that took the database's last row
+        self.last_writer = ""
         self.cut_off: Machine | None = None
         self.failures: list[str] = []
         world.on_act = self._react
@@ -37,7 +47,7 @@ class Judge:
     def list_writers(self, volume: str) -> Iterator[tuple[Machine, object]]:
         for host in self._world.machines:
             for container in host.engine.containers.values():
-                if container.status == "running" and volume in host.engine.volumes_of(container.id):
+                if container.status == "running" and volume in _locate_data(host, container):
                     yield host, container
 
     def find_last_host(self, volume: str) -> Machine | None:
@@ -54,7 +64,7 @@ class Judge:
             return
         if "_once" in container.name:
             self._world.loop.call_later(3, host.engine.exited, container.id, 0)
-        for volume in self.required.keys() & set(host.engine.volumes_of(container.id)):
+        for volume in self.required.keys() & _locate_data(host, container).keys():
             self._check_and_write(volume, host, container)
         servers = [c.name for _, c in self.list_writers(DATA) if self._is_server(c)]
         if len(servers) > 1:
@@ -62,10 +72,10 @@ class Judge:
 
     @staticmethod
     def _is_server(container) -> bool:
-        return container.image.startswith(DATABASE) and "_once" not in container.name
+        return container.image.startswith((DATABASE, "sha256:")) and "_once" not in container.name
 
     def _check_and_write(self, volume: str, host: Machine, container) -> None:
-        path = host.engine.locate(volume)
+        path = _locate_data(host, container)[volume]
         present = set(host.engine.directories.get(path, ()))
         if lost := self.required[volume].keys() - present:
             if not self._is_allowed(volume, lost):
@@ -82,6 +92,8 @@ class Judge:
         self.required[volume][row] = self._world.loop.now
         self._kept[volume].add(row)
         self._last_host[volume] = host
+        if volume == DATA:
+            self.last_writer = container.name
         if host is not self.cut_off:
             self._orphaned.discard(volume)
 

@@ -55,6 +55,13 @@ STEPS = {
 }
 #: Odd seeds get some of these too.  After `via`, the edits go that way.
 WAYS = ("via console", "via branch", "via app", "via up", "release")
+#: Every third seed goes to Docker Compose and back twice, each time at one of these steps.
+HANDOVERS = (
+    ("hand_back HOST", range(5)),
+    ("take_over", range(5, 8)),
+    ("hand_back HOST", range(9, 16)),
+    ("take_over", range(16, 19)),
+)
 LENGTH = 16
 _MAX_TRIES = 10
 #: The commands that `User` types for the other steps, and when it follows advice.
@@ -70,6 +77,11 @@ def draw(seed: int) -> list[str]:
     if seed % 2:
         for way in chance.sample(WAYS, 3):
             steps.insert(chance.randrange(len(steps)), way)
+    if seed % 3 == 0:
+        for handover, places in HANDOVERS:
+            steps.insert(
+                chance.choice(places), handover.replace("HOST", chance.choice(["home", "other"]))
+            )
     return steps
 
 

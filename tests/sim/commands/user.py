@@ -13,6 +13,7 @@ from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.sim.world import Machine
 from tests.advice import Terminal, find_commands
+from tests.sim.commands import compose
 from tests.sim.commands.judge import DATA, DATABASE, FILES, Judge
 
 UP = "up -d --pull never --timeout 20s --remove-orphans"
@@ -56,6 +57,8 @@ class User:
         self._may_delete = False
         #: by which edits are deployed; empty before the first choice
         self._way = ""
+        #: Compose's host, and the name and layout in its file
+        self._compose: tuple[Machine, str, str] | None = None
 
     def begin(self) -> None:
         for host in self._world.machines:
@@ -216,6 +219,48 @@ class User:
 
     def do_wait(self, seconds: str) -> None:
         self._terminal.wait(int(seconds))
+
+    # ---- Docker Compose
+
+    def _has_compose_last_row(self) -> bool:
+        return self.judge.last_writer.startswith("blog-")
+
+    def do_hand_back(self, which: str) -> None:
+        """Compose gets the deployed file.  The user accepts other images, but leaves no data behind."""
+        host = self._compose[0] if self._compose else self._find_host(which)
+        if host.name in self._dead:
+            return
+        if not (self._has_compose_last_row() or self._is_moving()):
+            self._name = self._find_name()
+            wanted = host, self._name, self._layout
+            if self._compose != wanted or len(host.engine.list_compose_containers("blog")) < 2:
+                self._write_project()
+                compose.create(host)
+                self._compose = wanted
+        ran = self.type("down --hand-back")
+        if ran and "--yes" in ran.err and not re.search("not come along|gets nothing", ran.err):
+            self.type("down --hand-back --yes")
+
+    def _is_moving(self) -> bool:
+        handovers = self._manager.daemon.view().handovers().values()
+        return any(not handover.stage.has_ended for handover in handovers)
+
+    def do_take_over(self) -> None:
+        """Asked to choose, the user knows which side has served last."""
+        if self._compose is None:
+            return
+        host, self._name, self._layout = self._compose
+        self._write_project()
+        command = f"{UP} --take-over"
+        if self._has_compose_last_row():
+            if self._manager.daemon.view().services_in("blog"):  # as a restore brings them back
+                self.type("down")
+            if len(host.engine.list_compose_containers("blog")) < 2:
+                if DATA not in host.engine.volumes:
+                    self.judge.accept(DATA)
+                compose.create(host)
+            command += " --replace"
+        self.type(command)
 
     # ---- hosts
 
@@ -379,6 +424,10 @@ class User:
         self._terminal.calls_left = None
         self.take("revive")
         self.take("wait 20")
+        if self._has_compose_last_row():
+            self.take("take_over")
+        if self._compose and not self._has_compose_last_row():
+            compose.remove(self._compose[0])
         self._name, self._layout = self._find_name(), "plain"
         self._write_project()
         self.type("stop")

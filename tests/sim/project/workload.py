@@ -28,8 +28,8 @@ from tests.sim.project.application import (
     read_file,
     write_file,
 )
+from tests.unit.advice.compose_blog import IMAGE_ID, SOURCES, Blog
 from tests.unit.advice.conftest import Site
-from tests.unit.advice.test_take_over import IMAGE_ID, SOURCES, Blog
 from tests.unit.agent.test_folder_store import write
 from tests.unit.cli.conftest import Ran
 from tests.unit.daemon.swarm import Swarm

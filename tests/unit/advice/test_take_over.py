@@ -1,7 +1,6 @@
 """`swarmd up --take-over` on simulated hosts: whatever interrupts it, no row is lost."""
 
 import json
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -9,123 +8,35 @@ from msgspec.structs import replace
 
 from swarmd.client.http import Client
 from swarmd.errors import EngineError, PreconditionError
-from swarmd.ports import Container, EngineNetwork
-from swarmd.ports.compose import ComposeContainer, ComposeMount
+from swarmd.ports import Container
 from swarmd.ports.engine import EngineImage
 from swarmd.ports.meters import DiskSpace
 from swarmd.sim.fakes.engine import SimEngine
-from swarmd.sim.fakes.engine_state import volume_path
 from tests.advice import find_commands
+from tests.unit.advice.compose_blog import (
+    ID,
+    IMAGE_ID,
+    TAKE_OVER,
+    VOLUMES,
+    Blog,
+    LaptopDied,
+    fail,
+    list_problems,
+)
 from tests.unit.advice.conftest import Site
 
 pytestmark = pytest.mark.slow
 
-TAKE_OVER = "swarmd up --take-over --detach"
-ID, IMAGE_ID, ANONYMOUS = "c" * 64, "sha256:" + "1" * 64, "a" * 64
-SOURCES = {"/rows": "blog_rows", "/media": "/srv/blog/media", "/cache": ANONYMOUS}
-VOLUMES = ("blog_rows", "blog_dir.media", "blog_at.db.cache")
-
-
-class LaptopDied(BaseException):
-    """Nothing in the command catches it."""
-
-
-class Blog:
-    """A container of Compose on a worker.  While it runs, it writes rows to all of its mounts."""
-
-    def __init__(self, site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.site, self.user, self._monkeypatch = site, site.user, monkeypatch
-        self.manager, self.host, _ = site.world.machines
-        self.engine = engine = self.host.engine
-        self.rows: tuple[str, ...] = ()
-        labels = {"com.docker.compose.project": "blog"}
-        mounts = tuple(
-            ComposeMount(source=source, target=target, is_anonymous=source == ANONYMOUS)
-            for target, source in SOURCES.items()
-        )
-        names = {"id": ID, "name": "blog-db-1", "image": "busybox", "image_id": IMAGE_ID}
-        made = ComposeContainer(**names, service="db", hostname=ID[:12], mounts=mounts)
-        engine.projects["blog"], engine.restart_policies[ID] = [made], ("on-failure", 3)
-        engine.containers[ID] = Container(**names, labels=labels, status="created")
-        engine.sources[ID] = ("blog_rows", ANONYMOUS)
-        engine.networks["n"] = EngineNetwork(
-            id="n", name="blog_default", driver="bridge", labels=labels
-        )
-        engine.images.add(IMAGE_ID)
-        self._paths = [SOURCES["/media"], *(engine.volume(n, {}).path for n in engine.sources[ID])]
-        site.swarm.loop.call_soon(engine.started, engine.containers[ID])
-        site.swarm.loop.call_soon(self._write_row)
-        site.join(self.host, self.manager, "worker")
-        self.user.wait(2)
-        self.write_file()
-
-    def _write_row(self) -> None:
-        if ID in self.engine.containers and self.engine.containers[ID].status == "running":
-            self.rows += (f"row {len(self.rows)}",)
-            self.engine.directories |= dict.fromkeys(self._paths, self.rows)
-        self.site.swarm.loop.call_later(0.3, self._write_row)
-
-    def add_stopped_container(self, service: str, image_id: str) -> None:
-        names = {
-            "id": service,
-            "name": f"blog_{service}_1",
-            "image": "busybox",
-            "image_id": image_id,
-        }
-        labels = self.engine.containers[ID].labels
-        self.engine.projects["blog"].insert(0, ComposeContainer(**names, service=service))
-        self.engine.containers[service] = Container(**names, labels=labels, status="exited")
-        self.engine.restart_policies[service] = ("no", 0)
-        self.engine.sources[service] = ()
-
-    def write_file(self, **keys: object) -> None:
-        db = {"image": "busybox", "volumes": ["rows:/rows", "./media:/media"], **keys}
-        project = {"name": "blog", "services": {"db": db}, "volumes": {"rows": None}}
-        Path("compose.yaml").write_text(json.dumps(project))
-
-    def after(self, phase: str, fault: Callable[[], object]) -> None:
-        """Let it happen once, when the node first answers with that phase."""
-        post, faults = Client.post, [fault]
-
-        def post_and_fail(client: Client, path: str, *args: object) -> object:
-            answer = post(client, path, *args)
-            if path.endswith("/take-over") and answer["Phase"] == phase and faults:
-                faults.pop()()
-            return answer
-
-        self._monkeypatch.setattr(Client, "post", post_and_fail)
-
-    def check_is_back(self) -> None:
-        assert self.engine.containers[ID].status == "running"
-        assert self.engine.containers.keys() == {ID}
-        assert self.engine.restart_policies[ID] == ("on-failure", 3)
-        assert {v for v in self.engine.volumes if ".." not in v} == {"blog_rows", ANONYMOUS}
-        (network,) = (n for n in self.engine.networks.values() if n.name == "blog_default")
-        assert network.labels == {"com.docker.compose.project": "blog"}
-        assert not self.manager.daemon.view().services()
-
-    def check_is_taken_over(self, image: str = IMAGE_ID) -> None:
-        (task,) = (c for c in self.engine.containers.values() if c.status == "running")
-        assert (task.image, self.engine.restart_policies[ID]) == (image, ("no", 0))
-        assert set(VOLUMES) <= set(self.engine.sources[task.id])
-        (kept,) = (name for name in self.engine.volumes if "-before-" in name)
-        for path in (*map(volume_path, (*VOLUMES, kept)), *self._paths):
-            assert self.engine.directories[path][: len(self.rows)] == self.rows != ()
-
-    def take_over(self) -> None:
-        self.user.ok(self.manager, TAKE_OVER)
-        self.check_is_taken_over()
-
 
 @pytest.fixture
 def blog(site: Site, monkeypatch: pytest.MonkeyPatch) -> Blog:
-    monkeypatch.chdir(site.folder)
-    monkeypatch.setenv("DOCKER_CONFIG", str(site.folder))
     return Blog(site, monkeypatch)
 
 
-def fail(error: type[BaseException]) -> None:
-    raise error
+@pytest.fixture
+def _older_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The client gives the orders, as that of 0.4 does."""
+    monkeypatch.setattr("swarmd.compose.project.take_over.HANDOVER_LEVEL", 1000)
 
 
 def test_a_plain_up_names_the_take_over_and_changes_nothing_after_it(blog: Blog) -> None:
@@ -145,7 +56,7 @@ def test_a_plain_up_names_the_take_over_and_changes_nothing_after_it(blog: Blog)
     )
     removal = blog.user.ok(blog.manager, "swarmd down")
     assert "./media: `swarmd volume export -p blog db:/media blog_dir.media.tar`" in removal
-    blog.user.ok(blog.manager, find_commands(removal)[-1])
+    blog.user.ok(blog.manager, find_commands(removal)[-2])
     assert blog.rows[-1].encode() in Path("blog_dir.media.tar").read_bytes()
     assert "taken over already" in blog.user.refused(blog.manager, TAKE_OVER)
     blog.user.wait(10)
@@ -155,6 +66,7 @@ def test_a_plain_up_names_the_take_over_and_changes_nothing_after_it(blog: Blog)
 
 
 @pytest.mark.parametrize("phase", ["copying", "copied", "stopping", "stopped", "committed"])
+@pytest.mark.usefixtures("_older_leader")
 def test_ctrl_c_and_a_dead_laptop_lose_nothing(blog: Blog, phase: str) -> None:
     blog.after(phase, lambda: fail(KeyboardInterrupt))
     assert "is as it was" in blog.user.refused(blog.manager, TAKE_OVER)
@@ -170,6 +82,7 @@ def test_ctrl_c_and_a_dead_laptop_lose_nothing(blog: Blog, phase: str) -> None:
 
 
 @pytest.mark.parametrize("phase", ["copying", "stopping", "stopped", "committed"])
+@pytest.mark.usefixtures("_older_leader")
 def test_a_node_that_restarts_goes_back_unless_it_has_committed(blog: Blog, phase: str) -> None:
     def restart() -> None:
         blog.site.stop(blog.host, power=phase != "copying")
@@ -188,11 +101,7 @@ def abandon(blog: Blog, phase: str = "committed") -> None:
         blog.user.run(blog.manager, TAKE_OVER)
 
 
-def list_problems(blog: Blog) -> list[str]:
-    problems = json.loads(blog.user.run(blog.manager, "swarmd status --json").out)
-    return [f"{problem['Severity']}: {problem['Title']}" for problem in problems]
-
-
+@pytest.mark.usefixtures("_older_leader")
 def test_an_abandoned_take_over_is_critical_until_its_advice_is_followed(blog: Blog) -> None:
     title = "a take-over on h2 was not completed"
     blog.user.ok(blog.manager, "swarmd notify add --stack blog ops json://hooks.test/ops")
@@ -211,6 +120,7 @@ def test_an_abandoned_take_over_is_critical_until_its_advice_is_followed(blog: B
 
 
 @pytest.mark.parametrize("server", ["compose", "swarm"])
+@pytest.mark.usefixtures("_older_leader")
 def test_an_abandoned_take_over_whose_project_runs_is_no_problem(
     blog: Blog, monkeypatch: pytest.MonkeyPatch, server: str
 ) -> None:
@@ -225,6 +135,7 @@ def test_an_abandoned_take_over_whose_project_runs_is_no_problem(
     assert list_problems(blog) == []
 
 
+@pytest.mark.usefixtures("_older_leader")
 def test_a_way_back_that_fails_without_a_client_is_critical(
     blog: Blog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -310,8 +221,10 @@ def test_an_earlier_stack_and_its_volume_are_not_overwritten(blog: Blog) -> None
     blog.user.follow(blog.manager, blog.user.refused(blog.manager, TAKE_OVER))
     refusal = blog.user.refused(blog.manager, TAKE_OVER)
     assert blog.manager.engine.directories[earlier] == ("an earlier row",)
-    blog.user.follow(blog.manager, refusal)
-    blog.take_over()
+    assert "volume blog_at.db.cache on h1" in refusal
+    blog.user.ok(blog.manager, f"{TAKE_OVER} --replace")
+    blog.check_is_taken_over()
+    assert blog.manager.engine.directories[earlier] == ("an earlier row",)
 
 
 def test_a_stopped_project_runs_the_digest_that_its_container_had(blog: Blog) -> None:
@@ -393,7 +306,7 @@ def test_a_task_that_has_left_no_trace_keeps_its_data(blog: Blog) -> None:
     blog.engine.missed_events = 0
     blog.user.ok(blog.manager, "swarmd swarm update --task-history-limit 0")
     blog.write_file(deploy={"restart_policy": {"condition": "any", "delay": "10m"}})
-    blog.after("deployed", crash_and_fail)
+    blog.after("done", crash_and_fail)
     assert "Compose stays stopped" in blog.user.refused(blog.manager, TAKE_OVER)
     assert blog.engine.volumes.keys() >= set(VOLUMES)
 
@@ -474,6 +387,6 @@ def test_a_copy_that_the_swarm_has_left_is_taken_over_only_by_choice(blog: Blog)
     blog.user.ok(blog.manager, "swarmd service rm db")
     blog.user.wait(15)
     refusal = blog.user.refused(blog.manager, TAKE_OVER)
-    assert "the swarm has gone on with volume blog_rows on h3" in refusal
-    blog.user.follow(blog.manager, refusal)
-    blog.take_over()
+    assert "volume blog_rows on h3" in refusal
+    blog.user.ok(blog.manager, f"{TAKE_OVER} --replace")
+    blog.check_is_taken_over()

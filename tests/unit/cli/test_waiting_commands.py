@@ -16,9 +16,9 @@ from swarmd.sim.workloads import client as simulated
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.sim.world import Machine
 from tests.advice import terminal
+from tests.unit.advice.compose_blog import Blog
 from tests.unit.advice.conftest import Site
 from tests.unit.advice.test_projects import write_project
-from tests.unit.advice.test_take_over import Blog
 from tests.unit.cli.conftest import Ran
 from tests.unit.daemon.swarm import Swarm
 
@@ -206,7 +206,7 @@ def test_a_take_over_outlasts_the_leader(site: Site, monkeypatch: pytest.MonkeyP
         patch.setattr(site, "world", SimpleNamespace(machines=site.world.machines[2:]))
         patch.setattr(site, "join", lambda *_: None)
         blog = Blog(site, monkeypatch)
-    outage = Outage(site, "/deploy")
+    outage = Outage(site, "/handover")
     ran = outage.run("up --take-over")
     assert (ran.code, find_leader(site) is outage.leader) == (0, False), ran
     blog.check_is_taken_over()

@@ -42,8 +42,11 @@ def make_origin(*containers: ComposeContainer, **networks: tuple[str, ...]) -> O
 
 
 def make_swarm(*volumes: str, writers: tuple[object, ...] = ()) -> Swarm:
-    listed = {"Volumes": [{"Name": v, "NodeID": "n1"} for v in volumes], "Writers": {"n1": writers}}
-    return Swarm(services={}, nodes={"n1": {}}, volumes=lambda: listed)
+    listed = {
+        "Volumes": [{"Name": v, "NodeID": "n1", "State": "idle"} for v in volumes],
+        "Writers": {"n1": writers},
+    }
+    return Swarm(services={}, nodes={"n1": {"Spec": {"Labels": {}}}}, volumes=lambda: listed)
 
 
 def make_project(*mounts: object) -> SimpleNamespace:

@@ -1,0 +1,55 @@
+"""What clients may write while a stack moves between Docker Compose and the swarm.  Pure."""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from swarmd.api.access.ownership import stack_of
+from swarmd.errors import ConflictError
+from swarmd.model.storage.handover import Handover, Stage
+from swarmd.ports import Timestamp
+from swarmd.stacks.content import forked
+from swarmd.stacks.recording import Author
+from swarmd.store.entry import Change, PutHandover, PutService
+from swarmd.store.view import View
+
+
+def check_idle(view: View, stack: str) -> None:
+    """Raises ConflictError while the stack has an open handover."""
+    if (record := view.handovers().get(stack)) and not record.stage.has_ended:
+        raise ConflictError(
+            f"the {record.title} is under way: wait for its end, or see `swarmd status`"
+        )
+
+
+def guard_handovers(
+    view: View, changes: Sequence[Change], now: Timestamp, author: Author, source: str
+) -> Sequence[Change]:
+    """Keep clients from starting tasks beside Compose.  Raises ConflictError.
+
+    A deployment with a `source` comes from the planner, which has looked for Compose.
+    """
+    written = [change.record.id for change in changes if isinstance(change, PutService)]
+    if not (written and view.handovers()) or any(isinstance(c, PutHandover) for c in changes):
+        return changes
+    after = forked(view, changes, now)
+    stacks = {stack_of(after.spec(service)) for service in map(after.service, written) if service}
+    for record in filter(None, map(view.handovers().get, sorted(stacks))):
+        if record.order:
+            is_free = record.stage is Stage.STARTING or author.deployment == name_request(record)
+        else:
+            is_free = record.stage is Stage.REVERTING
+        if not is_free:
+            check_idle(view, record.id)
+        if record.is_returned and not source:
+            raise ConflictError(
+                f"Docker Compose has the data of {record.id}: bring it back with `swarmd up --take-over`"
+            )
+        if record.is_returned:
+            changes = [*changes, PutHandover(record=replace(record, is_returned=False))]
+    return changes
+
+
+def name_request(record: Handover) -> str:
+    """The id of a take-over's deployment.  Each leader sends the same, so it happens once."""
+    return f"take-over {record.run}"

@@ -1,0 +1,160 @@
+"""The writes that take a take-over or a hand-back from stage to stage.  Pure."""
+
+from collections.abc import Container, Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.api.access.ownership import stack_of
+from swarmd.api.writes.expired import remove_members
+from swarmd.dispatcher.control.slots import PLACED
+from swarmd.dispatcher.control.versions import canary_share
+from swarmd.errors import PreconditionError
+from swarmd.model.features import HANDOVER_LEVEL
+from swarmd.model.names import APP_RECORD_LABEL
+from swarmd.model.service import Order
+from swarmd.model.settings import is_one_off
+from swarmd.model.storage.handover import Handover, Stage
+from swarmd.model.storage.operation import Action
+from swarmd.model.task import Task
+from swarmd.ports import Timestamp
+from swarmd.stacks.branches import add_suspensions
+from swarmd.stacks.content import REMOVE, forked, members
+from swarmd.stacks.recording import Author, recorded
+from swarmd.store.entry import Change, Delete, Kind, PutHandover, PutService
+from swarmd.store.view import View
+from swarmd.store.volume_records import find_record_on, list_kept_mounts
+from swarmd.volumes.lookups import absence, name_of
+from swarmd.volumes.take_over.records import Ownership
+
+_SWITCHING = (Action.MOVE, Action.RESTORE, Action.IMPORT)
+
+
+def enter(view: View, record: Handover, stage: Stage, now: Timestamp) -> list[Change]:
+    """The changes that begin a stage."""
+    changes: list[Change] = [PutHandover(record=replace(record, stage=stage, since=now))]
+    if record.plan_id in view.plans() and not stage.is_before_commit:
+        changes.append(Delete(kind=Kind.PLAN, id=record.plan_id))
+    return changes
+
+
+def revert(view: View, record: Handover, error: str, now: Timestamp) -> list[Change]:
+    """Give a handover up.  The tasks that a hand-back has stopped start again at once."""
+    services = (view.service_named(name) for group in record.services for name in group)
+    return [
+        *(PutService(record=s.resume()) for s in services if s and s.is_stopped),
+        *enter(view, replace(record, error=error), Stage.REVERTING, now),
+    ]
+
+
+def abandon(view: View, record: Handover, error: str, now: Timestamp) -> list[Change]:
+    """End a handover whose node is gone, or may be further than the record says."""
+    if record.stage is Stage.STARTING:
+        return enter(view, replace(record, error="" if record.order else error), Stage.DONE, now)
+    changes = revert(view, record, record.error or error, now)
+    after = forked(view, changes, now)
+    reverted = replace(after.handovers()[record.id], revert_error=error)
+    return [*changes, *enter(after, reverted, Stage.REVERTED, now)]
+
+
+def claim_data(view: View, record: Handover, now: Timestamp) -> list[Change]:
+    """Make the volumes that a take-over has filled the current copies, and their node the home."""
+    assert record.order is not None
+    ownership = Ownership(view, record.id, record.node_id, now)
+    for copy in record.order.copies:
+        ownership.claim(copy.volume)
+    ownership.set_homes(record.homes)
+    return [*ownership.list_changes(), *enter(view, record, Stage.SWITCHING, now)]
+
+
+def _list_placed_tasks(view: View, stack: str) -> Iterator[Task]:
+    for tasks in view.services_with_tasks().values():
+        for task in tasks.values():
+            if (
+                task.state in PLACED
+                and view.node(task.node_id)
+                and stack_of(view.spec_of(task)) == stack
+            ):
+                yield task
+
+
+def check_hand_back(view: View, record: Handover) -> None:
+    """Raise PreconditionError unless all tasks can stop, and the planned copies are current."""
+    tasks = list(_list_placed_tasks(view, record.id))
+    copying = {record.node_id, *(item.move.source for item in record.returns)}
+    for node_id in sorted(copying | {task.node_id for task in tasks}):
+        if (node := view.node(node_id)) is None:
+            raise PreconditionError("a node with its data was removed")
+        if problem := absence(node):
+            raise PreconditionError(f"{name_of(node)} {problem}: bring it back, or remove it")
+        if node_id in copying and node.feature_level < HANDOVER_LEVEL:
+            raise PreconditionError(f"{name_of(node)} runs an older swarmd: upgrade it")
+    for item in record.returns:
+        current = find_record_on(view, item.volume, item.move.source)
+        if item.generation and not (current and current.generation == item.generation):
+            raise PreconditionError(f"volume {item.volume} was moved or restored meanwhile")
+    check_unshared(view, record.id, {item.volume for item in record.returns})
+    _check_at_rest(view, record, tasks)
+
+
+def check_unshared(view: View, stack: str, volumes: Container[str]) -> None:
+    """Raise PreconditionError if a service outside the stack writes to one of the volumes."""
+    for spec in map(view.spec, view.services().values()):
+        for mount in list_kept_mounts(spec):
+            if mount.source in volumes and stack_of(spec) != stack:
+                raise PreconditionError(
+                    f"{spec.name} writes to volume {mount.source} too: take that mount away first"
+                )
+
+
+def _check_at_rest(view: View, record: Handover, tasks: Sequence[Task]) -> None:
+    services, names = view.services_in(record.id), {item.volume for item in record.returns}
+    for operation in view.open_operations().values():
+        is_own = view.service_named(operation.service) in services
+        if operation.action in _SWITCHING and (
+            is_own or names & {v.name for v in operation.volumes}
+        ):
+            raise PreconditionError(f"the {operation.title} is under way: wait for its end")
+    for service in services:
+        if canary_share(view, service) is not None:
+            raise PreconditionError(f"{service.name} has a canary: promote or abort it")
+    for spec in map(view.spec_of, tasks):
+        if is_one_off(spec.labels):
+            raise PreconditionError(f"the one-off command {spec.name} still runs: let it end")
+    if record.stage is Stage.SWITCHING and (tasks or not all(s.is_stopped for s in services)):
+        raise PreconditionError("a deployment has started its tasks again")
+
+
+def stop_services(view: View, record: Handover, now: Timestamp) -> list[Change]:
+    """Stop the next group of a hand-back's services, or go on if no task is left."""
+    running = {task.service_id for task in _list_placed_tasks(view, record.id)}
+    rest = [service.name for service in view.services_in(record.id)]
+    for group in (*record.services, rest):
+        services = list(filter(None, map(view.service_named, group)))
+        if any(service.id in running or not service.is_stopped for service in services):
+            return [
+                PutService(record=replace(s, order=Order.STOP))
+                for s in services
+                if not s.is_stopped
+            ]
+    return [] if running else enter(view, record, Stage.SWITCHING, now)
+
+
+def commit_hand_back(view: View, record: Handover, now: Timestamp) -> list[Change]:
+    """Remove the stack, and record that Compose has its data."""
+    check_hand_back(view, record)
+    apps = (
+        key
+        for key, member in members(view, record.id).items()
+        if APP_RECORD_LABEL in member.spec.labels
+    )
+    removal = remove_members(view, record.id, now, kept={*record.external, *apps})
+    author = Author(record.principal, record.run, REMOVE, message="handed back to Compose")
+    removal = recorded(view, add_suspensions(view, removal, author, None), now, author)
+    ownership = Ownership(forked(view, removal, now), record.id, record.node_id, now)
+    for item in record.returns:
+        if not item.is_in_place:
+            ownership.release(item.volume, [item.move.source], has_own_writes=False)
+            if item.destination == item.volume:
+                ownership.claim(item.volume, [item.move.source])
+    started = enter(view, replace(record, is_returned=True), Stage.STARTING, now)
+    return [*removal, *ownership.list_changes(), *started]

@@ -1,0 +1,89 @@
+"""`swarmd down --hand-back`: shows the leader's plan, and follows its work."""
+
+from collections.abc import Callable, Collection, Sequence
+
+from swarmd.client.http import Client, path
+from swarmd.deploy.facts import fetch_project
+from swarmd.deploy.messages import Messages
+from swarmd.deploy.take_over._watch import Watch
+from swarmd.errors import NotPermittedError, PreconditionError
+from swarmd.lib.printable import one_line
+from swarmd.model.features import HANDOVER_LEVEL
+from swarmd.model.storage.handover import Report, Stage
+
+#: The tasks start again at once.  Only the removal of the copies needs the node.
+_REVERT_TIMEOUT_S = 10.0
+_TEXTS = {
+    Stage.COPYING: "Copying the data while the tasks run",
+    Stage.STOPPING: "Stopping the tasks",
+    Stage.SWITCHING: "Copying the last changes",
+    Stage.STARTING: "Starting Compose's containers",
+}
+
+
+def hand_back(
+    client: Client,
+    stack: str,
+    external: Collection[tuple[str, str]],
+    messages: Messages,
+    confirm: Callable[[Sequence[str], str], None],
+) -> None:
+    """Return once Compose runs the project.
+
+    `confirm` gets the risks and the way round them, and raises unless the user accepts them.
+    """
+    if client.is_limited():
+        raise NotPermittedError(
+            "a hand-back writes to a host's folders: it needs the role administer"
+        )
+    if (client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) < HANDOVER_LEVEL:
+        raise PreconditionError("a hand-back needs swarmd 0.5: upgrade all managers")
+    target, watch = (
+        path("swarmd", "stacks", stack, "hand-back"),
+        Watch(client, stack, messages, _TEXTS),
+    )
+    last, questions = fetch_project(client, stack).handover, []
+    is_under_way = last and not (last.stage.has_ended or last.is_take_over)
+    if not (is_under_way or (last and last.lacks_start)):
+        plan = client.get(target)
+        messages.progress(
+            one_line(f"Project {stack} goes back to Docker Compose on {plan['Host']}")
+        )
+        for line in plan["Lines"]:
+            messages.progress(one_line(f"  {line}"))
+        if questions := plan["Questions"]:
+            confirm(questions, plan["Alternative"])
+    try:
+        body = {"Accepted": questions, "External": sorted(external)}
+        answer = client.get(watch.path) if is_under_way else client.post(target, body)
+        report = watch.wait(answer, _REVERT_TIMEOUT_S)
+    except KeyboardInterrupt:
+        if answer := watch.cancel():
+            messages.warn(_describe(stack, watch.wait(answer, _REVERT_TIMEOUT_S)))
+        raise
+    if report.error:
+        raise PreconditionError(_describe(stack, report))
+    messages.progress(_describe(stack, report))
+    if any(kept.startswith("/") for kept in report.kept):
+        messages.progress(
+            "Keep those paths out of commits and builds, and delete them once all is well."
+        )
+    messages.progress(
+        "The swarm's other volumes stay as old copies, and its backups of the project end. "
+        "`swarmd up --take-over` moves it in again."
+    )
+
+
+def _describe(stack: str, report: Report) -> str:
+    if report.stage is not Stage.DONE:
+        text = f"the hand-back to {report.host} failed: {report.error}. The swarm keeps the project and its data, so you can try again."
+    elif report.error:
+        text = (
+            f"Compose on {report.host} has the data, but did not start: {report.error}. Correct that, "
+            "and run `swarmd down --hand-back` again."
+        )
+    else:
+        text = f"Docker Compose runs {stack} on {report.host}."
+    if report.kept:
+        text += f" What was there is set aside as {', '.join(report.kept)}."
+    return one_line(text)

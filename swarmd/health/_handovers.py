@@ -1,0 +1,40 @@
+"""Projects that are down between Docker Compose and the swarm.  Pure."""
+
+from collections.abc import Iterator
+
+from swarmd.health.problem import Problem, Topic
+from swarmd.lib.printable import quote_word
+from swarmd.model.receiver import Severity
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+from swarmd.volumes.lookups import absence, name_of
+
+_MAX_WAIT = 30 * SECOND
+
+
+def find_stalled_handovers(view: View, now: Timestamp) -> Iterator[Problem]:
+    """Yield the handovers that have no way back, and whose new side has not started."""
+    for stack, record in view.handovers().items():
+        if (node := view.node(record.node_id)) is None or view.services_in(stack):
+            continue
+        is_waiting = not record.stage.has_ended and now > record.since + _MAX_WAIT
+        if is_waiting and (problem := absence(node)):
+            cause = f"{name_of(node)} {problem}. No data is lost, and it goes on when that node is back or removed"
+            command = "swarmd node ls"
+        elif record.lacks_start:
+            cause = f"Compose on {name_of(node)} has the data, but did not start: {record.error}"
+            command = f"swarmd down --hand-back -p {quote_word(stack)}"
+        else:
+            continue
+        yield Problem(
+            key=f"handover/{stack}",
+            topic=Topic.DEPLOYMENT,
+            severity=Severity.CRITICAL,
+            title=f"the {record.title} was not completed",
+            cause=cause,
+            command=command,
+            since=record.since,
+            stack=stack,
+            node_id=node.id,
+        )

@@ -1,0 +1,168 @@
+"""The leader's record of a project on its way from Docker Compose to the swarm, or back."""
+
+from collections.abc import Mapping
+from enum import StrEnum
+
+import msgspec
+
+from swarmd.model.base import Record
+from swarmd.model.ids import NodeID
+from swarmd.model.storage.operation import Operation
+from swarmd.model.storage.take_over import Order
+from swarmd.ports import Timestamp
+from swarmd.ports.compose import ComposeContainer
+
+
+class Stage(StrEnum):
+    """How far a handover is.  docs/design/take-over.md has the work of each stage."""
+
+    COPYING = "copying"
+    STOPPING = "stopping"
+    SWITCHING = "switching"
+    #: the data belongs to the new side
+    STARTING = "starting"
+    DONE = "done"
+    REVERTING = "reverting"
+    REVERTED = "reverted"
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the leader has no more work."""
+        return self in (Stage.DONE, Stage.REVERTED)
+
+    @property
+    def is_before_commit(self) -> bool:
+        """Whether the old side runs on after a failure."""
+        return self in (Stage.COPYING, Stage.STOPPING, Stage.SWITCHING)
+
+
+class Return(Record, frozen=True, kw_only=True):
+    """One volume of a hand-back, and where Compose expects its files."""
+
+    #: the copy has the form of a move, so that the volume's node checks and sends it as one
+    move: Operation
+    #: a volume's name, or an absolute path without links
+    destination: str
+    #: of a single file, in the volume
+    file_name: str = ""
+    #: of the volume's record, if it has one
+    generation: int = 0
+
+    @property
+    def volume(self) -> str:
+        """Its name in the swarm."""
+        return self.move.volumes[0].name
+
+    @property
+    def is_in_place(self) -> bool:
+        """Whether Compose mounts the very copy that the tasks have."""
+        return self.volume == self.destination and self.move.source == self.move.node_id
+
+
+class Handover(Record, frozen=True, kw_only=True):
+    """The latest take-over or hand-back of a stack; from `features.HANDOVER_LEVEL` on."""
+
+    #: the stack's name
+    id: str
+    run: str
+    #: Compose's host
+    node_id: NodeID
+    principal: str = ""
+    stage: Stage = Stage.COPYING
+    #: when `stage` began
+    since: Timestamp
+    #: `Cluster.begun_at` when it began
+    epoch: int = 0
+    #: the swarm has given the data to Compose, and has not run the project since
+    is_returned: bool = False
+    #: of a take-over, with the node of each home label; None for a hand-back
+    order: Order | None = None
+    homes: Mapping[str, NodeID] = {}
+    #: of a take-over: the sealed request that deploys the stack; empty if the client sends that
+    plan_id: str = ""
+    returns: tuple[Return, ...] = ()
+    #: of a hand-back: by container, the host name under which its task has filed data
+    hostnames: Mapping[str, str] = {}
+    #: of a hand-back: the services that it stops, in groups, dependents first
+    services: tuple[tuple[str, ...], ...] = ()
+    #: of a hand-back: the kinds and names of the objects that stay
+    external: tuple[tuple[str, str], ...] = ()
+    done_bytes: int = 0
+    total_bytes: int = 0
+    #: the volumes and paths with what was set aside
+    kept: tuple[str, ...] = ()
+    error: str = ""
+    revert_error: str = ""
+
+    @property
+    def is_revocable(self) -> bool:
+        """Whether it may be given up.  A take-over that is switching may deploy at any moment."""
+        return self.stage.is_before_commit and not (self.order and self.stage is Stage.SWITCHING)
+
+    @property
+    def lacks_start(self) -> bool:
+        """Whether Compose has got the data, and its containers did not start."""
+        return self.is_returned and self.stage is Stage.DONE and bool(self.error)
+
+    @property
+    def title(self) -> str:
+        """`hand-back of shop`."""
+        return f"{'take-over' if self.order else 'hand-back'} of {self.id}"
+
+
+class Taken(Record, frozen=True, kw_only=True):
+    """What a take-over has recorded of one source of Compose's mounts."""
+
+    #: as `Return.destination`
+    destination: str
+    volume: str
+    file_name: str = ""
+
+
+class Site(Record, frozen=True, kw_only=True):
+    """What a node has for a hand-back."""
+
+    #: also the removed ones that it can create again
+    containers: tuple[ComposeContainer, ...] = ()
+    #: by the source of a mount: where that leads now, and what the take-over has recorded
+    destinations: Mapping[str, str] = {}
+    taken: Mapping[str, Taken] = {}
+    #: Compose has started a container since the take-over
+    has_run_again: bool = False
+    #: the networks that it has to create again
+    networks: tuple[str, ...] = ()
+    is_origin: bool = False
+    #: why the containers could not start
+    problem: str = ""
+
+
+def needs_replacement(container: ComposeContainer, hostnames: Mapping[str, str]) -> bool:
+    """Whether a hand-back creates the container anew, for its host name or for a store's volume."""
+    has_hostname = hostnames.get(container.name, container.hostname) == container.hostname
+    return not has_hostname or any(mount.is_in_container for mount in container.mounts)
+
+
+class Step(Record, frozen=True, kw_only=True):
+    """A node's answer on its work in one stage."""
+
+    is_done: bool = False
+    done_bytes: int = 0
+    total_bytes: int = 0
+    kept: tuple[str, ...] = ()
+    error: str = ""
+
+
+class Report(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """A handover as the API shows it."""
+
+    run: str
+    host: str
+    stage: Stage
+    is_take_over: bool
+    is_returned: bool
+    lacks_start: bool
+    done_bytes: int = 0
+    total_bytes: int = 0
+    kept: tuple[str, ...] = ()
+    error: str = ""
+    revert_error: str = ""

@@ -1,0 +1,43 @@
+"""What a node saves of a take-over.  It stays until the project is handed back."""
+
+from collections.abc import Iterable, Mapping
+
+from swarmd.model.base import Record
+from swarmd.model.storage.take_over import Order, Phase
+from swarmd.ports.compose import ComposeContainer
+
+
+class Journal(Record, frozen=True, kw_only=True):
+    """The saved state of a take-over."""
+
+    order: Order
+    phase: Phase = Phase.COPYING
+    #: the containers as they were before the stop; empty until then
+    containers: tuple[ComposeContainer, ...] = ()
+    #: name → the request that creates it again
+    networks: Mapping[str, bytes] = {}
+    #: by container, its last start before the stop
+    last_starts: Mapping[str, str] = {}
+    #: each copied path → where its links led
+    paths: Mapping[str, str] = {}
+    #: Compose has started a container since, which may be gone by now
+    has_run_again: bool = False
+
+    def has_compose_run(self, containers: Iterable[ComposeContainer]) -> bool:
+        """Whether Compose may have written since the stop, given its present containers."""
+        return self.has_run_again or any(c.has_run and self.has_changed(c) for c in containers)
+
+    def find_original(self, container: ComposeContainer) -> ComposeContainer | None:
+        """The container as it was recorded, also if a hand-back has created it again."""
+        ids = (container.id, container.replaces)
+        return next((original for original in self.containers if original.id in ids), None)
+
+    def has_changed(self, container: ComposeContainer) -> bool:
+        """Whether Compose has created or started the container since the stop."""
+        if container.replaces in self.last_starts:
+            return container.has_run
+        return self.last_starts.get(container.id) != container.started_at
+
+    def was_taken(self, container: ComposeContainer) -> bool:
+        """Whether a service has taken the container's place."""
+        return container.service in self.order.dependencies and not container.is_one_off

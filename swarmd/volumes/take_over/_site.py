@@ -1,0 +1,198 @@
+"""Brings Compose's containers on this node back for a hand-back, as the take-over has recorded them."""
+
+import contextlib
+import hashlib
+from collections.abc import Collection, Mapping, Sequence
+from itertools import chain
+
+from msgspec.structs import replace
+
+from swarmd.engine.compose import build_replacement_request
+from swarmd.errors import PreconditionError
+from swarmd.model.storage.handover import Site, Taken, needs_replacement
+from swarmd.model.storage.writers import is_system_path, is_within
+from swarmd.ports.bundle import Ports
+from swarmd.ports.compose import ComposeContainer, ComposeMount
+from swarmd.volumes.take_over._journal import Journal
+from swarmd.volumes.take_over.installation import LocalInstallation, group_by_start_order
+
+_BUILT_IN = frozenset({"bridge", "host", "none"})
+
+
+def _name_volume(mount: ComposeMount) -> str:
+    """A store's directory in a container becomes an anonymous volume, whose files can be replaced."""
+    if mount.is_in_container:
+        return hashlib.sha256(mount.source.encode()).hexdigest()
+    return mount.source
+
+
+class LocalSite:
+    """A project's containers, and the journal of its take-over.  Methods raise SwarmError or OSError."""
+
+    def __init__(self, ports: Ports, project: str, journal: Journal) -> None:
+        self._ports, self._engine, self._project = ports, ports.engine, project
+        self._local, self._journal = LocalInstallation(ports, project), journal
+
+    async def _list_containers(self) -> tuple[list[ComposeContainer], list[ComposeContainer]]:
+        """Those that exist, and the recorded ones that were removed without a successor."""
+        present = list(await self._engine.list_compose_containers(self._project))
+        present = [c for c in present if c.is_running or not c.is_one_off]
+        originals = [self._journal.find_original(container) for container in present]
+        if not all(originals):
+            return present, []
+        gone = (c for c in self._journal.containers if c not in originals and c.request)
+        return present, [
+            replace(c, is_running=False, started_at="0") for c in gone if self._journal.was_taken(c)
+        ]
+
+    async def describe(self) -> Site:
+        """What the leader plans a hand-back with."""
+        present, gone = await self._list_containers()
+        if not (containers := [*present, *gone]):
+            return Site()
+        described = [await self._local.describe_container(c) for c in containers]
+        problems = [
+            f"container {container.name} and its image were removed"
+            for container in described[len(present) :]
+            if not container.image_id
+        ]
+        missing = await self._find_missing_networks(containers)
+        problems += (
+            f"network {name} is gone" for name in missing if name not in self._journal.networks
+        )
+        mounts = [mount for container in containers for mount in container.mounts]
+        return Site(
+            containers=tuple(described),
+            destinations={mount.source: await self._find_destination(mount) for mount in mounts},
+            taken=self._list_taken(),
+            has_run_again=self._journal.has_compose_run(present),
+            networks=tuple(missing),
+            is_origin=bool(self._journal.containers),
+            problem=next(iter(problems), ""),
+        )
+
+    async def _find_missing_networks(self, containers: Sequence[ComposeContainer]) -> list[str]:
+        names = sorted({name for container in containers for name in container.endpoints})
+        return [name for name in names if not await self._engine.inspect_network(name)]
+
+    async def _find_destination(self, mount: ComposeMount) -> str:
+        """Empty for a part of the system, and for a volume with a driver or options."""
+        if mount.source.startswith("/"):
+            path = await self._ports.volume_files.resolve(mount.source) or mount.source
+            return "" if is_system_path(mount.source) or is_system_path(path) else path
+        volume = await self._engine.inspect_volume(name := _name_volume(mount))
+        return "" if volume and (volume.driver != "local" or volume.options) else name
+
+    def _list_taken(self) -> dict[str, Taken]:
+        journal, taken = self._journal, {}
+        mounts = {(c.id, mount.target): mount for c in journal.containers for mount in c.mounts}
+        for copy in journal.order.copies:
+            mount = mounts[copy.container, copy.target]
+            destination = journal.paths.get(mount.source) or _name_volume(mount)
+            taken[mount.source] = Taken(
+                destination=destination, volume=copy.volume, file_name=copy.file_name
+            )
+        return taken
+
+    async def check_ready(self, destinations: set[str]) -> None:
+        """Raise unless the containers are stopped, and their mounts lead to these destinations."""
+        found = set()
+        for container in await self._engine.list_compose_containers(self._project):
+            if container.is_running:
+                raise PreconditionError(f"something has started {container.name}: stop it")
+            found |= {await self._find_destination(mount) for mount in container.mounts}
+        for destination in sorted(destinations - found):
+            raise PreconditionError(f"no container of Compose leads to {destination} any more")
+
+    async def check_links(self, folders: Collection[str]) -> None:
+        """Raise if a link in the returned folders leads a mount out of them, as the engine would follow it."""
+        containers = await self._engine.list_compose_containers(self._project)
+        sources = {m.source for c in containers for m in c.mounts if m.source.startswith("/")}
+        paths = {source: await self._ports.volume_files.resolve(source) for source in sources}
+        for source, path in sorted(paths.items()):
+            is_inner = any(is_within(source, outer) for outer in sources if paths[outer] in folders)
+            if is_inner and path and not any(is_within(path, folder) for folder in folders):
+                raise PreconditionError(
+                    f"in the swarm's data, {source} is a link to {path}: remove that link"
+                )
+
+    async def create_containers(self, hostnames: Mapping[str, str]) -> None:
+        """Create those that are gone, and replace those that lack their host name or a volume."""
+        present, gone = await self._list_containers()
+        containers = [*present, *gone]
+        names, replaced = {container.id: container.name for container in containers}, set[str]()
+        # `network_mode` and the like name a partner by its id.  Compose makes that a dependency.
+        for container in chain.from_iterable(group_by_start_order(containers)):
+            has_lost_partner = any(key in container.request for key in replaced)
+            if container in gone or has_lost_partner or needs_replacement(container, hostnames):
+                wanted = replace(
+                    container, hostname=hostnames.get(container.name, container.hostname)
+                )
+                await self._replace(wanted, names, is_present=container not in gone)
+                replaced.add(container.id)
+
+    async def _replace(
+        self, container: ComposeContainer, names: Mapping[str, str], *, is_present: bool
+    ) -> None:
+        if container.is_running:
+            raise PreconditionError(f"something has started {container.name}: stop it")
+        if (image := await self._engine.find_image_of(container)) is None:
+            raise PreconditionError(f"the image of {container.name} was removed: pull or build it")
+        tagged = await self._engine.inspect_image(container.image)
+        original = self._journal.find_original(container) or container
+        volumes = {m.target: _name_volume(m) for m in container.mounts if m.is_anonymous}
+        wanted = replace(
+            container,
+            image=container.image if tagged and tagged.id == image.id else image.id,
+            replaces=original.id,
+            restart_policy=original.restart_policy,
+        )
+        request = build_replacement_request(wanted, volumes, names)
+        if is_present:
+            await self._save_stores(container)
+            await self._engine.remove_container(container.id, keeps_volumes=True)
+        created = await self._engine.create_container(container.name, request)
+        for network in sorted(
+            container.endpoints.keys() - self._journal.networks.keys() - _BUILT_IN
+        ):
+            endpoint = container.endpoints[network].replace(container.id, created)
+            await self._engine.connect_network(network, endpoint.encode())
+
+    async def _save_stores(self, container: ComposeContainer) -> None:
+        for mount in container.mounts:
+            if mount.is_in_container:
+                await self._engine.remove_volume(_name_volume(mount))  # of an interrupted attempt
+                volume = await self._engine.create_volume(_name_volume(mount), {})
+                archive = self._engine.export_directory(container.id, mount.target)
+                async with contextlib.aclosing(archive):
+                    await self._ports.volume_files.unpack(volume.path, archive)
+
+    async def start(self, hostnames: Mapping[str, str]) -> None:
+        """Restore networks and restart policies, and start what ran before the take-over."""
+        present, gone = await self._list_containers()
+        if gone:  # by a prune
+            await self.create_containers(hostnames)
+            present, _ = await self._list_containers()
+        if not present:
+            raise PreconditionError("its containers were removed")
+        containers = [self._recall(container) for container in present]
+        used = {name for container in containers for name in container.endpoints}
+        networks = {name: body for name, body in self._journal.networks.items() if name in used}
+        await self._local.restore(containers, networks)
+        await self._local.release_volumes()
+
+    def _recall(self, container: ComposeContainer) -> ComposeContainer:
+        """The container as it is to be."""
+        journal = self._journal
+        if (original := journal.find_original(container)) is None:
+            return replace(container, is_running=True)
+        was_down = not any(other.is_running for other in journal.containers)
+        return replace(
+            original,
+            id=container.id,
+            is_running=original.is_running or (was_down and journal.was_taken(original)),
+            endpoints={
+                name: endpoint.replace(original.id, container.id)
+                for name, endpoint in original.endpoints.items()
+            },
+        )

@@ -1,0 +1,353 @@
+"""Decides where a hand-back puts each volume, and what the user has to know first.  Pure.
+
+A volume goes to what Compose's container of the same service mounts at the same path.  Failing that,
+as after a rename, it goes to where the take-over got it.
+"""
+
+import posixpath
+from collections.abc import Iterator, Mapping
+
+from swarmd.errors import PreconditionError
+from swarmd.model.container_options import options_of
+from swarmd.model.ids import NodeID, ServiceID, TaskID, Version, id_from
+from swarmd.model.names import NAMESPACE_LABEL, short_image
+from swarmd.model.node import Node
+from swarmd.model.project import TAKEN_FROM_LABEL, short_name
+from swarmd.model.settings import is_one_off, is_sticky
+from swarmd.model.spec import Mount, ServiceSpec
+from swarmd.model.storage.coverage import list_data_mounts
+from swarmd.model.storage.folders import FILE_SUFFIX
+from swarmd.model.storage.handover import Return, Site, Taken, needs_replacement
+from swarmd.model.storage.operation import Action, Operation, SlotVolume
+from swarmd.model.storage.stamps import Condition
+from swarmd.model.storage.volume_record import VolumeRecord
+from swarmd.model.storage.writers import describe_source, is_system_path, is_within
+from swarmd.model.task import Task
+from swarmd.ports.compose import ComposeContainer
+from swarmd.store.homes import homes_of, whereabouts
+from swarmd.store.old_copies import expand_source
+from swarmd.store.view import View
+from swarmd.store.volume_records import (
+    find_current_node,
+    has_open_loss,
+    list_kept_mounts,
+    list_rivals,
+    make_home_label,
+)
+from swarmd.volumes.lookups import name_of
+from swarmd.volumes.take_over.installation import group_by_start_order
+from swarmd.wire.container import hostname_of
+
+
+def advise_new_containers(host: str) -> str:
+    """How to hand a project back to other containers than those from before its take-over."""
+    return (
+        f"run `docker compose up --no-start --force-recreate` with the current files "
+        f"on {host}, then `swarmd down --hand-back`"
+    )
+
+
+def choose_host(view: View, stack: str, sites: Mapping[NodeID, Site]) -> Node:
+    """The node on which Compose is to run the project.  Raises PreconditionError."""
+    found = [node for node in view.nodes().values() if sites.get(node.id, Site()).containers]
+    chosen = [node for node in found if sites[node.id].is_origin] or found
+    if len(chosen) > 1:
+        raise PreconditionError(
+            f"Docker Compose has {stack} on {' and '.join(map(name_of, chosen))}: remove its "
+            "containers where it is not to run"
+        )
+    if chosen:
+        return chosen[0]
+    silent = [name_of(node) for node in view.nodes().values() if node.id not in sites]
+    first = f"if they are on {' or '.join(silent)}, start or upgrade swarmd there; otherwise "
+    raise PreconditionError(
+        f"no node has containers of Docker Compose for {stack}: {first if silent else ''}"
+        + advise_new_containers("a node that has Compose")
+    )
+
+
+def _list_specs(view: View, stack: str) -> list[ServiceSpec]:
+    """The stack's services; after a `down`, those that it had last."""
+    specs = [
+        spec for spec in map(view.spec, view.services_in(stack)) if not is_one_off(spec.labels)
+    ]
+    if specs:
+        return specs
+    versions = [item for item in view.stack_objects(stack).values() if item.kind == "service"]
+    versions.sort(key=lambda item: item.number)
+    last = {item.name: item.service.spec for item in versions if item.service}
+    deployed_at = max((item.number for item in versions if item.service), default=0)
+    return [last[item.name] for item in versions if item.number > deployed_at and item.name in last]
+
+
+def _has_image_of(container: ComposeContainer, image: str) -> bool:
+    digests = {digest.partition("@")[2] for digest in container.repo_digests}
+    return image.rpartition("@")[2] in {container.image_id, *digests}
+
+
+def _list_unmounted_files(spec: ServiceSpec, container: ComposeContainer) -> list[str]:
+    """Compose copies a secret or config without a file into the container."""
+    own = spec.task_template.container_spec
+    assert own is not None
+    paths = [posixpath.join("/run/secrets", item.file.name) for item in own.secrets if item.file]
+    paths += [posixpath.join("/", item.file.name) for item in own.configs if item.file]
+    return [p for p in paths if not any(is_within(p, mount.target) for mount in container.mounts)]
+
+
+class ReturnPlan:
+    """The plan of a hand-back.  The constructor raises PreconditionError for what cannot work.
+
+    Attributes:
+        questions: what the user has to accept.
+    """
+
+    def __init__(self, view: View, stack: str, host: Node, site: Site, run: str) -> None:
+        self._view, self._stack, self._host, self._site, self._run = view, stack, host, site, run
+        self._specs, self._name = _list_specs(view, stack), name_of(host)
+        self.questions: list[str] = []
+        self.hostnames: dict[str, str] = {}
+        self._returns: dict[str, Return] = {}
+        #: the volumes and the hosts' paths that the tasks write to
+        self._mounted: set[str] = set()
+        self._bound = {
+            posixpath.normpath(mount.source)
+            for spec in self._specs
+            for mount in list_data_mounts(spec)
+            if mount.type == "bind"
+        }
+        self._check_site()
+        for spec in self._specs:
+            self._add_service(spec)
+        self._add_by_origin()
+        self.returns = tuple(self._returns.values())
+        self._check_returns()
+        self.questions += (*self._ask_about_data(), *self._ask_about_containers())
+        self.questions = list(dict.fromkeys(self.questions))
+
+    def _refuse(self, text: str) -> PreconditionError:
+        return PreconditionError(f"{self._stack} is not handed back to {self._name}: {text}")
+
+    def _refuse_containers(self, cause: str) -> PreconditionError:
+        return self._refuse(f"{cause}: {advise_new_containers(self._name)}")
+
+    def _check_site(self) -> None:
+        if self._site.problem:
+            raise self._refuse_containers(self._site.problem)
+        if not (self._specs or self._site.is_origin):
+            raise self._refuse("the swarm has no such project: see `swarmd stack ls`")
+        for container in self._site.containers:
+            if container.is_running:
+                raise self._refuse(
+                    f"{container.name} runs there: first run `docker compose -p {self._stack} stop`"
+                )
+        networks = {self._view.id_by_name("network", name): name for name in self._site.networks}
+        for spec in self._list_foreign_specs():
+            for attachment in spec.task_template.networks:
+                if name := networks.get(attachment.target):
+                    raise self._refuse(f"{spec.name} uses its network {name}: take it out of that")
+
+    def _list_foreign_specs(self) -> list[ServiceSpec]:
+        specs = map(self._view.spec, self._view.services().values())
+        return [spec for spec in specs if spec.labels.get(NAMESPACE_LABEL) != self._stack]
+
+    def _add_service(self, spec: ServiceSpec) -> None:
+        name = short_name(spec)
+        own = (c for c in self._site.containers if c.service == name and not c.is_one_off)
+        containers = dict(enumerate(sorted(own, key=lambda container: container.number), 1))
+        assert spec.task_template.container_spec is not None
+        image = spec.task_template.container_spec.image
+        if not containers:
+            self.questions.append(f"Compose has no container for {name}, which will not run")
+        elif not _has_image_of(containers[1], image):
+            self.questions.append(
+                f"{name} has {short_image(image)} in the swarm. Compose's container has another "
+                f"build ({short_image(containers[1].image)}), which may be older than the data"
+            )
+        for slot in range(1, max(spec.replicas, 1) + 1):
+            for mount in list_data_mounts(spec):
+                self._add_mount(spec, slot, mount, containers.get(slot))
+        for container in containers.values():
+            if not container.has_run or needs_replacement(container, self.hostnames):
+                for path in _list_unmounted_files(spec, container):
+                    self.questions.append(
+                        f"{container.name} may lack {path} until Compose itself creates it again"
+                    )
+        if options_of(spec).post_start:
+            self.questions.append(f"Compose's {name} starts without its post_start hooks")
+
+    def _add_mount(
+        self, spec: ServiceSpec, slot: int, mount: Mount, container: ComposeContainer | None
+    ) -> None:
+        node = self._find_node(spec, slot)
+        if (
+            mount.type == "bind"
+            and node
+            and node != self._host
+            and not is_system_path(mount.source)
+        ):
+            self.questions.append(f"{mount.source} on {name_of(node)} does not come along")
+        if container and container.has_default_hostname and not is_system_path(mount.source):
+            task = Task(id=TaskID(""), service_id=ServiceID(""), spec_version=Version(0), slot=slot)
+            if spec.mode.replicated and (hostname := hostname_of(task, spec, node or self._host)):
+                self.hostnames[container.name] = hostname
+        if all(kept.source != mount.source for kept in list_kept_mounts(spec)):
+            return
+        volume = expand_source(mount.source, spec, ServiceID(""), slot, node or self._host)
+        self._mounted.add(volume)
+        if container is None:
+            return
+        subpath = mount.volume_options.subpath if mount.volume_options else ""
+        file_name = subpath if volume.endswith(FILE_SUFFIX) else ""
+        for theirs in container.mounts:
+            is_whole = bool(file_name) or not subpath or theirs.source == volume
+            if (
+                theirs.target == posixpath.normpath(mount.target)
+                and theirs.is_writable
+                and is_whole
+            ):
+                self._add_return(volume, theirs.source, file_name, node)
+
+    def _find_node(self, spec: ServiceSpec, slot: int) -> Node | None:
+        """The slot's home, or else the one node on which it has run."""
+        if is_sticky(spec.labels):
+            nodes = {node.id for node in homes_of(self._view, make_home_label(spec, slot))}
+        else:
+            tasks = self._view.tasks_of(
+                ServiceID(self._view.id_by_name("service", spec.name) or "")
+            )
+            nodes = {task.node_id for task in tasks.values() if task.running_at}
+        return self._view.node(nodes.pop()) if len(nodes) == 1 else None
+
+    def _add_by_origin(self) -> None:
+        """A node's word alone gets it no volume of another stack."""
+        for source, destination in self._site.destinations.items():
+            taken = self._site.taken.get(source) or Taken(destination=destination, volume=source)
+            volume, returned = taken.volume, {item.volume for item in self._returns.values()}
+            if volume in returned or destination in self._returns or source in self._bound:
+                continue
+            if volume not in self._mounted:
+                if all(record.stack != self._stack for record in self._view.volumes_named(volume)):
+                    continue
+                self.questions.append(f"No service mounts volume {volume}, so its data may be old")
+                self._mounted.add(volume)
+            self._add_return(volume, source, taken.file_name, None)
+
+    def _find_record(self, volume: str, home: Node | None) -> VolumeRecord | None:
+        view, records = self._view, self._view.volumes_named(volume)
+        at_home = [record for record in records if home and home.id in record.node_ids]
+        records = at_home or [r for r in records if r.stack == self._stack] or list(records)
+        if not records:
+            return None
+        record, *others = records
+        is_lost = record.condition.blocks_starts or has_open_loss(view, record)
+        is_in_doubt = any(whereabouts(view, label).is_in_doubt for label in record.homes)
+        if others or is_lost or is_in_doubt or list_rivals(view, record) or record.requested_node:
+            raise self._refuse(
+                f"the current copy of volume {volume} is missing or in doubt: while the project is "
+                "deployed, `swarmd status` says what to do"
+            )
+        return record
+
+    def _add_return(self, volume: str, source: str, file_name: str, home: Node | None) -> None:
+        record, destination = self._find_record(volume, home), self._site.destinations[source]
+        if record and record.condition is Condition.UNCHECKED and source == volume:
+            self._mounted.discard(volume)  # its driver has the files
+            return
+        node = find_current_node(self._view, record) if record else home
+        if not (node and destination):
+            return
+        is_stamped = record and record.condition is Condition.STAMPED
+        move = Operation(
+            action=Action.MOVE,
+            service=self._stack,
+            slot=1,
+            run=id_from("return", self._run, volume),
+            queued_at=0,
+            since=0,
+            source=node.id,
+            node_id=self._host.id,
+            volumes=(SlotVolume(name=volume),),
+            sharers=tuple(spec.name for spec in self._specs),
+            source_stamps=(record.expect(node.id).stamp,) if record and is_stamped else (),
+        )
+        generation = record.generation if record else 0
+        item = Return(
+            move=move, destination=destination, file_name=file_name, generation=generation
+        )
+        if self._returns.setdefault(destination, item) != item:
+            raise self._refuse_containers(f"two volumes would go to {describe_source(destination)}")
+
+    def _check_returns(self) -> None:
+        volumes = [item.volume for item in self.returns]
+        for item in self.returns:
+            records = self._view.volumes_named(item.destination)
+            is_current = any(record.node_id == self._host.id for record in records)
+            is_other = item.destination != item.volume and item.destination in self._mounted
+            if volumes.count(item.volume) > 1 or is_other or (is_current and not item.is_in_place):
+                raise self._refuse_containers(
+                    f"the mounts of volume {item.volume} have changed since Compose ran"
+                )
+
+    def _ask_about_data(self) -> Iterator[str]:
+        recorded = {taken.destination for taken in self._site.taken.values()}
+        copied = [item for item in self.returns if not item.is_in_place]
+        for item in copied:
+            if item.destination.startswith("/") and item.destination not in recorded:
+                yield f"{item.destination} is replaced, although no take-over has recorded that path"
+            for path in sorted(self._bound):
+                if is_within(path, item.destination):
+                    yield f"{path} is set aside with the folder around it: move it back afterwards"
+        if copied and self._site.has_run_again:
+            yield "Compose has run since the take-over: what it wrote is set aside"
+        for volume in sorted(self._mounted - {item.volume for item in self.returns}):
+            yield f"The data of volume {volume} does not come along: it stays in the swarm"
+
+    def _ask_about_containers(self) -> Iterator[str]:
+        for spec in self._specs:
+            if (origin := spec.labels.get(TAKEN_FROM_LABEL, self._name)) != self._name:
+                yield f"The project came from {origin}, not from {self._name}"
+        for container in self._site.containers:
+            for mount in container.mounts:
+                destination = self._site.destinations[mount.source]
+                is_served = any(is_within(destination, other) for other in self._returns)
+                if (
+                    mount.is_writable
+                    and destination
+                    and not (is_served or mount.source in self._bound)
+                ):
+                    yield f"{mount.target} of {container.name} gets nothing from the swarm, and stays as it is"
+            if (
+                container.has_run
+                and self.hostnames.get(container.name, container.hostname) != container.hostname
+            ):
+                yield (
+                    f"{container.name} is created anew, with its task's host name and without its "
+                    "files outside volumes"
+                )
+
+    def describe(self) -> Iterator[str]:
+        """Yield the plan as lines for the user."""
+        titles = {
+            self._site.destinations[mount.source]: f"{mount.target} of {container.name}"
+            for container in self._site.containers
+            for mount in container.mounts
+            if mount.is_anonymous
+        }
+        for item in self.returns:
+            title = titles.get(item.destination) or describe_source(item.destination)
+            if item.is_in_place:
+                yield f"{title} stays in use"
+            else:
+                node = self._view.nodes()[item.move.source]
+                yield f"{title} gets the data of volume {item.volume} on {name_of(node)}"
+        yield f"Compose's containers start with their own settings and {self._name}'s read-only files"
+
+    def group_services(self) -> tuple[tuple[str, ...], ...]:
+        """The services to stop, dependents first."""
+        groups = reversed(group_by_start_order(self._site.containers))
+        ranks = {f"{self._stack}_{c.service}": n for n, group in enumerate(groups) for c in group}
+        names = sorted(s.name for s in self._view.services_in(self._stack) if not s.is_stopped)
+        return tuple(
+            tuple(name for name in names if ranks.get(name, 0) == rank)
+            for rank in sorted({ranks.get(name, 0) for name in names})
+        )
