@@ -101,6 +101,13 @@ class RestartPolicy(TypedDict, total=False):
     Condition: str
 
 
+class NetworkAttachment(TypedDict):
+    """A service's place in a network."""
+
+    #: the network's name or id
+    Target: str
+
+
 class TaskSpec(TypedDict, total=False):
     """What each task of a service is made from."""
 
@@ -108,6 +115,7 @@ class TaskSpec(TypedDict, total=False):
     Placement: Placement
     RestartPolicy: RestartPolicy
     ForceUpdate: int
+    Networks: list[NetworkAttachment]
 
 
 class Replicated(TypedDict, total=False):
@@ -244,6 +252,7 @@ class Ipam(TypedDict, total=False):
 class Network(TypedDict, total=False):
     """`GET /networks/{id}`, and the body that creates one.  An engine's may have nulls."""
 
+    Id: str
     Name: str
     Driver: str
     Scope: str

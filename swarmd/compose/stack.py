@@ -199,7 +199,13 @@ def _check_networks(specs: StackSpecs, existing: Sequence[api.Network]) -> None:
                 f"{declared}could not be found. You need to create a swarm-scoped network "
                 f"before the stack is deployed: {creation_of(name)}"
             )
-        raise at.error(f'{declared}it is not in the right scope: "{found[0]}" instead of "swarm"')
+        problem = f'{declared}it is not in the right scope: "{found[0]}" instead of "swarm"'
+        if specs.is_compose:
+            problem += (
+                ". The swarm shares a bridge once `swarmd up --take-over` has moved one of its "
+                "projects in. Otherwise create a network of the swarm, and give its `name` here"
+            )
+        raise at.error(problem)
 
 
 def _removals(specs: StackSpecs, services: Mapping[str, api.Service]) -> list[RemoveService]:

@@ -14,6 +14,7 @@
     up down   what `swarmd up` and `down` add to a deployment and a removal
     pulls     fetches images before anything changes
     _migrations  lets a running migration finish first
+    _shared_networks  extends the bridges that a project shares, before a take-over
     followed  keeps the image of a service that follows its tag
     ship      builds images on the client, and uploads them
     take_over replaces a project's containers of Docker Compose, and keeps their data

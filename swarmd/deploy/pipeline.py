@@ -17,6 +17,7 @@ from swarmd.compose.project.departures import describe_departures
 from swarmd.compose.project.tasks import check_data_nodes
 from swarmd.deploy import answers
 from swarmd.deploy._migrations import await_migrations
+from swarmd.deploy._shared_networks import create_extensions, extend_bridges
 from swarmd.deploy._volumes import FolderUploader, adopt_volumes, forecast_of
 from swarmd.deploy.commit import Commit
 from swarmd.deploy.facts import ClientFacts
@@ -115,6 +116,7 @@ class ProjectPlan(planner.Plan):
         if on_accepted:
             on_accepted()
         if switch := self._make_switch(messages):
+            extend_bridges(self.client, self.shared)
             switch.release_swarm_copies()
         copies = PendingCopies(self.client, self.project.name)
         specs = self.prepare(messages, is_build_quiet=is_build_quiet, copies=copies)
@@ -249,7 +251,8 @@ class ProjectPlan(planner.Plan):
     ) -> PlannedClient:
         planned = PlannedClient(self.client.host, self.take_over.networks if self.take_over else ())
         with name_missing_grants(self.client, lambda: specs, builds=self.needs_build):
-            self._write(planned, specs, options, messages)
+            create_extensions(planned, self.shared)
+            self._write(planned, self.shared.assume_created(specs), options, messages)
         return planned
 
     def _write(

@@ -16,6 +16,7 @@ Modules:
     adoption       what becomes of the anonymous volumes of deployed tasks; what starts empty
     departures     where tasks will not behave as Compose's containers do
     take_over      what becomes of the data of Docker Compose's containers
+    shared_networks  which networks are bridges that the project shares with others on a host
     inheritance    what services keep of those containers afterwards
     private_files  makes secrets of the configs that have a commit's given variables
     finder_files   keeps a `.DS_Store` that an earlier version has uploaded

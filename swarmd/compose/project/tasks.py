@@ -88,7 +88,7 @@ def choose_proxy_node(loaded: Loaded, stack: str, swarm: Swarm, origin: str | No
     is_placed = any(d.get("placement") or d.get("mode", "").startswith("global") for d in deploys)
     if swarm.services or len(swarm.nodes) < 2 or is_placed:
         return None
-    if not (any(map(_mounts_socket, services)) and any(map(_is_discovered, services))):
+    if not (any(map(mounts_socket, services)) and any(map(is_discovered, services))):
         return None
     if origin:
         return origin
@@ -124,11 +124,12 @@ def _find_data_nodes(loaded: Loaded, stack: str, swarm: Swarm) -> set[str]:
     return nodes
 
 
-def _mounts_socket(service: model.Service) -> bool:
+def mounts_socket(service: model.Service) -> bool:
+    """Whether it mounts the engine's socket."""
     return any(is_engine_socket(m.get("source", "")) for m in service.get("volumes", ()))
 
 
-def _is_discovered(service: model.Service) -> bool:
+def is_discovered(service: model.Service) -> bool:
     """Whether it has the settings by which Traefik, Caddy or nginx-proxy finds a container."""
     has_label = any(map(_DISCOVERY_LABEL.match, service.get("labels", {})))
     return has_label or "VIRTUAL_HOST" in service.get("environment", {})

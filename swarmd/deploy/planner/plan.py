@@ -20,6 +20,7 @@ from swarmd.compose.project.risks import (
     describe_unprotected,
     has_routes,
 )
+from swarmd.compose.project.shared_networks import SharedNetworks, plan_shared_networks
 from swarmd.compose.project.tasks import check_data_nodes, choose_proxy_node
 from swarmd.compose.project.versions import name_checkout
 from swarmd.compose.relations import name_in
@@ -70,6 +71,7 @@ class Plan:
     deployed: DeployedProject = field(default_factory=DeployedProject)
     #: the last specs of the services that are new, but were deployed before a `down`
     former_specs: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
+    shared: SharedNetworks
     #: those that the steps have given so far
     warnings: list[str] = field(default_factory=list)
     binds: Binds = field(default_factory=Binds)
@@ -94,6 +96,7 @@ class Plan:
             if is_followed and line.endswith(EMPTY_MOUNT):
                 yield f"{line}: commit it, or make it a secret or a config"
         yield from self.tasks.warnings(self.specs)
+        yield from self.shared.list_warnings(self.specs)
         if self.volumes:
             yield from self.volumes.warnings()
         if self.take_over:
@@ -122,6 +125,7 @@ class Plan:
         """Yield the plan as lines for the user."""
         if self.take_over:
             yield from self.take_over.describe()
+        yield from self.shared.describe()
         yield from self.folders.describe()
         yield from self.binds.describe()
         yield from self.data.lines()
@@ -193,14 +197,15 @@ def plan_project(
         loaded = skip_builds(loaded, project.name, swarm.services, wanted)
     else:
         loaded = _prefer_pulls(facts, project.name, loaded, swarm, request)
-    origin_id = take_over.origin.node_id if take_over else binds.find_node(swarm)
-    node = _choose_node(facts, project.name, loaded, swarm, request, origin_id)
+    shared = _plan_networks(facts, project.name, loaded, swarm, take_over)
+    loaded, node = shared.loaded, _choose_node(facts, shared, binds, request)
     tasks = plan_tasks(facts, project.name, loaded, swarm, wanted, scales=request.scales, node=node)
     loaded = unbuilt(project, binds.pin_services(tasks.loaded), swarm)
     if not take_over:
         is_published = functools.partial(_is_published, facts, request)
-        former = find_former_specs(facts, project.name, loaded, swarm, is_published)
-        swarm = replace(swarm, former=former)
+        swarm = replace(
+            swarm, former=find_former_specs(facts, project.name, loaded, swarm, is_published)
+        )
     loaded = inherit(loaded, project.name, swarm, take_over.origin if take_over else None)
     data = plan_data(project, loaded, swarm, wanted)
     with explain_refusal(data):
@@ -240,6 +245,7 @@ def plan_project(
         volumes=volumes,
         deployed=deployed,
         former_specs=_find_former_protected(facts, data, specs),
+        shared=shared,
         warnings=warnings,
         binds=binds,
     )
@@ -294,18 +300,26 @@ def _drop_waits(loaded: compose.Loaded, names: Iterable[str]) -> None:
         loaded.model["services"][name].pop("waits_for", None)
 
 
+def _plan_networks(
+    facts: Facts, stack: str, loaded: compose.Loaded, swarm: Swarm, take_over: TakeOver | None
+) -> SharedNetworks:
+    names = {name_in(stack, name) for name in loaded.model["services"]}
+    origin, networks = take_over.origin if take_over else None, facts.list_networks()
+    return plan_shared_networks(
+        stack, loaded, swarm, networks, origin, lambda: facts.find_last_specs(stack, names).values()
+    )
+
+
 def _choose_node(
-    facts: Facts,
-    stack: str,
-    loaded: compose.Loaded,
-    swarm: Swarm,
-    request: Request,
-    origin_id: str | None,
+    facts: Facts, shared: SharedNetworks, binds: Binds, request: Request
 ) -> str | None:
     """`--node`, or its default.  Only the leader knows which nodes an app or a token may use."""
     if request.node is not None or request.is_one_off or request.source is Source.APP:
         return request.node
-    node = choose_proxy_node(loaded, stack, swarm, origin_id)
+    origin = shared.origin.node_id if shared.origin else binds.find_node(shared.swarm)
+    node = shared.choose_node() or choose_proxy_node(
+        shared.loaded, shared.stack, shared.swarm, origin
+    )
     return node if node and not facts.is_limited() else None
 
 

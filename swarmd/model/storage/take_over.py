@@ -44,11 +44,13 @@ class Installation(_Message, frozen=True, kw_only=True):
     """What Docker Compose has made of a project on one node."""
 
     containers: tuple[ComposeContainer, ...] = ()
-    #: each of its own networks → the containers in it that are not the project's
+    #: each of its own networks and of `bridges` → the containers in it that are not the project's
     networks: Mapping[str, tuple[str, ...]] = {}
     phase: Phase = Phase.NONE
     #: Compose has started a container since a take-over
     has_run_again: bool = False
+    #: its containers' networks that an overlay can extend → whether that one is internal
+    bridges: Mapping[str, bool] = {}
 
 
 class Copy(_Message, frozen=True, kw_only=True):

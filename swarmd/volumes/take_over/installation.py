@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
+from swarmd.engine.bridges import find_bridges
 from swarmd.engine.compose import build_holder_request, build_network_request, drop_subnets
 from swarmd.errors import EngineError, PreconditionError, SwarmError
 from swarmd.model.labels import TASK_ID_LABEL
@@ -57,14 +58,15 @@ class LocalInstallation:
         if not containers:
             return Installation()
         networks, project_ids = {}, {container.id for container in containers}
-        for name in await self._list_networks():
+        bridges = await find_bridges(self._engine, (n for c in containers for n in c.endpoints))
+        for name in sorted({*await self._list_networks(), *bridges}):
             members = await self._engine.list_members([name], TASK_ID_LABEL)
             others = [
                 await self._engine.inspect_container(key) for key in members.keys() - project_ids
             ]
             networks[name] = tuple(sorted(other.name for other in others if other))
         described = [await self.describe_container(container) for container in containers]
-        return Installation(containers=tuple(described), networks=networks)
+        return Installation(containers=tuple(described), networks=networks, bridges=bridges)
 
     async def add_writes(self, installation: Installation) -> Installation:
         """Add what each container has written outside its mounts, if the engine tells it in time."""
@@ -87,7 +89,7 @@ class LocalInstallation:
             image_id=image.id if image else "",
             repo_digests=image.repo_digests if image else (),
             mounts=tuple([await self._describe_mount(mount) for mount in container.mounts]),
-            endpoints={},
+            endpoints=dict.fromkeys(container.endpoints, ""),
             request="",
         )
 
