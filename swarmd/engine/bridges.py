@@ -1,14 +1,22 @@
 """Tells which of an engine's networks an overlay can extend."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from swarmd.engine.observe import decoded
+from swarmd.engine.version import OLDEST_API, parse_version
 from swarmd.model.names import PREDEFINED_NETWORKS
 from swarmd.model.networking.devices import NETWORK_LABEL
 from swarmd.ports import Engine
 
 _ICC_OPTION = "com.docker.network.bridge.enable_icc"
+#: With their defaults.  They apply to a container only while the bridge is its gateway.
+_GATEWAY_OPTIONS = {
+    "com.docker.network.bridge.host_binding_ipv4": "0.0.0.0",  # noqa: S104
+    "com.docker.network.bridge.enable_ip_masquerade": "true",
+    "com.docker.network.bridge.gateway_mode_ipv4": "nat",
+}
+_GATEWAY_PRIORITY_API = (1, 48)
 
 
 async def find_bridges(engine: Engine, names: Iterable[str]) -> dict[str, bool]:
@@ -22,6 +30,14 @@ async def find_bridges(engine: Engine, names: Iterable[str]) -> dict[str, bool]:
         is_open = (found.get("Options") or {}).get(_ICC_OPTION, "1").lower() in ("1", "t", "true")
         # The engine also finds a network by a prefix of its id.
         is_bridge = (found.get("Name"), found.get("Driver")) == (name, "bridge")
-        if is_bridge and is_open and NETWORK_LABEL not in (found.get("Labels") or {}):
+        is_users = is_bridge and NETWORK_LABEL not in (found.get("Labels") or {})
+        if is_users and is_open and await _keeps_limits(engine, found.get("Options") or {}):
             bridges[name] = bool(found.get("Internal"))
     return bridges
+
+
+async def _keeps_limits(engine: Engine, options: Mapping[str, str]) -> bool:
+    """An older engine may make the overlay the gateway, and so open ports that were private."""
+    if all(options.get(key, default) == default for key, default in _GATEWAY_OPTIONS.items()):
+        return True
+    return (parse_version((await engine.info()).api_version) or OLDEST_API) >= _GATEWAY_PRIORITY_API

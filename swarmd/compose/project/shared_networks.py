@@ -129,6 +129,11 @@ def plan_shared_networks(
                 f"several hosts share a network {name}: make it external, with the name {choices}"
             )
         if found and (extended := _read_bridge(found[0])):
+            is_opened = declared.get("internal") and not found[0].get("Internal")
+            if is_opened or "encrypted" in declared.get("driver_opts", {}):
+                raise loaded.place("networks", key).refusal(
+                    f"{name} is a shared network without this protection: give yours another name"
+                )
             extensions[key] = Extension(found[0]["Name"], extended)
     if extensions:
         loaded = replace(loaded, model=copy.deepcopy(loaded.model))

@@ -1,7 +1,7 @@
 """Adds the images and the data of an installation of Docker Compose to the plan of `swarmd up`."""
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -229,6 +229,10 @@ class TakeOver:
                 if mode.get("Replicated", {}).get("Replicas", count) < count:
                     yield f"{name} has more containers under Compose: to keep that, add --scale {name}={count}"
                 yield from filter(None, map(_describe_writes, self.origin.list_replicas(name)))
+                if _has_default_traefik_names(
+                    self.loaded.model["services"][name].get("labels", {})
+                ):
+                    yield f"Traefik will call {name} by its task's name. If a rule or a reference relies on the former name, set its router's rule and service by labels first"
                 if "pre_stop" in self.loaded.written["services"][name]:
                     yield f"Compose's {name} is stopped without its pre_stop hooks: if it needs them, run `docker compose stop` first"
         for container in self.origin.installation.containers:
@@ -260,6 +264,13 @@ def find_former_specs(
         if spec["TaskTemplate"]["ContainerSpec"]["Image"].startswith("sha256:")
         if not is_published(tags[name])
     }
+
+
+def _has_default_traefik_names(labels: Collection[str]) -> bool:
+    """Traefik derives them from Compose's labels, which tasks lack."""
+    own = [label for label in labels if label.startswith("traefik.")]
+    has_rule = any(label.endswith(".rule") for label in own)
+    return bool(own) and not (has_rule and any(".services." in label for label in own))
 
 
 def _advise_recreation(container: ComposeContainer) -> str:

@@ -11,6 +11,7 @@ The ports of routes are open only to the nodes, so that no other task can bypass
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from ipaddress import IPv4Address
 from itertools import islice, takewhile
 
 import msgspec
@@ -337,15 +338,24 @@ def _output_nat_chain(*rules: str) -> Chain:
     return Chain("asking", rules, hook("nat", "output", -110))
 
 
+def _forward_rules(task: LocalTask) -> Iterator[str]:
+    """Yield rules that treat a vacant address as its successor, which may be a virtual one.
+
+    The key is computed, because newer kernels refuse to rewrite a packet in a user namespace.
+    """
+    for old, new in task.forwards:
+        difference = IPv4Address(int(IPv4Address(old)) ^ int(IPv4Address(new)))
+        yield f"ip daddr {old} ip daddr ^ {difference} vmap @vips"
+        yield f"ip daddr {old} dnat to {new}"
+
+
 def _outbound_chains(plane: DataPlane, task: LocalTask) -> Iterator[Chain]:
     """Yield the chains that translate a container's outgoing connections and DNS queries."""
     yield _output_nat_chain(
-        *(f"ip daddr {old} ip daddr set {new}" for old, new in task.forwards),
         _udp_counter_rule(IPV4),
         *_self_vip_rules(plane, task),
         "ip daddr vmap @vips",
-        # The rewritten packet has found no virtual address, and its connection still needs NAT.
-        *(f"ct original ip daddr {old} dnat to {new}" for old, new in task.forwards),
+        *_forward_rules(task),
         *_dns_redirect_rules(plane, task),
     )
     if task.forwards:

@@ -223,6 +223,7 @@ def test_a_stores_files_come_along_and_others_are_named(
         assert re.search(
             r"notes-app-1 has up to \S+B of files outside volumes, in /uploads \(", output
         )
+        assert "Traefik will call app by its task's name" in output
         assert "store has up to" not in output
         assert "`docker exec store` need `swarmd -p notes exec store`" in output
         assert f"the project runs on {swarm.host(1)}" in output

@@ -7,16 +7,14 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.ports import EngineNetwork
+from tests.unit.advice.compose_blog import TAKE_OVER, Blog
 from tests.unit.advice.conftest import Site
-from tests.unit.advice.test_take_over import TAKE_OVER, Blog
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
 def blog(site: Site, monkeypatch: pytest.MonkeyPatch) -> Blog:
-    monkeypatch.chdir(site.folder)
-    monkeypatch.setenv("DOCKER_CONFIG", str(site.folder))
     blog = Blog(site, monkeypatch)
     blog.engine.networks["web"] = EngineNetwork(id="web", name="web", driver="bridge")
     blog.engine.projects["blog"] = [replace(blog.engine.projects["blog"][0], endpoints={"web": ""})]
@@ -52,3 +50,9 @@ def test_a_project_keeps_its_overlay_when_another_host_shares_that_name(blog: Bl
     user.ok(manager, "swarmd down -p new")
     assert "through the overlay second" in user.ok(manager, up)
     assert "first or second" in user.refused(manager, "swarmd up -p third")
+
+
+def test_an_internal_network_is_not_replaced_by_an_open_one(blog: Blog) -> None:
+    blog.user.ok(blog.manager, f"{extend(blog, 'h2')} shared")
+    Path("compose.override.yaml").write_text("networks: {web: {name: web, internal: true}}")
+    assert "without this protection" in blog.user.refused(blog.manager, "swarmd up -p new")

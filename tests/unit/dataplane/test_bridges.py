@@ -56,6 +56,9 @@ class Host:
         ports = SimpleNamespace(engine=self, disk=self, clock=self)
         self.bridges = ExtendedBridges(ports, lambda: None)
 
+    async def info(self):
+        return SimpleNamespace(api_version="1.47")
+
     def wall(self) -> int:
         self.now += 1
         return self.now
@@ -151,6 +154,7 @@ async def test_only_the_overlays_tasks_on_that_node_join_the_bridge(node, networ
         b'{"Name": "other", "Driver": "bridge"}',
         b'{"Name": "web", "Driver": "bridge", "Labels": {"swarmd.network": "x"}}',
         b'{"Name": "web", "Driver": "bridge", "Options": {"com.docker.network.bridge.enable_icc": "false"}}',
+        b'{"Name": "web", "Driver": "bridge", "Options": {"com.docker.network.bridge.host_binding_ipv4": "127.0.0.1"}}',
     ],
 )
 async def test_other_networks_are_not_extended(network) -> None:
