@@ -341,6 +341,16 @@ class ReturnPlan:
                 node = self._view.nodes()[item.move.source]
                 yield f"{title} gets the data of volume {item.volume} on {name_of(node)}"
         yield f"Compose's containers start with their own settings and {self._name}'s read-only files"
+        shared = {a.target for spec in self._specs for a in spec.task_template.networks}
+        if any(
+            a.target in shared
+            for spec in self._list_foreign_specs()
+            for a in spec.task_template.networks
+        ):
+            yield (
+                "a proxy that needs its upstreams' names to start, as nginx does, may fail while one "
+                f"runs on another node than {self._name}: hand those back first"
+            )
 
     def group_services(self) -> tuple[tuple[str, ...], ...]:
         """The services to stop, dependents first."""
