@@ -150,7 +150,7 @@ class Switch:
             raise
         self._report(f"{self._origin.stack} is taken over. {self._describe_kept()}")
         self._report(
-            "What Compose keeps gets no more writes: point backups that read it at the swarm's "
+            "What was copied gets no more writes in its old place: point backups that read it at the swarm's "
             "volumes, and do not start Compose again. The way back is `swarmd down --hand-back`."
         )
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.unit.advice.compose_blog import ID, IMAGE_ID, TAKE_OVER, Blog
 from tests.unit.advice.conftest import Site
-from tests.unit.advice.test_take_over import ID, IMAGE_ID, TAKE_OVER, Blog
 
 pytestmark = pytest.mark.slow
 
