@@ -57,6 +57,8 @@ def read_locations(specs: Iterable[api.ServiceSpec]) -> Locations:
     """
     found: dict[str, Location | None] = {}
     for spec in specs:
+        if _BINDS_LABEL not in spec["Labels"]:
+            continue
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
         binds = {mount["Target"]: mount for mount in mounts if mount["Type"] == "bind"}
         for name, (host, target) in _read_label(spec).items():
