@@ -96,6 +96,18 @@ def test_a_sequence_that_has_lost_rows(seed: int, steps: str) -> None:
     assert run(seed, steps.split(";")) == ""
 
 
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "save_swarm;hand_back home;restore_swarm;wait 70",
+        "save_swarm;hand_back other;restore_swarm;wait 70",
+        "hand_back other;save_swarm;take_over;move db;restore_swarm;hand_back other;take_over",
+    ],
+)
+def test_a_restored_swarm_has_missed_a_handover(steps: str) -> None:
+    assert run(1, steps.split(";")) == ""
+
+
 @pytest.mark.parametrize(("pattern", "words"), RELEASED_FAULTS.values(), ids=RELEASED_FAULTS)
 def test_the_seeds_find_a_fault_of_the_release(pattern: str, words: str, tmp_path: Path) -> None:
     code = unpacked(LATEST / SOURCE, tmp_path)
