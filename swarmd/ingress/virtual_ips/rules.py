@@ -38,6 +38,8 @@ from swarmd.model.networking.dataplane_diff import changed_services, has_same_ne
 
 #: The engine's resolver, as containers know it.
 _ENGINE_RESOLVER = "127.0.0.11"
+#: The conntrack zone of the queries that go to our resolver instead.
+_DNS_ZONE = 53
 #: Where a DNS query's name begins: after the UDP and DNS headers, of 8 and 12 bytes.
 _QNAME_OFFSET_BITS = 8 * (8 + 12)
 #: The most bytes that nftables compares in one match.
@@ -356,12 +358,15 @@ def _outbound_chains(plane: DataPlane, task: LocalTask) -> Iterator[Chain]:
         *_self_vip_rules(plane, task),
         "ip daddr vmap @vips",
         *_forward_rules(task),
-        *_dns_redirect_rules(plane, task),
+        *_dns_redirect_rules(task),
     )
     if task.forwards:
         rules = tuple(f"ct original ip daddr {old} masquerade" for old, _ in task.forwards)
         yield Chain("forwarded", rules, hook("nat", "postrouting", 91))
     if task.resolver:
+        yield Chain(
+            "swarm_names", tuple(_dns_zone_rules(plane, task)), hook("filter", "output", -300)
+        )
         outside = 'iifname != "lo" ip daddr 127.0.0.0/8 drop'
         yield Chain("guard_loopback", (outside,), hook("filter", "prerouting", -300))
         # The resolver identifies a client by its address in the resolver's network.
@@ -369,22 +374,27 @@ def _outbound_chains(plane: DataPlane, task: LocalTask) -> Iterator[Chain]:
         yield Chain("asked", (masquerade,), hook("nat", "postrouting", 90))
 
 
-def _dns_redirect_rules(plane: DataPlane, task: LocalTask) -> Iterator[str]:
-    """Yield rules that redirect queries for swarm names, if the engine bypasses our resolver.
+def _dns_redirect_rules(task: LocalTask) -> Iterator[str]:
+    """Yield the rule that redirects queries for swarm names, if the engine bypasses our resolver."""
+    if task.resolver:
+        yield f"ip daddr {_ENGINE_RESOLVER} ct original zone {_DNS_ZONE} dnat to {task.resolver}"
+
+
+def _dns_zone_rules(plane: DataPlane, task: LocalTask) -> Iterator[str]:
+    """Yield rules that make the queries for swarm names a flow of their own.
 
     Other queries stay with the engine: it knows the names in its own networks, and external names
-    must resolve while swarmd is down.
+    must resolve while swarmd is down.  NAT sees only a flow's first packet, and nginx asks for all
+    names from one socket.
     """
-    if not task.resolver:
-        return
+    yield f"ip daddr != {_ENGINE_RESOLVER} accept"
     names = (
         n
         for n in _dns_names(plane, task.addresses)
         if len(n.lower().encode()) <= _MAX_NAME_BYTES and n.lower() not in task.engine_names
     )
     for name in islice(dict.fromkeys(names), _MAX_NAMES):
-        question = f"ip daddr {_ENGINE_RESOLVER} udp dport 53 {' '.join(_qname_matches(name))}"
-        yield f"{question} dnat to {task.resolver}"
+        yield f"udp dport 53 {' '.join(_qname_matches(name))} ct original zone set {_DNS_ZONE} accept"
 
 
 def _qname_matches(name: str) -> Iterator[str]:

@@ -40,7 +40,12 @@ PROJECTS = {
 }
 NGINX = """
 events {}
-http { server { resolver 127.0.0.11 valid=1s ipv6=off; set $blog wordpress; location / { proxy_pass http://$blog; } } }
+http { server {
+  resolver 127.0.0.11 valid=1s ipv6=off;
+  location / { set $name wordpress; proxy_pass http://$name; }
+  # From the same socket, it asks for a name that only the engine answers.
+  location /other { set $name other.invalid; proxy_pass http://$name; }
+} }
 """
 LEDGER = r"""<?php
 require 'wp-load.php';
@@ -64,8 +69,9 @@ WRITE = f"""
 n=0
 until [ -e /tmp/stop ]; do
   n=$((n + 1))
+  curl -sm1 -o /dev/null {URL}/other
   [ "$(curl -sm5 {URL}/ledger.php?n=$n)" != saved ] || echo $n
-  sleep 0.3
+  sleep 0.5
 done >>/tmp/confirmed
 """
 

@@ -361,10 +361,10 @@ def test_only_queries_for_swarm_names_are_redirected_to_our_resolver() -> None:
     led = msgspec.structs.replace(CLIENT, resolver="10.0.1.3")
     text = container_rules(plane(3), led)
     question = b"\3web\0".hex()
-    [rule] = lines(text, "asking", f"@th,160,40 0x{question} dnat to 10.0.1.3")
-    assert "ip daddr 127.0.0.11 udp dport 53" in rule
+    assert lines(text, f"udp dport 53 @th,160,40 0x{question} ct original zone set 53")
+    assert lines(text, "asking", "ip daddr 127.0.0.11 ct original zone 53 dnat to 10.0.1.3")
     long = b"\5tasks\3web\x0cshop_default\0".hex()
-    assert lines(text, f"@th,160,128 0x{long[:32]} @th,288,64 0x{long[32:]} dnat")
+    assert lines(text, f"@th,160,128 0x{long[:32]} @th,288,64 0x{long[32:]} ct")
     assert lines(text, "asked", "ip daddr 10.0.1.3", "masquerade")
     assert lines(text, "guard_loopback", "drop")
     assert ContainerRules(plane(3)).of(led).is_led
