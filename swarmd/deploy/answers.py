@@ -126,6 +126,7 @@ class Installations(TypedDict):
 
     #: see `Installation`
     Installations: dict[str, object]
+    Removed: NotRequired[dict[str, object]]
     #: why it was not searched
     Missing: dict[str, str]
 

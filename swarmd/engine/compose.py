@@ -42,6 +42,7 @@ def parse_container(data: bytes) -> ComposeContainer | None:
     number = labels.get(f"{_PREFIX}container-number", "")
     dependencies = labels.get(f"{_PREFIX}depends_on", "").split(",")
     mounts = [_parse_mount(m) for m in found["Mounts"] or () if m["Type"] in ("volume", "bind")]
+    has_partner = found["HostConfig"].get("NetworkMode", "").startswith("container:")
     mounts += _list_undeclared_data(found)
     return ComposeContainer(
         id=found["Id"],
@@ -51,7 +52,7 @@ def parse_container(data: bytes) -> ComposeContainer | None:
         is_one_off=is_one_off,
         is_running=found["State"]["Running"],
         started_at=found["State"]["StartedAt"],
-        hostname=found["Config"]["Hostname"],
+        hostname="" if has_partner else found["Config"]["Hostname"],
         image=found["Config"]["Image"],
         image_id=found["Image"],
         manifest_digest=(found.get("ImageManifestDescriptor") or {}).get("digest", ""),
@@ -146,6 +147,11 @@ def build_network_request(inspected: bytes) -> bytes:
     return json.dumps({**settings, "CheckDuplicate": True}).encode()
 
 
+def list_variables(container: ComposeContainer) -> list[str]:
+    """Its environment, as `NAME=VALUE`."""
+    return json.loads(container.request).get("Env") or []
+
+
 def drop_subnets(network_request: bytes) -> bytes:
     """The same request, with the choice of subnets left to the engine."""
     request = json.loads(network_request)
@@ -172,7 +178,7 @@ def build_replacement_request(
     if endpoint := container.endpoints.get(network):
         settings = json.loads(endpoint)["EndpointConfig"]
         request["NetworkingConfig"] = {"EndpointsConfig": {network: settings}}
-    is_borrowed = network.startswith("container:") or host.get("UTSMode") == "host"
+    is_borrowed = host.get("UTSMode") == "host"
     request |= {"Image": container.image, "Hostname": "" if is_borrowed else container.hostname}
     if network.startswith("container:"):
         request["ExposedPorts"] = None  # they are its image's, but would be refused

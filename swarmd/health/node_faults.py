@@ -163,7 +163,7 @@ def _find_refused_routes(view: View, reported: Sequence[Reported]) -> Iterator[P
 
 
 def _find_unfinished_take_overs(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
-    """Projects that neither Docker Compose nor the swarm runs in full."""
+    """Projects that neither Docker Compose nor the swarm runs in full, or that both run."""
     for node, fault, since in reported:
         project, name = fault.subject, node.hostname or node.id
         if fault.kind == FaultKind.ABANDONED_TAKE_OVER:
@@ -184,6 +184,10 @@ def _find_unfinished_take_overs(view: View, reported: Sequence[Reported]) -> Ite
                 f"containers of {project} are stopped ({fault.detail}). No data is lost. Correct "
                 "that, and start them with Docker Compose"
             )
+        elif fault.kind == FaultKind.COMPOSE_RUNS and view.services_in(project):
+            title = f"{project} also runs under Docker Compose on {name}"
+            command = f"docker compose ls    # on {quote_word(name)}"
+            cause = "what its containers write there does not reach the swarm. Stop them, and whatever has started them"
         else:
             continue
         yield Problem(

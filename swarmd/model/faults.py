@@ -40,6 +40,8 @@ class FaultKind(StrEnum):
     ABANDONED_TAKE_OVER = "abandoned-take-over"
     #: a project whose containers did not all come back after a failed take-over
     FAILED_REVERT = "failed-revert"
+    #: a project that was taken over, and that somebody has started under Compose again
+    COMPOSE_RUNS = "compose-runs"
     #: `TASK/CONTAINER`, by their ids; see `health.writers`
     FOREIGN_WRITER = "foreign-writer"
     #: none; the count is how full the pool is, in percent, or 0 if it cannot be used

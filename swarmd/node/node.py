@@ -127,8 +127,7 @@ class Node:
         self.keeper = Keeper(ports, settings.kept_logs, identity.cluster_id, self._tasks)
         self.images.manage_logs(self.keeper)
         self.log_search = Gatherer(ports, own, self.peers, self.keeper)
-        self.agent = self._new_agent()
-        self._role_watcher = self._new_role_watcher()
+        self.agent, self._role_watcher = self._new_agent(), self._new_role_watcher()
 
     def _new_planes(self) -> DataPlanes:
         delivery = Delivery(
@@ -272,6 +271,7 @@ class Node:
     def _on_standalone(self) -> None:
         self.planes.on_standalone()
         self.stamps.on_containers_changed()
+        self.take_overs.own.on_containers_changed()
         self._listing.on_change()
 
     def _on_manager(self, manager: "Manager | None") -> None:

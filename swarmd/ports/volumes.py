@@ -108,6 +108,10 @@ class VolumeFiles(Protocol):
         """Rename directories or links, in order, durably, all or none.  A target is empty or missing."""
         ...
 
+    async def find_newer(self, source: str, since: Timestamp) -> str:
+        """Any file at or below a host's path that was modified after that time; else empty."""
+        ...
+
     async def create_staged(self, root: str, name: str) -> None:
         """Make a private directory for the new content of a host's path at or below `root`.
 

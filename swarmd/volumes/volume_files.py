@@ -222,6 +222,13 @@ class HostVolumeFiles:
         """See `VolumeFiles`."""
         await asyncio.to_thread(_rename, [(Path(old), Path(new)) for old, new in renames])
 
+    async def find_newer(self, source: str, since: Timestamp) -> str:
+        """See `VolumeFiles`."""
+        lines: list[bytes] = []
+        newer = ("-type", "f", "-newermt", f"@{since / 10**9:.6f}")
+        await programs.run(("find", source, *newer, "-print", "-quit"), stdout=lines.append)
+        return lines[0].decode(errors="replace") if lines else ""
+
     async def create_staged(self, root: str, name: str) -> None:
         """See `VolumeFiles`."""
         await asyncio.to_thread(staging.create, root, name)

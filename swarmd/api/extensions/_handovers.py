@@ -34,7 +34,7 @@ from swarmd.store.view import View
 from swarmd.volumes.lookups import name_of
 from swarmd.volumes.take_over.calls import TakeOverCalls
 from swarmd.volumes.take_over.records import Ownership
-from swarmd.volumes.take_over.return_plan import ReturnPlan, advise_new_containers, choose_host
+from swarmd.volumes.take_over.return_plan import ReturnPlan, choose_host
 from swarmd.wire.packed import pack
 
 #: The longest copy of a take-over.
@@ -141,7 +141,7 @@ class HandoverHandlers:
         plan, record = _plan_hand_back(call, view, sites, view.time)
         host = name_of(view.nodes()[record.node_id])
         answer = {"Host": host, "Lines": list(plan.describe()), "Questions": plan.questions}
-        return respond.json({**answer, "Alternative": advise_new_containers(host)})
+        return respond.json({**answer, "Alternative": plan.alternative})
 
     async def _hand_back(self, call: Call) -> Response:
         body = read_json(call.request, msgspec.json.Decoder(_HandBackBody).decode, _HandBackBody())
@@ -196,11 +196,11 @@ def _plan_hand_back(
 ) -> tuple[ReturnPlan, Handover]:
     if (stack := call.request.params["id"]) in view.expiries():
         raise ConflictError(f"{stack} has a TTL: first run `swarmd stack ttl {stack} none`")
-    host, last = choose_host(view, stack, sites), view.handovers().get(stack)
-    if last and last.is_returned and not sites[host.id].is_origin:
-        raise ConflictError(
-            f"{stack} was handed back already: use Docker Compose on {name_of(host)}"
-        )
+    last = view.handovers().get(stack)
+    # After a restore of the swarm, only the node knows of a later take-over.
+    if last and last.is_returned and not any(site.is_origin for site in sites.values()):
+        raise ConflictError(f"{stack} was handed back already: use Docker Compose on its host")
+    host = choose_host(view, stack, sites)
     record = _begin(call, view, host.id, now)
     plan = ReturnPlan(view, stack, host, sites[host.id], record.run)
     record = replace(

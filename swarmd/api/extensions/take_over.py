@@ -42,7 +42,8 @@ class TakeOverHandlers:
             for node_id, installation in found.items():
                 networks = dict.fromkeys(installation.networks, ())
                 found[node_id] = msgspec.structs.replace(installation, networks=networks)
-        return respond.json({"Installations": found, "Missing": missing})
+        removed = {key: found.pop(key) for key in list(found) if found[key].is_removed}
+        return respond.json({"Installations": found, "Removed": removed, "Missing": missing})
 
     async def send_order(self, request: Request) -> Response:
         """Pass an order to the node in `node`, and respond with its status."""

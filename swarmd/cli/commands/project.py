@@ -187,8 +187,12 @@ def _settle_conflict(plan: ProjectPlan, flags: Mapping[str, Any]) -> None:
     conflict = plan.take_over.describe_conflict() if plan.take_over else ""
     if conflict and (flags["dry_run"] or flags["replace"]):
         _warn(f"{conflict[0].upper()}{conflict[1:]}")
-    elif conflict:
-        confirm(conflict, "go on with Compose's data", "--replace")
+    elif conflict and plan.take_over:
+        confirm(
+            f"{conflict}. {one_line(plan.take_over.origin.advise_swarm_data())}",
+            "go on with Compose's data",
+            "--replace",
+        )
 
 
 def _add_source(
@@ -398,7 +402,9 @@ def _hand_back(
         for risk in risks:
             _warn(one_line(risk))
         if not is_accepted:
-            problem = f"the hand-back has the risks above. For containers with the current images and mounts, {alternative}"
+            problem = "the hand-back has the risks above"
+            if alternative:
+                problem += f". For containers with the current images and settings, {alternative}"
             confirm(one_line(problem), "hand it back as it is", "--yes")
 
     hand_back(client, stack, external, PRINTED, ask)

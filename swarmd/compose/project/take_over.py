@@ -161,8 +161,8 @@ class Origin:
     def advise_swarm_data(self) -> str:
         """How to give up what Compose has written."""
         return (
-            f"To go on with the swarm's data, remove Compose's containers on {self.host}, and deploy "
-            "without --take-over"
+            f"To go on with the swarm's data, stop Compose for good, and deploy with "
+            f"--ignore-node {self.host} and without --take-over"
         )
 
     def check_containers(self, loaded: Loaded) -> None:

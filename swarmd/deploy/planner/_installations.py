@@ -25,14 +25,16 @@ def _read_installations(
     """Return the project's Compose installations, and why each skipped node was not searched."""
     if response is None:
         return [], dict.fromkeys(swarm.nodes, "this manager is too old to ask it: upgrade swarmd")
-    origins = [
+    missing = {key: reason for key, reason in response["Missing"].items() if key in swarm.nodes}
+    return _make_origins(response["Installations"], stack, swarm), missing
+
+
+def _make_origins(installations: Mapping[str, object], stack: str, swarm: Swarm) -> list[Origin]:
+    return [
         Origin(stack, node_id, swarm.names({node_id}), msgspec.convert(found, Installation))
-        for node_id, found in sorted(response["Installations"].items())
+        for node_id, found in sorted(installations.items())
         if node_id in swarm.nodes
     ]
-    return origins, {
-        key: reason for key, reason in response["Missing"].items() if key in swarm.nodes
-    }
 
 
 def _describe_busy(origin: Origin) -> str:
@@ -49,7 +51,8 @@ def find_origin(
             lines = [
                 (
                     f"no node has containers of the Compose project {stack}: check its name with "
-                    "`docker compose ls --all`, and that its host is in `swarmd node ls`"
+                    "`docker compose ls --all`, and that its host is in `swarmd node ls`. If they were "
+                    "removed, let Compose create them there first"
                 ),
                 *(
                     f"  {swarm.names({key})} was not searched: {reason}"
@@ -85,7 +88,11 @@ def check_installations(
     new = [name for name in names if name_in(stack, name) not in swarm.services]
     if not new:
         return
-    origins, missing = _read_installations(facts.find_installations(stack), stack, swarm)
+    response = facts.find_installations(stack)
+    origins, missing = _read_installations(response, stack, swarm)
+    if response:
+        for origin in _make_origins(response.get("Removed", {}), stack, swarm):
+            _check_diverged(facts, origin, loaded, swarm, new)
     if not swarm.services and (origins or _has_old_copies(swarm, stack)):
         _check_returned(facts, stack, origins, swarm)
     for origin in origins:
@@ -107,17 +114,26 @@ def check_installations(
                 ),
             ]
             raise PreconditionError("\n".join(map(one_line, lines)))
-        diverged = origin.find_diverged(loaded, swarm, new)
-        if diverged and not swarm.services and _has_run_again(facts, origin, new):
-            lines = [
-                f"{state}, which has run since its take-over. The swarm's copies lack what it wrote to:",
-                *(f"  {title}" for title in diverged),
-                f"Run `swarmd up --take-over` to go on with Compose's data. {origin.advise_swarm_data()}.",
-            ]
-            raise PreconditionError("\n".join(map(one_line, lines)))
+        _check_diverged(facts, origin, loaded, swarm, new)
         yield one_line(f"{state}. `swarmd up --take-over` replaces it, with its images and data")
     for node_id, reason in missing.items():
         yield from _check_unsearched(stack, loaded, swarm, new, (node_id, reason))
+
+
+def _check_diverged(
+    facts: Facts, origin: Origin, loaded: compose.Loaded, swarm: Swarm, names: Collection[str]
+) -> None:
+    """Refuse to start on the swarm's copies if Compose has gone on with its own."""
+    if swarm.services or {origin.host, origin.node_id}.intersection(swarm.ignored_nodes):
+        return
+    diverged = origin.find_diverged(loaded, swarm, names)
+    if diverged and _has_run_again(facts, origin, names):
+        lines = [
+            f"{origin.stack} has run since its take-over, under Docker Compose on {origin.host}. The swarm lacks what it wrote to:",
+            *(f"  {title}" for title in diverged),
+            f"Run `swarmd up --take-over` to go on with Compose's data. {origin.advise_swarm_data()}.",
+        ]
+        raise PreconditionError("\n".join(map(one_line, lines)))
 
 
 def _has_old_copies(swarm: Swarm, stack: str) -> bool:

@@ -168,7 +168,7 @@ class TakeOver:
                 f"  volume {name} on {self._current_swarm.names(nodes)}"
                 for name, nodes in rivals.items()
             ),
-            f"{self.origin.advise_swarm_data()}. A take-over goes on with Compose's, and sets these aside",
+            "A take-over goes on with Compose's, and sets these aside",
         ]
         return "\n".join(map(one_line, lines))
 

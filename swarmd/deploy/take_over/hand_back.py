@@ -65,9 +65,7 @@ def hand_back(
         raise PreconditionError(_describe(stack, report))
     messages.progress(_describe(stack, report))
     if any(kept.startswith("/") for kept in report.kept):
-        messages.progress(
-            "Keep those paths out of commits and builds, and delete them once all is well."
-        )
+        messages.progress("Keep the folders that were set aside out of commits and builds.")
     messages.progress(
         "The swarm's other volumes stay as old copies, and its backups of the project end. "
         "`swarmd up --take-over` moves it in again."
@@ -76,7 +74,7 @@ def hand_back(
 
 def _describe(stack: str, report: Report) -> str:
     if report.stage is not Stage.DONE:
-        text = f"the hand-back to {report.host} failed: {report.error}. The swarm keeps the project and its data, so you can try again."
+        text = f"the hand-back to {report.host} has not happened: {report.error}. The swarm keeps the project and its data, so you can try again."
     elif report.error:
         text = (
             f"Compose on {report.host} has the data, but did not start: {report.error}. Correct that, "

@@ -1,5 +1,6 @@
 """The leader's record of a project on its way from Docker Compose to the swarm, or back."""
 
+import hashlib
 from collections.abc import Mapping
 from enum import StrEnum
 
@@ -129,11 +130,20 @@ class Site(Record, frozen=True, kw_only=True):
     taken: Mapping[str, Taken] = {}
     #: Compose has started a container since the take-over
     has_run_again: bool = False
+    #: the copied paths with a file that has changed since, each with one such file
+    changed: Mapping[str, str] = {}
+    #: by container, `hash_variable` of its environment
+    variables: Mapping[str, frozenset[bytes]] = {}
     #: the networks that it has to create again
     networks: tuple[str, ...] = ()
     is_origin: bool = False
     #: why the containers could not start
     problem: str = ""
+
+
+def hash_variable(assignment: str) -> bytes:
+    """Lets the leader compare a `NAME=VALUE` that stays on its node."""
+    return hashlib.sha256(assignment.encode(errors="replace")).digest()[:8]
 
 
 def needs_replacement(container: ComposeContainer, hostnames: Mapping[str, str]) -> bool:

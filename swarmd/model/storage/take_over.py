@@ -49,6 +49,8 @@ class Installation(_Message, frozen=True, kw_only=True):
     phase: Phase = Phase.NONE
     #: Compose has started a container since a take-over
     has_run_again: bool = False
+    #: it has run again, and is gone; the containers are those of the take-over
+    is_removed: bool = False
     #: its containers' networks that an overlay can extend → whether that one is internal
     bridges: Mapping[str, bool] = {}
 

@@ -181,6 +181,11 @@ class SimVolumeFiles(Programs):
             else:
                 directories[new] = directories.pop(old)
 
+    async def find_newer(self, source: str, since: Timestamp) -> str:
+        """See `VolumeFiles`.  Writes have no times."""
+        del source, since
+        return ""
+
     async def create_staged(self, root: str, name: str) -> None:
         """See `VolumeFiles`."""
         (await self._work())[f"{root}{_STAGED}{name}"] = ()

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 
 from swarmd.model.base import Record
 from swarmd.model.storage.take_over import Order, Phase
+from swarmd.ports import Timestamp
 from swarmd.ports.compose import ComposeContainer
 
 
@@ -18,6 +19,8 @@ class Journal(Record, frozen=True, kw_only=True):
     networks: Mapping[str, bytes] = {}
     #: by container, its last start before the stop
     last_starts: Mapping[str, str] = {}
+    #: by the host's clock; 0 if a version before 0.5 has made it
+    stopped_at: Timestamp = 0
     #: each copied path → where its links led
     paths: Mapping[str, str] = {}
     #: Compose has started a container since, which may be gone by now

@@ -1,5 +1,6 @@
 """Brings Compose's containers on this node back for a hand-back, as the take-over has recorded them."""
 
+import asyncio
 import contextlib
 import hashlib
 from collections.abc import Collection, Mapping, Sequence
@@ -7,15 +8,17 @@ from itertools import chain
 
 from msgspec.structs import replace
 
-from swarmd.engine.compose import build_replacement_request
+from swarmd.engine.compose import build_replacement_request, list_variables
 from swarmd.errors import PreconditionError
-from swarmd.model.storage.handover import Site, Taken, needs_replacement
+from swarmd.model.storage.handover import Site, Taken, hash_variable, needs_replacement
 from swarmd.model.storage.writers import is_system_path, is_within
 from swarmd.ports.bundle import Ports
 from swarmd.ports.compose import ComposeContainer, ComposeMount
 from swarmd.volumes.take_over._journal import Journal
 from swarmd.volumes.take_over.installation import LocalInstallation, group_by_start_order
 
+#: The leader waits only a little longer for the whole answer.
+_SEARCH_TIMEOUT_S = 5.0
 _BUILT_IN = frozenset({"bridge", "host", "none"})
 
 
@@ -66,10 +69,26 @@ class LocalSite:
             destinations={mount.source: await self._find_destination(mount) for mount in mounts},
             taken=self._list_taken(),
             has_run_again=self._journal.has_compose_run(present),
+            changed=await self._find_changes(),
+            variables={
+                c.name: frozenset(map(hash_variable, list_variables(c)))
+                for c in containers
+                if c.request
+            },
             networks=tuple(missing),
             is_origin=bool(self._journal.containers),
             problem=next(iter(problems), ""),
         )
+
+    async def _find_changes(self) -> dict[str, str]:
+        """A path that cannot be searched in time counts as changed."""
+        paths, files = self._journal.paths.values(), self._ports.volume_files
+        changed = {path: path for path in paths}
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_SEARCH_TIMEOUT_S):
+                for path in paths:
+                    changed[path] = await files.find_newer(path, self._journal.stopped_at)
+        return {path: file for path, file in changed.items() if file}
 
     async def _find_missing_networks(self, containers: Sequence[ComposeContainer]) -> list[str]:
         names = sorted({name for container in containers for name in container.endpoints})

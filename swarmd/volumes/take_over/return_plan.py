@@ -17,7 +17,7 @@ from swarmd.model.settings import is_one_off, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.model.storage.folders import FILE_SUFFIX
-from swarmd.model.storage.handover import Return, Site, Taken, needs_replacement
+from swarmd.model.storage.handover import Return, Site, Taken, hash_variable, needs_replacement
 from swarmd.model.storage.operation import Action, Operation, SlotVolume
 from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volume_record import VolumeRecord
@@ -99,12 +99,14 @@ class ReturnPlan:
 
     Attributes:
         questions: what the user has to accept.
+        alternative: how to avoid those about outdated containers.
     """
 
     def __init__(self, view: View, stack: str, host: Node, site: Site, run: str) -> None:
         self._view, self._stack, self._host, self._site, self._run = view, stack, host, site, run
         self._specs, self._name = _list_specs(view, stack), name_of(host)
         self.questions: list[str] = []
+        self._lines: list[str] = []
         self.hostnames: dict[str, str] = {}
         self._returns: dict[str, Return] = {}
         #: the volumes and the hosts' paths that the tasks write to
@@ -118,11 +120,13 @@ class ReturnPlan:
         self._check_site()
         for spec in self._specs:
             self._add_service(spec)
+        has_differences = bool(self.questions)
         self._add_by_origin()
         self.returns = tuple(self._returns.values())
         self._check_returns()
         self.questions += (*self._ask_about_data(), *self._ask_about_containers())
         self.questions = list(dict.fromkeys(self.questions))
+        self.alternative = advise_new_containers(self._name) if has_differences else ""
 
     def _refuse(self, text: str) -> PreconditionError:
         return PreconditionError(f"{self._stack} is not handed back to {self._name}: {text}")
@@ -160,20 +164,36 @@ class ReturnPlan:
             self.questions.append(f"Compose has no container for {name}, which will not run")
         elif not _has_image_of(containers[1], image):
             self.questions.append(
-                f"{name} has {short_image(image)} in the swarm. Compose's container has another "
-                f"build ({short_image(containers[1].image)}), which may be older than the data"
+                f"{name} has {short_image(image)} in the swarm. Compose's container is not known to "
+                f"have that build: its {short_image(containers[1].image)} may be older than the data"
             )
         for slot in range(1, max(spec.replicas, 1) + 1):
             for mount in list_data_mounts(spec):
                 self._add_mount(spec, slot, mount, containers.get(slot))
         for container in containers.values():
-            if not container.has_run or needs_replacement(container, self.hostnames):
-                for path in _list_unmounted_files(spec, container):
-                    self.questions.append(
-                        f"{container.name} may lack {path} until Compose itself creates it again"
-                    )
+            self._compare_settings(spec, container)
         if options_of(spec).post_start:
             self.questions.append(f"Compose's {name} starts without its post_start hooks")
+
+    def _compare_settings(self, spec: ServiceSpec, container: ComposeContainer) -> None:
+        if names := self._list_other_variables(spec, container):
+            self.questions.append(f"{container.name} lacks the swarm's value of {', '.join(names)}")
+        if any(mount.is_in_container for mount in container.mounts):
+            self._lines.append(
+                f"give {container.service} a volume in its file before Compose recreates it, or it starts empty"
+            )
+        if not container.has_run or needs_replacement(container, self.hostnames):
+            for path in _list_unmounted_files(spec, container):
+                self.questions.append(
+                    f"{container.name} may lack {path} until Compose itself creates it again"
+                )
+
+    def _list_other_variables(self, spec: ServiceSpec, container: ComposeContainer) -> list[str]:
+        own, theirs = spec.task_template.container_spec, self._site.variables.get(container.name)
+        if own is None or theirs is None:
+            return []
+        plain = (item for item in own.env if "=" in item and "{{" not in item)
+        return [item.partition("=")[0] for item in plain if hash_variable(item) not in theirs]
 
     def _add_mount(
         self, spec: ServiceSpec, slot: int, mount: Mount, container: ComposeContainer | None
@@ -294,6 +314,13 @@ class ReturnPlan:
         for item in copied:
             if item.destination.startswith("/") and item.destination not in recorded:
                 yield f"{item.destination} is replaced, although no take-over has recorded that path"
+            if file := self._site.changed.get(item.destination):
+                # The file is left out, so that the question stays the same while the user reads it.
+                self._lines.append(f"{file} may have changed since the take-over")
+                yield (
+                    f"{item.destination} has changes on {self._name}. Those that no `swarmd up` has "
+                    "sent will be only in what is set aside"
+                )
             for path in sorted(self._bound):
                 if is_within(path, item.destination):
                     yield f"{path} is set aside with the folder around it: move it back afterwards"
@@ -327,6 +354,7 @@ class ReturnPlan:
 
     def describe(self) -> Iterator[str]:
         """Yield the plan as lines for the user."""
+        yield from self._lines
         titles = {
             self._site.destinations[mount.source]: f"{mount.target} of {container.name}"
             for container in self._site.containers

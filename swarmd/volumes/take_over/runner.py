@@ -7,6 +7,7 @@ a silent client or a restart of swarmd restores it.  What leaves the application
 import asyncio
 import contextlib
 import logging
+import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from typing import TypeVar
 
@@ -115,12 +116,15 @@ class TakeOvers:
         """The project's installation here.  Raises SwarmError or OSError."""
         previous = self._jobs[project].phase if project in self._jobs else Phase.NONE
         local = LocalInstallation(self._ports, project)
-        installation = await local.describe()
+        installation, journal = await local.describe(), self.get_journal(project)
+        if journal.has_run_again and not installation.containers:
+            removed = tuple([await local.describe_container(c) for c in journal.containers])
+            return Installation(containers=removed, has_run_again=True, is_removed=True)
         if previous in (Phase.NONE, Phase.REVERTED) or self._has_run_again(project, installation):
             installation = await local.add_writes(installation)
         job = self._jobs.get(project)
         if job is None or self._has_run_again(project, installation):
-            has_run = self.get_journal(project).has_compose_run(installation.containers)
+            has_run = journal.has_compose_run(installation.containers)
             return replace(installation, has_run_again=bool(job) and has_run)
         return replace(installation, phase=previous if previous.is_busy else job.phase)
 
@@ -132,6 +136,11 @@ class TakeOvers:
         """The take-overs that have left Compose's containers stopped, and did not complete."""
         for job in self._jobs.values():
             yield from job.list_faults()
+
+    def on_containers_changed(self) -> None:
+        """Look whether Compose has started a project again."""
+        for job in self._jobs.values():
+            job.on_containers_changed()
 
     async def before_removal(self, container_id: str) -> None:
         """Remember that a task has run: with a short history of tasks, nothing else will tell."""
@@ -182,7 +191,9 @@ class _Job:
         self._is_resumed = is_resumed
         self._error = "swarmd was restarted there" if is_resumed and journal.phase.is_busy else ""
         self._revert_error = ""
-        self._is_released = False
+        self._has_news = self._is_compose_running = False
+        #: when the volumes lose their holder; None while Compose's containers exist
+        self._release_at: float | None = None
         #: whether Compose's containers were still as the take-over left them, at the last look
         self._is_left_stopped = False
         #: whether a container that is gone may have written; a restart of swarmd leaves that open
@@ -209,6 +220,8 @@ class _Job:
         elif self._is_left_stopped and self.phase is Phase.REVERTED and self._revert_error:
             detail = self._revert_error
             yield Fault(kind=FaultKind.FAILED_REVERT, subject=self._project, detail=detail)
+        elif self._is_compose_running and self.phase is Phase.DEPLOYED:
+            yield Fault(kind=FaultKind.COMPOSE_RUNS, subject=self._project)
 
     async def note_start(self, container_id: str) -> None:
         """Record whether a task's container may have written to the data."""
@@ -333,7 +346,12 @@ class _Job:
         await self._copies.publish()
         self._enter_phase(Phase.STOPPED)
         await self._wait_until(lambda: self._goal is not Phase.STOPPED)
-        await self._save_phase(Phase.COMMITTED, last_starts=starts, paths=self._copies.paths)
+        await self._save_phase(
+            Phase.COMMITTED,
+            last_starts=starts,
+            paths=self._copies.paths,
+            stopped_at=self._ports.clock.wall(),
+        )
 
     async def _follow_commit(self) -> None:
         """Take the client's next step, or release the volumes once Compose's containers are gone."""
@@ -344,15 +362,30 @@ class _Job:
                 await self._save_phase(Phase.REVERTING)
         elif self._goal is Phase.DEPLOYED and self.phase is Phase.COMMITTED:
             await self._save_phase(Phase.DEPLOYED)
-        elif not await self._order_bell.wait(interval_s):
-            containers = tuple(await self._ports.engine.list_compose_containers(self._project))
-            self._is_left_stopped = bool(containers) and not self.has_run_again(containers)
-            if not self._journal.has_run_again and self._journal.has_compose_run(containers):
-                await self._save_phase(self.phase, has_run_again=True)
-            if not (self._is_released or any(map(self._journal.find_original, containers))):
-                await asyncio.sleep(_CLEANUP_INTERVAL_S)  # Compose removes volumes after containers
-                await self._local.release_volumes()
-                self._is_released = True
+        elif not await self._order_bell.wait(interval_s) or self._has_news:
+            await self._watch_compose()
+
+    def on_containers_changed(self) -> None:
+        if self.phase is Phase.DEPLOYED:
+            self._has_news = True
+            self._order_bell.ring()
+
+    async def _watch_compose(self) -> None:
+        self._has_news, journal, now = False, self._journal, self._ports.clock.monotonic()
+        containers = tuple(await self._ports.engine.list_compose_containers(self._project))
+        self._is_left_stopped = bool(containers) and not self.has_run_again(containers)
+        self._is_compose_running = any(c.is_running and journal.was_taken(c) for c in containers)
+        if not journal.has_run_again and journal.has_compose_run(containers):
+            await self._save_phase(self.phase, has_run_again=True)
+        if any(map(journal.find_original, containers)):
+            self._release_at = None
+        elif self._release_at is None:
+            self._release_at = (
+                now + _CLEANUP_INTERVAL_S / 2
+            )  # Compose removes volumes after containers
+        elif now > self._release_at:
+            await self._local.release_volumes()
+            self._release_at = math.inf
 
     async def _revert(self) -> None:
         """Remove the copies, and restore Compose's containers and networks."""

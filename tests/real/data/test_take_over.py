@@ -153,7 +153,10 @@ def hand_back_and_return(operator: Operator, folder: Path) -> None:
     operator.run(
         1, "swarmd up --take-over -d && docker compose up --no-start --force-recreate --no-build"
     )
-    assert "may be older than the data" in operator.run(1, "swarmd down --hand-back --yes")
+    refusal = operator.run(1, "touch media/edit && swarmd down --hand-back", status=1)
+    assert "may be older than the data" in refusal
+    assert "media has changes" in refusal
+    operator.run(1, "swarmd down --hand-back --yes")
     assert operator.run(1, "docker compose exec app hostname") == hostname
     assert operator.run(1, f"docker compose exec app sh -c '{READ}'").split() == list_expected(10)
     operator.run(1, "docker compose down --timeout 1 && docker network rm takes-its-subnet")
@@ -168,6 +171,7 @@ services:
     init: true
     command: sh -c 'mkdir /uploads; echo photo > /uploads/a; echo x > /tmp/x; exec sleep 1000'
     labels: {traefik.enable: "true"}
+    network_mode: service:store
     volumes: ["/var/run/docker.sock:/docker.sock"]
 """
 #: Like Redis 8, it declares no volume, and saves when it stops.

@@ -86,6 +86,7 @@ class MovingBlog(Blog):
         self.check_runs_under("swarm")
 
     def start_by_hand(self) -> None:
+        self.engine.missed_events = 0
         self.site.swarm.loop.call_soon(self.engine.started, self.engine.containers[ID])
         self.user.wait(3)
 
@@ -286,7 +287,8 @@ def test_if_both_sides_have_written_the_user_chooses(
         blog.ok(f"{TAKE_OVER} --replace")
     else:
         blog.engine.lose(ID)
-        blog.ok("swarmd up -d")
+        assert "--ignore-node h2" in blog.refused("swarmd up -d")
+        blog.ok("swarmd up -d --ignore-node h2")
     ((_, engine),) = blog.list_running()
     served = engine.directories[volume_path("blog_dir.media")]
     assert (of_compose in served, of_swarm in served) == (winner == "compose", winner == "swarm")
@@ -326,9 +328,9 @@ def test_a_folder_that_is_bound_again_keeps_its_files(blog: MovingBlog) -> None:
 
 def test_composes_writes_are_remembered_beyond_its_containers(blog: MovingBlog) -> None:
     blog.move_in()
-    blog.ok("swarmd down")
     blog.start_by_hand()
-    blog.user.wait(70)
+    blog.user.wait(25)
+    assert "critical: blog also runs under Docker Compose on h2" in list_problems(blog)
     assert find_commands(blog.refused(HAND_BACK)) == ["docker compose -p blog stop"]
     blog.engine.exited(ID, 0)
     blog.engine.containers[ID] = replace(blog.engine.containers[ID], started_at=0)
@@ -346,3 +348,11 @@ def test_no_returned_link_leads_a_mount_elsewhere(blog: MovingBlog, monkeypatch)
     monkeypatch.setattr("swarmd.sim.fakes.volumes.SimVolumeFiles.resolve", resolve)
     assert "is a link to /root" in blog.refused(HAND_BACK)
     blog.check_runs_under("swarm")
+
+
+def test_a_variable_that_was_deployed_since_is_named(blog: MovingBlog) -> None:
+    (made,) = blog.engine.projects["blog"]
+    blog.engine.projects["blog"] = [replace(made, request='{"Env": ["A=1", "PASSWORD=old"]}')]
+    blog.write_file(environment={"A": "1", "PASSWORD": "new"})
+    blog.move_in()
+    assert "lacks the swarm's value of PASSWORD\n" in blog.refused(HAND_BACK)
