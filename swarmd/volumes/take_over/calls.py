@@ -1,6 +1,7 @@
 """A manager asks the nodes for a project's installations and passes orders on, and they answer."""
 
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.features import TAKE_OVER_LEVEL
@@ -15,12 +16,13 @@ from swarmd.peers.pool import ConnectionPool, address_of
 from swarmd.ports import Peer, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.store.view import View
-from swarmd.volumes.take_over._hand_back import HandBack
-from swarmd.volumes.take_over._site import LocalSite
 from swarmd.volumes.take_over.copies import RemoveVolume
 from swarmd.volumes.take_over.runner import TakeOvers
 from swarmd.volumes.transfer import Transfers
 from swarmd.wire.packed import pack, unpack
+
+if TYPE_CHECKING:
+    from swarmd.volumes.take_over._hand_back import HandBack
 
 _CALL_TIMEOUT_S: Seconds = 20.0
 #: Well below the time that a request to the leader may take.
@@ -60,6 +62,8 @@ class TakeOverCalls:
         return pack(await self.own.follow(*unpack(payload, tuple[str, Order])))
 
     async def _handle_site(self, _peer: Peer, payload: bytes) -> bytes:
+        from swarmd.volumes.take_over._site import LocalSite  # noqa: PLC0415 - seldom used
+
         project = unpack(payload, str)
         try:
             return pack(
@@ -70,6 +74,8 @@ class TakeOverCalls:
 
     async def _handle_hand_back(self, _peer: Peer, payload: bytes) -> bytes:
         """Compose's node works on the stage.  The others let it fetch their volumes."""
+        from swarmd.volumes.take_over._hand_back import HandBack  # noqa: PLC0415 - seldom used
+
         record, addresses = unpack(payload, tuple[Handover, dict[str, str]])
         if record.node_id != (node_id := self._identity().node_id):
             for item in record.returns:

@@ -149,7 +149,7 @@ def hand_back_and_return(operator: Operator, folder: Path) -> None:
     assert "declared..2 on" in operator.run(1, "cd laptop && swarmd up --take-over -d --replace")
     check_data(operator, stops=7)
     assert operator.run(1, "swarmd exec app hostname") == hostname
-    operator.run(1, "docker network create takes-its-subnet && swarmd down --hand-back")
+    operator.run(1, "docker network create takes-its-subnet && swarmd down --hand-back -y")
     operator.run(
         1, "swarmd up --take-over -d && docker compose up --no-start --force-recreate --no-build"
     )
