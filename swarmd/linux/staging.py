@@ -3,13 +3,14 @@
 Other users may own the folders on the way.  So each part of a path is opened from the one before,
 and no link is followed.  A folder keeps its inode, because shells and containers may have it open.
 """
+# ruff: noqa: PTH104, PTH208 - a `Path` for each entry of a large folder would add to the downtime
 
 import contextlib
 import ctypes
 import errno
 import os
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from swarmd.errors import ProgramError
@@ -123,22 +124,26 @@ def _replace_entries(target: Path, staged: Path, kept: Path, area: Path) -> None
         (parent / target.name).mkdir(exist_ok=True)
     with _pin(target) as folder, contextlib.ExitStack() as stack:
         renames = []
-        if old := [entry for entry in folder.iterdir() if target / entry.name != area]:
+        if old := set(os.listdir(folder)) - {area.name if area.parent == target else ""}:
             (stack.enter_context(_pin(kept.parent)) / kept.name).mkdir(_PRIVATE)
             _check_private(aside := stack.enter_context(_pin(kept)), kept)
             if kept.parent == target.parent:
                 _copy_access(folder, aside)
-            renames = [(entry, aside / entry.name) for entry in old]
-        _rename_all(renames + [(entry, folder / entry.name) for entry in staged.iterdir()])
+            renames = _pair(old, folder, aside)
+        _rename_all(renames + _pair(os.listdir(staged), staged, folder))
         _copy_access(staged, folder)
 
 
-def _rename_all(renames: Sequence[tuple[Path, Path]]) -> None:
+def _pair(names: Iterable[str], source: Path, target: Path) -> list[tuple[str, str]]:
+    return [(f"{source}/{name}", f"{target}/{name}") for name in names]
+
+
+def _rename_all(renames: Sequence[tuple[Path | str, Path | str]]) -> None:
     """All or none: a database would take a folder that is left empty for a new one."""
     with contextlib.ExitStack() as undo:
         for old, new in renames:
-            old.rename(new)
-            undo.callback(new.rename, old)
+            os.rename(old, new)
+            undo.callback(os.rename, new, old)
         undo.pop_all()
 
 

@@ -31,7 +31,7 @@ from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import FOLDERS_LEVEL
 from swarmd.model.storage.folders import STORE_SUFFIX, UNKNOWN_VERSION, find_versions
-from swarmd.model.storage.merge import Entries, FolderQuery
+from swarmd.model.storage.merge import Entries, FolderQuery, FolderState
 from swarmd.model.storage.volumes import expand_slot, volumes
 from swarmd.model.storage.writers import is_within
 from swarmd.ports.trees import ROOT
@@ -120,6 +120,8 @@ class FolderPlanner:
             return item
         if item.node_id and not item.obstacle:
             item.state = self.facts.fetch_folder_state(folder.volume, item.node_id)
+        if folder.volume in self._adopted:  # a volume from an earlier take-over is set aside
+            item.state = FolderState(stored=item.state.stored)
         item.update = self._plan_update(item)
         if version := item.update.version:
             version = msgspec.structs.replace(version, follows_unversioned="" in deployed.values())

@@ -88,10 +88,10 @@ async def test_a_mount_point_keeps_its_former_content_inside(data: Path, tmp_pat
 async def test_a_failed_rename_leaves_the_folder_as_it_was(
     data: Path, tmp_path: Path, monkeypatch
 ) -> None:
-    rename = Path.rename
+    rename = os.rename
     await stage(data, tmp_path / "volume")
     monkeypatch.setattr(
-        Path, "rename", lambda old, new: rename(old, new / "x" if old.name == "new" else new)
+        os, "rename", lambda old, new: rename(old, f"{new}/x" if old.endswith("/new") else new)
     )
     with pytest.raises(FileNotFoundError):
         await install(data)
