@@ -116,7 +116,8 @@ class ProjectPlan(planner.Plan):
         if on_accepted:
             on_accepted()
         if switch := self._make_switch(messages):
-            extend_bridges(self.client, self.shared)
+            if self.shared:
+                extend_bridges(self.client, self.shared)
             switch.release_swarm_copies()
         copies = PendingCopies(self.client, self.project.name)
         specs = self.prepare(messages, is_build_quiet=is_build_quiet, copies=copies)
@@ -251,8 +252,10 @@ class ProjectPlan(planner.Plan):
     ) -> PlannedClient:
         planned = PlannedClient(self.client.host, self.take_over.networks if self.take_over else ())
         with name_missing_grants(self.client, lambda: specs, builds=self.needs_build):
-            create_extensions(planned, self.shared)
-            self._write(planned, self.shared.assume_created(specs), options, messages)
+            if self.shared:
+                create_extensions(planned, self.shared)
+                specs = self.shared.assume_created(specs)
+            self._write(planned, specs, options, messages)
         return planned
 
     def _write(

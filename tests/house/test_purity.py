@@ -113,7 +113,7 @@ IO = {
     "volumes": "archives catalog images local loop report runner steps transfer restic volume_files",
     "volumes.mirrors": "_pool_health keeper pool streams",
     "volumes.stamps": "keeper",
-    "volumes.take_over": "_hand_back installation runner",
+    "volumes.take_over": "_hand_back _site installation runner",
 }
 
 

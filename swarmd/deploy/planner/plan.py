@@ -71,7 +71,7 @@ class Plan:
     deployed: DeployedProject = field(default_factory=DeployedProject)
     #: the last specs of the services that are new, but were deployed before a `down`
     former_specs: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
-    shared: SharedNetworks
+    shared: SharedNetworks | None = None
     #: those that the steps have given so far
     warnings: list[str] = field(default_factory=list)
     binds: Binds = field(default_factory=Binds)
@@ -96,7 +96,8 @@ class Plan:
             if is_followed and line.endswith(EMPTY_MOUNT):
                 yield f"{line}: commit it, or make it a secret or a config"
         yield from self.tasks.warnings(self.specs)
-        yield from self.shared.list_warnings(self.specs)
+        if self.shared:
+            yield from self.shared.list_warnings(self.specs)
         if self.volumes:
             yield from self.volumes.warnings()
         if self.take_over:
@@ -125,7 +126,8 @@ class Plan:
         """Yield the plan as lines for the user."""
         if self.take_over:
             yield from self.take_over.describe()
-        yield from self.shared.describe()
+        if self.shared:
+            yield from self.shared.describe()
         yield from self.folders.describe()
         yield from self.binds.describe()
         yield from self.data.lines()

@@ -113,10 +113,8 @@ class Switch:
                 self._is_with_leader = is_outage(error)
                 raise
             self._messages.warn(TOO_LARGE_WARNING)
-            self._answer, is_whole = (
-                self._client.post(self._watch.path, body, self._node_query),
-                False,
-            )
+            self._answer = self._client.post(self._watch.path, body, self._node_query)
+            is_whole = False
         if (report := self._await_leader()).error:
             raise PreconditionError(
                 one_line(f"the take-over failed on {report.host}: {report.error}")
@@ -166,9 +164,8 @@ class Switch:
             return
         self._report(self._texts[Stage.COPYING])
         self._advance_to(Phase.COPIED)
-        self._client.list(
-            "/services", self._stack_filter
-        )  # nothing stops unless the leader answers
+        # Nothing stops unless the leader answers.
+        self._client.list("/services", self._stack_filter)
         self._report(self._texts[Stage.STOPPING])
         self._advance_to(Phase.STOPPED)
         self._advance_to(Phase.COMMITTED)
@@ -203,8 +200,9 @@ class Switch:
         try:
             if self._is_with_leader:
                 self._answer = self._watch.cancel() or self._answer
-                if self._answer:
-                    self._await_leader()
+                if self._answer is None:  # an order to revert could meet a completed take-over
+                    return "No data is lost. `swarmd stack ls` shows whether the swarm has the project."
+                self._await_leader()
         except SwarmError as error:
             return f"No data is lost, and the leader completes or reverts the take-over ({error})."
         host, phase = self._origin.host, self._status.phase

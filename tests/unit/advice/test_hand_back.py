@@ -356,3 +356,13 @@ def test_a_variable_that_was_deployed_since_is_named(blog: MovingBlog) -> None:
     blog.write_file(environment={"A": "1", "PASSWORD": "new"})
     blog.move_in()
     assert "lacks the swarm's value of PASSWORD\n" in blog.refused(HAND_BACK)
+
+
+def test_a_take_over_whose_first_answer_is_lost_is_not_reverted(blog: MovingBlog) -> None:
+    def hang() -> None:
+        blog.user.wait(40)
+        raise KeyboardInterrupt
+
+    blog.after("copying", hang)
+    assert "`swarmd stack ls` shows" in blog.refused(TAKE_OVER)
+    blog.check_runs_under("swarm")
