@@ -30,6 +30,7 @@ def test_the_requests_for_an_unchanged_project(shop: Shop) -> None:
         f"GET {stack}/project",
         "GET /services",
         "GET /nodes",
+        "GET /networks",  # even the default network may be shared with Compose
         "GET /swarmd/versions",
         f"GET {stack}/progress",
         f"POST {stack}/pull",

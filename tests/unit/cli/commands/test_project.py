@@ -139,7 +139,8 @@ def test_up_starts_no_stopped_server_without_its_anonymous_volume(
     cli: Cli, *, is_anonymous: bool
 ) -> None:
     Path("compose.yaml").write_text("services: {db: {image: a}}")
-    deployed = {"ID": "s", "Spec": {"Name": "shop_db", "Labels": {}, "TaskTemplate": {}}}
+    template = {"ContainerSpec": {"Image": "a"}}
+    deployed = {"ID": "s", "Spec": {"Name": "shop_db", "Labels": {}, "TaskTemplate": template}}
     stopped = {"ID": "s", "Name": "shop_db", "Text": "completed in 9 s", "StoppedSlots": 1}
     volume = {"Name": "0f", "UsedBy": ["shop_db.1"], "IsAnonymous": is_anonymous}
     volume |= {"NodeID": node()["ID"], "State": "idle"}
