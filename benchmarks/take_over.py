@@ -15,7 +15,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from benchmarks.peers import arguments, dockerd, form, hosts, swarmd_on
+from benchmarks.peers import arguments, dockerd, form, hosts, swarmd_on, until
 
 _PAGE_BYTES, _CHUNK_BYTES = 8192, 1 << 20
 _LONG_AGO = 10**9
@@ -58,8 +58,7 @@ def _fill(folder: Path, size_bytes: int, files: int) -> str:
 def _await_start(data: Path) -> float:
     """Return the seconds from the last stop to the following start, over a second after that."""
     started, stopped = data / "started", data / "stopped"
-    while not (started.exists() and started.stat().st_mtime > stopped.stat().st_mtime):
-        time.sleep(0.1)
+    until(lambda: started.stat().st_mtime > stopped.stat().st_mtime)
     time.sleep(1.1)  # the container compares whole seconds
     return started.stat().st_mtime - stopped.stat().st_mtime
 
@@ -94,8 +93,7 @@ def main() -> None:
         def measure(old: Path, new: Path, *command: str) -> None:
             _await_start(old)
             (control / "go").touch()
-            while (old / "0").stat().st_mtime < (control / "go").stat().st_mtime:
-                time.sleep(0.1)
+            until(lambda: (old / "0").stat().st_mtime >= (control / "go").stat().st_mtime)
             began = time.perf_counter()
             run(sys.executable, "-m", "swarmd", *command)
             total_s, away_s = time.perf_counter() - began, _await_start(new)

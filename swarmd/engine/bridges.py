@@ -8,6 +8,7 @@ from swarmd.engine.version import OLDEST_API, parse_version
 from swarmd.model.names import PREDEFINED_NETWORKS
 from swarmd.model.networking.devices import NETWORK_LABEL
 from swarmd.ports import Engine
+from swarmd.wire.container_networks import GATEWAY_PRIORITY
 
 _ICC_OPTION = "com.docker.network.bridge.enable_icc"
 #: With their defaults.  They apply to a container only while the bridge is its gateway.
@@ -16,7 +17,6 @@ _GATEWAY_OPTIONS = {
     "com.docker.network.bridge.enable_ip_masquerade": "true",
     "com.docker.network.bridge.gateway_mode_ipv4": "nat",
 }
-_GATEWAY_PRIORITY_API = (1, 48)
 
 
 async def find_bridges(engine: Engine, names: Iterable[str]) -> dict[str, bool]:
@@ -40,4 +40,4 @@ async def _keeps_limits(engine: Engine, options: Mapping[str, str]) -> bool:
     """An older engine may make the overlay the gateway, and so open ports that were private."""
     if all(options.get(key, default) == default for key, default in _GATEWAY_OPTIONS.items()):
         return True
-    return (parse_version((await engine.info()).api_version) or OLDEST_API) >= _GATEWAY_PRIORITY_API
+    return (parse_version((await engine.info()).api_version) or OLDEST_API) >= GATEWAY_PRIORITY

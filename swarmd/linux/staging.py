@@ -6,7 +6,6 @@ and no link is followed.  A folder keeps its inode, because shells and container
 # ruff: noqa: PTH104, PTH208 - a `Path` for each entry of a large folder would add to the downtime
 
 import contextlib
-import ctypes
 import errno
 import os
 import shutil
@@ -15,6 +14,7 @@ from pathlib import Path
 
 from swarmd.errors import ProgramError
 from swarmd.linux.confinement import list_mounts
+from swarmd.linux.trees import sync_file_system
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 _PRIVATE = 0o700
@@ -105,8 +105,7 @@ def install(root: str, name: str, path: str, suffix: str, file_name: str) -> str
             _replace_file(target, Path(staged, file_name), beside / kept.name)
         else:
             _replace_entries(target, Path(staged), kept, area)
-        if ctypes.CDLL(None, use_errno=True).syncfs(int(beside.name)):
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), path)
+        sync_file_system(int(beside.name), path)
         return str(kept) if os.path.lexists(beside / kept.name) else ""
 
 

@@ -156,14 +156,19 @@ class _HostTree:
             old.rename(new)
 
     def sync(self) -> None:
-        if ctypes.CDLL(None, use_errno=True).syncfs(self._descriptor):
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        sync_file_system(self._descriptor)
 
     def discard_staged(self) -> None:
         """Also what a crash has left."""
         if self._staging.exists() and any(self._staging.iterdir()):
             shutil.rmtree(self._staging)
             self._staging.mkdir(mode=0o700)
+
+
+def sync_file_system(descriptor: int, path: str | None = None) -> None:
+    """Flush the file system of an open file.  Raises an OSError that names `path`."""
+    if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), path)
 
 
 def _split(path: str) -> list[str]:

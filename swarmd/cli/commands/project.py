@@ -184,10 +184,11 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
 
 def _settle_conflict(plan: ProjectPlan, flags: Mapping[str, Any]) -> None:
     """If Compose and the swarm have both written, only the user may choose."""
-    conflict = plan.take_over.describe_conflict() if plan.take_over else ""
-    if conflict and (flags["dry_run"] or flags["replace"]):
+    if not plan.take_over or not (conflict := plan.take_over.describe_conflict()):
+        return
+    if flags["dry_run"] or flags["replace"]:
         _warn(f"{conflict[0].upper()}{conflict[1:]}")
-    elif conflict and plan.take_over:
+    else:
         confirm(
             f"{conflict}. {one_line(plan.take_over.origin.advise_swarm_data())}",
             "go on with Compose's data",

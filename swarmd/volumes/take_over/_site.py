@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from swarmd.engine.compose import build_replacement_request, list_variables
 from swarmd.errors import PreconditionError
+from swarmd.model.names import PREDEFINED_NETWORKS
 from swarmd.model.storage.handover import Site, Taken, hash_variable, needs_replacement
 from swarmd.model.storage.writers import is_system_path, is_within
 from swarmd.ports.bundle import Ports
@@ -19,7 +20,6 @@ from swarmd.volumes.take_over.installation import LocalInstallation, group_by_st
 
 #: The leader waits only a little longer for the whole answer.
 _SEARCH_TIMEOUT_S = 5.0
-_BUILT_IN = frozenset({"bridge", "host", "none"})
 
 
 def _name_volume(mount: ComposeMount) -> str:
@@ -172,7 +172,7 @@ class LocalSite:
             await self._engine.remove_container(container.id, keeps_volumes=True)
         created = await self._engine.create_container(container.name, request)
         for network in sorted(
-            container.endpoints.keys() - self._journal.networks.keys() - _BUILT_IN
+            container.endpoints.keys() - self._journal.networks.keys() - set(PREDEFINED_NETWORKS)
         ):
             endpoint = container.endpoints[network].replace(container.id, created)
             await self._engine.connect_network(network, endpoint.encode())
