@@ -109,7 +109,10 @@ class VolumeFiles(Protocol):
         ...
 
     async def find_newer(self, source: str, since: Timestamp) -> str:
-        """Any file at or below a host's path that was modified after that time; else empty."""
+        """Any file at or below a host's path that was modified after that time; else empty.
+
+        Raises ProgramError if the search fails.
+        """
         ...
 
     async def create_staged(self, root: str, name: str) -> None:

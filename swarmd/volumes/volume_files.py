@@ -226,7 +226,9 @@ class HostVolumeFiles:
         """See `VolumeFiles`."""
         lines: list[bytes] = []
         newer = ("-type", "f", "-newermt", f"@{since / 10**9:.6f}")
-        await programs.run(("find", source, *newer, "-print", "-quit"), stdout=lines.append)
+        ended = await programs.run(("find", source, *newer, "-print", "-quit"), stdout=lines.append)
+        if ended.status and not await asyncio.to_thread(_is_absent, Path(source)):
+            raise _failure("find", ended)
         return lines[0].decode(errors="replace") if lines else ""
 
     async def create_staged(self, root: str, name: str) -> None:
@@ -258,6 +260,14 @@ async def _outdate_recent_files(path: str, since: Timestamp) -> None:
     """Writes to a mapped file change its time only once.  A wrong time makes rsync compare it."""
     newer = ("-type", "f", "-newermt", f"@{since // 10**9 - _ROUNDING_S}")
     await _run(path, "find", ".", *newer, "-exec", "touch", "--date=@1", "{}", "+")
+
+
+def _is_absent(path: Path) -> bool:
+    try:
+        path.lstat()
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
 
 
 def _resolve(path: Path) -> str:

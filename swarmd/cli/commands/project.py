@@ -367,7 +367,8 @@ def _remove_with_volumes(
     is_own = own_volumes(project.name, swarm, loaded, are_its_files=are_its_files)
     listed = swarm.volumes()
     named = [volume for volume in listed["Volumes"] if is_own(volume["Name"])]
-    if (handover := fetch_project(client, project.name).handover) and handover.is_returned:
+    handover = fetch_project(client, project.name).handover
+    if is_returned := bool(handover and handover.is_returned):
         click.echo("Docker Compose has the project's data, so only old copies are deleted.")
         named = [volume for volume in named if volume["State"] == "old copy"]
     volumes = list(skip_foreign_volumes(project.name, named, PRINTED))
@@ -389,7 +390,7 @@ def _remove_with_volumes(
         remove_app_record(client, project.name, PRINTED)
     if generated:
         has_data = may_leave_data(project.name, swarm, loaded if are_its_files else None, volumes)
-        remove_generated(client, generated, PRINTED, has_data=has_data or bool(kept))
+        remove_generated(client, generated, PRINTED, has_data=has_data or is_returned or bool(kept))
     if problems:
         raise SeveralError(problems)
 

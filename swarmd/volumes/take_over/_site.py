@@ -9,7 +9,7 @@ from itertools import chain
 from msgspec.structs import replace
 
 from swarmd.engine.compose import build_replacement_request, list_variables
-from swarmd.errors import PreconditionError
+from swarmd.errors import PreconditionError, ProgramError
 from swarmd.model.names import PREDEFINED_NETWORKS
 from swarmd.model.storage.handover import Site, Taken, hash_variable, needs_replacement
 from swarmd.model.storage.writers import is_system_path, is_within
@@ -81,13 +81,14 @@ class LocalSite:
         )
 
     async def _find_changes(self) -> dict[str, str]:
-        """A path that cannot be searched in time counts as changed."""
+        """A path that cannot be searched, or not in time, counts as changed."""
         paths, files = self._journal.paths.values(), self._ports.volume_files
         changed = {path: path for path in paths}
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_SEARCH_TIMEOUT_S):
                 for path in paths:
-                    changed[path] = await files.find_newer(path, self._journal.stopped_at)
+                    with contextlib.suppress(ProgramError):
+                        changed[path] = await files.find_newer(path, self._journal.stopped_at)
         return {path: file for path, file in changed.items() if file}
 
     async def _find_missing_networks(self, containers: Sequence[ComposeContainer]) -> list[str]:

@@ -43,7 +43,8 @@ def advise_new_containers(host: str) -> str:
     """How to hand a project back to other containers than those from before its take-over."""
     return (
         f"run `docker compose up --no-start --force-recreate` with the current files "
-        f"on {host}, then `swarmd down --hand-back`"
+        f"on {host} (first save any files that its old containers have outside volumes), "
+        "then `swarmd down --hand-back`"
     )
 
 

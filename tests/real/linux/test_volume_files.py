@@ -338,3 +338,15 @@ async def test_files_are_staged_under_the_selinux_label_of_their_volume(
     os.setxattr(volume, "security.selinux", label)
     await FILES.edit([str(volume)], lambda tree: tree.put("new", Entry(EntryKind.DIRECTORY)))
     assert os.getxattr(volume.with_name("swarmd-staging"), "security.selinux") == label
+
+
+def test_a_search_for_newer_files_reports_its_failure(tmp_path: Path) -> None:
+    def find(name: str, since_s: int) -> str:
+        return asyncio.run(FILES.find_newer(str(tmp_path / name), since_s * 10**9))
+
+    (file := tmp_path / "file").touch()
+    os.utime(file, (20, 20))
+    assert (find("", 10), find("", 30), find("removed", 10)) == (str(file), "", "")
+    (tmp_path / "loop").symlink_to("loop")
+    with pytest.raises(ProgramError, match="find failed"):
+        find("loop/folder", 10)

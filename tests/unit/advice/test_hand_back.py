@@ -6,11 +6,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from swarmd.errors import EngineError
+from swarmd.errors import EngineError, ProgramError
 from swarmd.ports.compose import ComposeMount
 from swarmd.ports.meters import DiskSpace
 from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.fakes.engine_state import volume_path
+from swarmd.sim.fakes.volumes import SimVolumeFiles
 from tests.advice import find_commands
 from tests.unit.advice.compose_blog import (
     ANONYMOUS,
@@ -315,6 +316,28 @@ def test_tidying_the_swarm_spares_composes_volume(blog: MovingBlog) -> None:
     blog.ok("swarmd down --volumes")
     assert read_rows(blog.engine, volume_path("blog_rows")) == blog.rows
     assert "blog_rows" not in blog.other.engine.volumes
+
+
+def test_a_generated_password_stays_while_compose_has_the_data(blog: MovingBlog) -> None:
+    blog.move_in()
+    blog.ok(HAND_BACK)
+    blog.ok("swarmd secret create --generate password -l com.docker.stack.namespace=blog blog_pw")
+    blog.engine.lose(ID)
+    blog.engine.volumes.clear()  # only the folder is left, which the swarm does not list
+    blog.ok("swarmd down --volumes")
+    assert "blog_pw" in blog.ok("swarmd secret ls")
+
+
+def test_a_folder_that_cannot_be_searched_counts_as_changed(
+    blog: MovingBlog, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def find_newer(*_: object) -> str:
+        raise ProgramError("find failed: Input/output error")
+
+    blog.move_in()
+    monkeypatch.setattr(SimVolumeFiles, "find_newer", find_newer)
+    assert "/media has changes on h2" in blog.refused(HAND_BACK)
+    blog.check_runs_under("swarm")
 
 
 def test_a_folder_that_is_bound_again_keeps_its_files(blog: MovingBlog) -> None:
