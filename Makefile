@@ -1,5 +1,5 @@
 # `make demo` shows a swarm of three hosts on this machine.  `make check`, `make test` and `make test-all` run more and more of
-# the tests, and install what they need (docs/contributing.md).
+# the tests, and install what they need (docs/design/contributing.md).
 
 PYTHON ?= python3
 VENV ?= .venv
@@ -31,7 +31,7 @@ package-arm64: setup
 	@tools/system arm64
 	tools/package-arm64 $(VENV) dist
 
-# All files of a release, in dist/release (docs/releasing.md).  SIGNING_KEY=FINGERPRINT names a key of gpg.
+# All files of a release, in dist/release (docs/design/releasing.md).  SIGNING_KEY=FINGERPRINT names a key of gpg.
 ARCHITECTURES = amd64 arm64
 FOREIGN_ARCHITECTURES = $(filter-out $(shell dpkg --print-architecture 2>/dev/null),$(ARCHITECTURES))
 release: releasable package $(if $(filter arm64,$(FOREIGN_ARCHITECTURES)),package-arm64)

@@ -1,6 +1,6 @@
 """swarmd: Docker Swarm mode as one daemon beside a stock Docker Engine.
 
-Read `docs/architecture.md` for the design and the layers of packages, `docs/words.md` for the terms.
+Read `docs/design/architecture.md` for the design and the layers of packages, `docs/reference/words.md` for the terms.
 Each package's `__init__.py` lists its modules.
 
     cli         the command line: commands, flags, and all that they print

@@ -38,7 +38,7 @@ WAS_REMOVED = "was removed from the swarm"
 
 
 class ErrorCode(StrEnum):
-    """What went wrong, for programs.  The values are part of the API, and docs/api.md explains each."""
+    """What went wrong, for programs.  The values are part of the API, and docs/reference/api.md explains each."""
 
     # The codes of the classes below.
     UNKNOWN = "unknown"

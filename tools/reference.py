@@ -1,4 +1,4 @@
-"""`python -m tools.reference` writes docs/commands.md, and the table in docs/settings.md."""
+"""`python -m tools.reference` writes docs/reference/commands.md, and the table in docs/reference/settings.md."""
 
 import inspect
 import re
@@ -12,7 +12,7 @@ from swarmd.cli.help.page import DURATION_NOTE, group_commands, group_options, l
 from swarmd.cli.main import root
 from swarmd.model.settings import SETTINGS
 
-PAGE = Path(__file__).parents[1] / "docs" / "commands.md"
+PAGE = Path(__file__).parents[1] / "docs/reference/commands.md"
 SETTINGS_PAGE = PAGE.with_name("settings.md")
 
 _INTRODUCTION = f"""\

@@ -1,4 +1,4 @@
-"""The tiers of the tests, and the shards of the slow tier (docs/contributing.md).
+"""The tiers of the tests, and the shards of the slow tier (docs/design/contributing.md).
 
 Files are named by their path from the project's root.  `tests/selection.py` applies this to pytest.
 """

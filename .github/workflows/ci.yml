@@ -1,4 +1,4 @@
-# Checked by actionlint, but never run on GitHub (docs/releasing.md).
+# Checked by actionlint, but never run on GitHub (docs/design/releasing.md).
 name: CI
 
 on:

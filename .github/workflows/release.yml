@@ -1,4 +1,4 @@
-# Checked by actionlint, but never run on GitHub.  docs/releasing.md names the settings that it needs.
+# Checked by actionlint, but never run on GitHub.  docs/design/releasing.md names the settings that it needs.
 name: Release
 
 on:

@@ -6,7 +6,7 @@
 #   swarmd exec pg_patroni.1 patronictl list
 #
 # Services in the network `database` reach the primary as postgresql://app@db/app, with db_password.
-# See docs/patroni.md.
+# See docs/reference/patroni.md.
 
 x-image: &image ${PATRONI_IMAGE:-patroni}
 

@@ -4,7 +4,7 @@
 #   swarmd exec replicated-db_db.1 sh -c 'echo colour=blue >> /data/log'
 #   sleep 2; swarmd exec replicated-db_db.1 wget -qO- http://db-3/log
 #
-# A shell script stands in for the database, and has no failover. See docs/stateful.md.
+# A shell script stands in for the database, and has no failover. See docs/reference/stateful.md.
 
 services:
   db:

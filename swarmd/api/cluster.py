@@ -236,7 +236,7 @@ def _read_source(request: Request) -> str:
 
 
 def _author(request: Request) -> Author:
-    """Who asked and from where ("uid=0@unix"), and the terms of the deployment (docs/api.md)."""
+    """Who asked and from where ("uid=0@unix"), and the terms of the deployment (docs/reference/api.md)."""
     principal = f"{request.principal}@{request.origin}"
     if not (header := request.header(DEPLOYMENT_HEADER)):
         return Author(principal)

@@ -1,4 +1,4 @@
-"""The answers of swarmd's own calls as types, with the keys that a deployment reads (docs/api.md).
+"""The answers of swarmd's own calls as types, with the keys that a deployment reads (docs/reference/api.md).
 
 `compose.api` has Docker's objects.  An answer is cast once, where it is fetched.
 """

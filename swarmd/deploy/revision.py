@@ -109,7 +109,7 @@ class DeploymentClient(Client):
 
 
 def terms_of(message: str, *, is_atomic: bool, timeout: int) -> list[str]:
-    """The parameters of the deployment header, which each request carries (docs/api.md)."""
+    """The parameters of the deployment header, which each request carries (docs/reference/api.md)."""
     if len(message) > MESSAGE_CHARS:
         raise InvalidArgumentError(
             f"the message has more than {MESSAGE_CHARS} characters: shorten it"

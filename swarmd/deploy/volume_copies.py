@@ -22,7 +22,7 @@ OnProgress = Callable[[Operation], None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """A volume, as `POST /swarmd/operations` names it (docs/api.md)."""
+    """A volume, as `POST /swarmd/operations` names it (docs/reference/api.md)."""
 
     #: a slot, a service or a volume
     slot: str

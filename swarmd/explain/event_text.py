@@ -129,7 +129,7 @@ class ShownReason(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class ShownEvent(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
-    """An event as the API returns it (docs/api.md)."""
+    """An event as the API returns it (docs/reference/api.md)."""
 
     number: int
     time: str

@@ -33,7 +33,7 @@ from swarmd.store.view import View
 
 
 class Outcome(StrEnum):
-    """What becomes of the tasks that stop.  docs/api.md explains each."""
+    """What becomes of the tasks that stop.  docs/reference/api.md explains each."""
 
     MOVES = "moves"
     STARTS_EMPTY = "starts-empty"

@@ -20,7 +20,7 @@ _STATES = ("running", "waiting", "failed", "stopped", "complete")
 
 
 class Run(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
-    """A run as the API returns it (docs/api.md)."""
+    """A run as the API returns it (docs/reference/api.md)."""
 
     number: int
     began_at: str

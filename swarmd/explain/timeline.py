@@ -14,7 +14,7 @@ from swarmd.wire.times import rfc3339
 
 
 class Deployment(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
-    """A change of what a service's tasks run, as the API returns it (docs/api.md)."""
+    """A change of what a service's tasks run, as the API returns it (docs/reference/api.md)."""
 
     time: str
     #: create | update | rollback
@@ -23,7 +23,7 @@ class Deployment(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
 
 
 class PastTask(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
-    """A task that only the history knows, as the API returns it (docs/api.md)."""
+    """A task that only the history knows, as the API returns it (docs/reference/api.md)."""
 
     id: str
     name: str

@@ -45,7 +45,7 @@ class Setting(NamedTuple):
 
     label: str
     type: ValueType
-    #: of its flag, and its line in docs/settings.md
+    #: of its flag, and its line in docs/reference/settings.md
     help: str
     #: the text that applies if the label is absent
     default: str = ""

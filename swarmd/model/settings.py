@@ -2,7 +2,7 @@
 
 A label is the one place that every client keeps.  Only a change of a container's label replaces
 tasks.  Each setting is one row here, from which come its parsing, its check, its flag, its line in
-docs/settings.md and its entry in the schema for editors.
+docs/reference/settings.md and its entry in the schema for editors.
 """
 
 import functools

@@ -1,7 +1,7 @@
 """Tasks: one attempt to run one container, once, on one node.
 
 A task's observed state only rises; its desired state only rises; its node, once set, never changes
-(swarmkit design/task_model.md).  Whoever may make a transition is named in `docs/words.md`.
+(swarmkit design/task_model.md).  Whoever may make a transition is named in `docs/reference/words.md`.
 """
 
 import re

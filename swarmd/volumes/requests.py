@@ -58,7 +58,7 @@ from swarmd.volumes.stamps.switches import check_current
 class Request(
     msgspec.Struct, frozen=True, kw_only=True, rename="pascal", forbid_unknown_fields=True
 ):
-    """The body of `POST /swarmd/operations` (docs/api.md)."""
+    """The body of `POST /swarmd/operations` (docs/reference/api.md)."""
 
     action: Action
     slot: str

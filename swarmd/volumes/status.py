@@ -45,7 +45,7 @@ _PHASE_TEXTS = {
 
 
 class ShownBackup(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
-    """A backup as the API returns it (docs/api.md)."""
+    """A backup as the API returns it (docs/reference/api.md)."""
 
     id: str
     #: `db.1`; empty for the swarm's state
@@ -58,7 +58,7 @@ class ShownBackup(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
 
 
 class ShownMirror(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
-    """A mirror as the API returns it (docs/api.md)."""
+    """A mirror as the API returns it (docs/reference/api.md)."""
 
     slot: str
     #: the hostname of the node with the copy, or else of the one that is to get it
@@ -74,7 +74,7 @@ class ShownMirror(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
 
 
 class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
-    """An operation as the API returns it (docs/api.md)."""
+    """An operation as the API returns it (docs/reference/api.md)."""
 
     id: str
     action: Action

@@ -1,4 +1,4 @@
-"""docs/from-compose.md lists exactly the differences that the comparison with Compose allows."""
+"""docs/guide/move-in.md lists exactly the differences that the comparison with Compose allows."""
 
 from tests.real.stacks.judge_cases import CASES, read_documented_differences
 

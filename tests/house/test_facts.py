@@ -25,6 +25,6 @@ def test_labels_sockets_and_ports_are_written_in_one_module_each() -> None:
 
 def test_the_architecture_page_shows_the_enforced_layers() -> None:
     linter = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]
-    section = (ROOT / "docs" / "architecture.md").read_text().split("## Layers")[1]
+    section = (ROOT / "docs/design/architecture.md").read_text().split("## Layers")[1]
     shown = [line.strip().split("  ")[0] for line in section.split("\n\n")[1].splitlines()]
     assert shown == linter["contracts"][0]["layers"]

@@ -105,5 +105,5 @@ def test_the_checks_find_the_usual_forms(check: Callable[[ast.AST], bool], sourc
 
 
 def test_the_manual_explains_each_code() -> None:
-    page = (ROOT / "docs/api.md").read_text()
+    page = (ROOT / "docs/reference/api.md").read_text()
     assert [code for code in ErrorCode if f"`{code}`" not in page] == []

@@ -1,4 +1,4 @@
-"""docs/from-swarm.md lists all that swarmd does not support: it quotes each such error."""
+"""docs/reference/from-swarm.md lists all that swarmd does not support: it quotes each such error."""
 
 import ast
 import re
@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from tests.house.tree import ROOT, files, parsed
 
-PAGE = ROOT / "docs" / "from-swarm.md"
+PAGE = ROOT / "docs/reference/from-swarm.md"
 #: A node's answer to a newer node's call; no feature of Swarm.
 _BETWEEN_NODES = "this node does not answer …"
 

@@ -1,4 +1,4 @@
-"""The version, the feature level and the pages about releases agree (docs/releasing.md)."""
+"""The version, the feature level and the pages about releases agree (docs/design/releasing.md)."""
 
 import re
 from itertools import pairwise
@@ -25,12 +25,14 @@ def test_the_changelog_begins_with_this_version() -> None:
 
 
 def test_the_upgrade_notes_give_each_level_its_version() -> None:
-    rows = re.findall(r"(?m)^\| (\d+) \| (\d+\.\d+)", (ROOT / "docs" / "upgrading.md").read_text())
+    rows = re.findall(
+        r"(?m)^\| (\d+) \| (\d+\.\d+)", (ROOT / "docs/reference/upgrading.md").read_text()
+    )
     assert {int(level): version for level, version in rows} == RELEASES
 
 
 def test_the_pages_install_this_version() -> None:
-    pages = [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]
+    pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
     named = {
         (page.name, version)
         for page in pages

@@ -1,11 +1,11 @@
-"""Every sentence of docs/security.md has a test or a reason in security-evidence.md, beside this file."""
+"""Every sentence of docs/reference/security.md has a test or a reason in security-evidence.md, beside this file."""
 
 import re
 from collections.abc import Iterator
 
 from tests.house.tree import ROOT
 
-PAGE = ROOT / "docs" / "security.md"
+PAGE = ROOT / "docs/reference/security.md"
 EVIDENCE = ROOT / "tests" / "house" / "security-evidence.md"
 TEST = re.compile(r"`([\w/]+\.py)::(\w+)`")
 

@@ -1,4 +1,4 @@
-"""Limits that keep every part readable (docs/architecture.md); ruff checks functions and classes."""
+"""Limits that keep every part readable (docs/design/architecture.md); ruff checks functions and classes."""
 
 import ast
 from collections import Counter

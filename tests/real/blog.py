@@ -1,4 +1,4 @@
-"""The WordPress site of docs/from-compose.md on real hosts: its operator, author and readers.
+"""The WordPress site of docs/guide/move-in.md on real hosts: its operator, author and readers.
 
 with open_blog(swarm, folder) as blog:  # runs under Compose on the first host
     blog.publish("a title")
@@ -25,7 +25,7 @@ from tests.real.swarm import COMMAND_S, RealSwarm
 from tools.images import oci
 from tools.images.blog import mariadb, wordpress
 
-PAGE = Path(__file__).parents[2] / "docs" / "from-compose.md"
+PAGE = Path(__file__).parents[2] / "docs/guide/move-in.md"
 SITE = "blog.test"
 
 

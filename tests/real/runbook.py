@@ -1,4 +1,4 @@
-"""docs/operations.md as a test reads it: the commands of a section, run on a lab's hosts as they stand."""
+"""docs/reference/operations.md as a test reads it: the commands of a section, run on a lab's hosts as they stand."""
 
 import re
 import shutil
@@ -10,7 +10,7 @@ from pathlib import Path
 from tests.real.swarm import COMMAND_S, RealSwarm
 
 ROOT = Path(__file__).parents[2]
-PAGE = ROOT / "docs" / "operations.md"
+PAGE = ROOT / "docs/reference/operations.md"
 _COMMAND = re.compile(r"^    host(\d)# (.+)$", re.MULTILINE)
 _HEADING = re.compile(r"^##+ (.+)$", re.MULTILINE)
 

@@ -1,4 +1,4 @@
-"""The endpoints that Docker lacks (docs/api.md).
+"""The endpoints that Docker lacks (docs/reference/api.md).
 
 problems       what is wrong now
 receivers      who is told of it

@@ -1,4 +1,4 @@
-"""A node's figures as Prometheus metrics.  docs/monitoring.md lists them."""
+"""A node's figures as Prometheus metrics.  docs/reference/monitoring.md lists them."""
 
 import itertools
 from collections import Counter

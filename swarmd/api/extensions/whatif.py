@@ -49,7 +49,7 @@ class Forecasting:
         return {"whatif": self.whatif}
 
     async def whatif(self, call: Call) -> Response:
-        """Respond with where tasks would run if all the changes happened at once (docs/api.md)."""
+        """Respond with where tasks would run if all the changes happened at once (docs/reference/api.md)."""
         now = await call.time()
         view = call.view
         forecast = Forecast(view, now)

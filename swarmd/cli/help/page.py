@@ -1,4 +1,4 @@
-"""Arranges a command's flags, subcommands and examples, for `--help` and docs/commands.md."""
+"""Arranges a command's flags, subcommands and examples, for `--help` and docs/reference/commands.md."""
 
 from collections.abc import Mapping
 from typing import TypeVar

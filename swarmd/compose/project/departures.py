@@ -1,6 +1,6 @@
 """Says where a project's tasks will not behave as Compose's containers do.
 
-The manual's table is in docs/from-compose.md.  One-shots, builds and uploads have their own lines.
+The manual's table is in docs/guide/move-in.md.  One-shots, builds and uploads have their own lines.
 """
 
 from collections.abc import Iterator, Mapping

@@ -1,4 +1,4 @@
-"""The five rules of deployments (docs/deployments.md), as invariants of the application workload.
+"""The five rules of deployments (docs/reference/deployments.md), as invariants of the application workload.
 
 They judge by what the engines really did, and by the names of images: one named `SICK` never works.
 """

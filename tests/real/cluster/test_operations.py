@@ -1,4 +1,4 @@
-"""The procedures of docs/operations.md, typed as they stand there."""
+"""The procedures of docs/reference/operations.md, typed as they stand there."""
 
 import shutil
 import threading

@@ -100,7 +100,9 @@ def test_the_metrics_are_documented_well_named_and_all_that_the_alerts_need(watc
     subprocess.run(["promtool", "check", "metrics"], input=text, text=True, check=True)
     served = set(re.findall(r"# TYPE swarmd_(\w+)", text))
     assert set(re.findall(r"swarmd_(\w+)", (FILES / "alerts.yml").read_text())) <= served
-    assert served <= set(re.findall(r"`(\w+)`", (ROOT / "docs/monitoring.md").read_text()))
+    assert served <= set(
+        re.findall(r"`(\w+)`", (ROOT / "docs/reference/monitoring.md").read_text())
+    )
 
 
 @pytest.mark.parametrize("subject", ["backup", "certificate", "problem"])

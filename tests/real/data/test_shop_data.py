@@ -20,7 +20,7 @@ from tests.unit.agent.test_folder_store import write
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
-#: As in docs/backups.md.
+#: As in docs/reference/backups.md.
 DUMP = "pg_dump -U shop --clean --if-exists shop"
 LOAD = (
     "sh -c 'until pg_isready -qh 127.0.0.1; do sleep 1; done; psql -U shop -v ON_ERROR_STOP=1 shop'"

@@ -109,7 +109,7 @@ def reboot_each_host(site, load):
 
 
 def retire(site, host):
-    """By "Take swarmd off a host" in docs/operations.md."""
+    """By "Take swarmd off a host" in docs/reference/operations.md."""
     hosts = {1: next(other for other in site.hosts if other is not host), 2: host}
     for number, command in runbook.commands("Take swarmd off a host"):
         if command.startswith("swarmd "):  # the others are for hosts without the package

@@ -31,8 +31,8 @@ def run(*command, cwd=None):
 
 
 def read_commands(word):
-    """Return the block of commands in docs/releasing.md that contains the word."""
-    blocks = (ROOT / "docs/releasing.md").read_text().split("\n\n")
+    """Return the block of commands in docs/design/releasing.md that contains the word."""
+    blocks = (ROOT / "docs/design/releasing.md").read_text().split("\n\n")
     [commands] = [block for block in blocks if block.startswith("    ") and word in block]
     return commands
 

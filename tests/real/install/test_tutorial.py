@@ -1,4 +1,4 @@
-"""docs/tutorial.md, typed into a shell on three hosts: each command prints what the page shows.
+"""docs/guide/deploy.md, typed into a shell on three hosts: each command prints what the page shows.
 
 The swarm is formed by hand, as the page's end says; test_hosts.py and test_wheel.py run `node add`.
 """
@@ -14,7 +14,7 @@ from tests.real.swarm import RealSwarm
 
 pytestmark = pytest.mark.real
 
-PAGE = Path(__file__).parents[3] / "docs" / "tutorial.md"
+PAGE = Path(__file__).parents[3] / "docs/guide/deploy.md"
 _TOKEN = "SWMTKN-1-…"
 #: A word of a command → its exit status, where that is not 0.
 _STATUS = {"--dry-run": 2, "wrong port": 1, "status": 1}

@@ -298,7 +298,7 @@ def _upgrade(swarm: RealSwarm, number: int, to: Path | None = None) -> None:
 
 def _step_back() -> str:
     """The commands that the manual asks for."""
-    manual = (Path(__file__).parents[3] / "docs/upgrading.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/reference/upgrading.md").read_text()
     return manual.partition("**To 0.4.0 or earlier**")[2].split("\n\n")[1]
 
 

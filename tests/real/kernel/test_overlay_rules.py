@@ -106,6 +106,6 @@ def test_the_package_moves_the_routes_back_for_a_version_that_needs_it(tmp_path,
 
 
 def test_the_manual_has_the_packages_commands():
-    manual = (ROOT / "docs/upgrading.md").read_text()
+    manual = (ROOT / "docs/reference/upgrading.md").read_text()
     commands = textwrap.dedent(manual.partition("**To 0.4.0 or earlier**")[2].split("\n\n")[1])
     assert f"{{\n{textwrap.indent(commands, '  ')}\n}}" in PRERM.read_text()

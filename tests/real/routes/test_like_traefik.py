@@ -289,5 +289,5 @@ def test_routes_do_what_traefik_does(judge: tuple[str, dict], build: str):
 
 
 def test_the_manual_lists_each_difference():
-    manual = (ROOT / "docs/routes.md").read_text()
+    manual = (ROOT / "docs/reference/routes.md").read_text()
     assert [row for row in DIFFERENCES if f"\n| {row} |" not in manual] == []

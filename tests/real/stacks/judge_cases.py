@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from tests.real.stacks.judge import PROJECT, Runner
 
-PAGE = Path(__file__).parents[3] / "docs" / "from-compose.md"
+PAGE = Path(__file__).parents[3] / "docs/guide/move-in.md"
 
 
 class Difference(NamedTuple):

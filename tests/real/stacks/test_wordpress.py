@@ -1,4 +1,4 @@
-"""WordPress with MariaDB moves in from Compose, by the commands of docs/from-compose.md.
+"""WordPress with MariaDB moves in from Compose, by the commands of docs/guide/move-in.md.
 
 After each of `CHAPTERS` the site must have all earlier posts and uploads, and take new ones.  To
 extend the story, add a chapter.

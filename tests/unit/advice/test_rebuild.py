@@ -115,7 +115,7 @@ class Blog:
         return lost
 
     def rebuild(self, code: int = 0) -> str:
-        """The steps of docs/backups.md.  Returns what `swarmd restore` has said."""
+        """The steps of docs/reference/backups.md.  Returns what `swarmd restore` has said."""
         lost = self.lose_all_hosts()
         said = self.run(f"swarmd restore --from {LOCATION} --secret-file store.env", code)
         self.site.join(self.spare, self.manager, "worker")

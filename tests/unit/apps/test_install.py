@@ -295,7 +295,7 @@ def test_an_app_takes_no_name_that_expires(shop, monkeypatch):
 
 
 def test_the_manuals_override_takes_a_password(shop, monkeypatch):
-    manual = (Path(__file__).parents[3] / "docs/apps.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/reference/apps.md").read_text()
     example = re.search(r"```yaml\n([^`]*SMTP_PASSWORD[^`]*)```\s+swarmd (.*)", manual)
     monkeypatch.chdir(shop.folder)
     Path("mail.yaml").write_text(example[1])

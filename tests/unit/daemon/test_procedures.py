@@ -1,4 +1,4 @@
-"""Procedures that docs/operations.md gives in prose, on simulated ports."""
+"""Procedures that docs/reference/operations.md gives in prose, on simulated ports."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Promises of docs/security.md that take a whole swarm."""
+"""Promises of docs/reference/security.md that take a whole swarm."""
 
 import asyncio
 import base64

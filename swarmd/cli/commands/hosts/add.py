@@ -29,7 +29,7 @@ from swarmd.model.settings import WITNESS
 _DOCTOR = "/swarmd/doctor"
 _PUBLIC_NOTE = (
     "Nodes will talk by public addresses. Open 4789/udp only to the other nodes, and see "
-    "'Encrypted networks' in docs/networking.md."
+    "'Encrypted networks' in docs/reference/networking.md."
 )
 _PATIENCE_S, _SETTLING_S = 120.0, 30.0
 

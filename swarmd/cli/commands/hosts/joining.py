@@ -46,7 +46,7 @@ def refusal(
             not host.can_run_package and (not host.state or packages),
             (
                 f"runs {host.system or 'an unknown system'}, and the package needs Debian 12 or Ubuntu "
-                "22.04 or newer, with systemd: install swarmd there with uv, as docs/install.md "
+                "22.04 or newer, with systemd: install swarmd there with uv, as docs/reference/install.md "
                 "says under 'pip and uv', and omit --package"
             ),
         ),

@@ -69,7 +69,7 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
         elif remote.is_older(package, host):
             problems.append(
                 f"{host.name} has swarmd {host.version}, and the package is the older "
-                f"{package.version}: give a newer one, or see 'Going back' in docs/upgrading.md."
+                f"{package.version}: give a newer one, or see 'Going back' in docs/reference/upgrading.md."
             )
         else:
             due.append((node, host, package))
