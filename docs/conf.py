@@ -24,6 +24,8 @@ include_patterns = [
 ]
 # Sphinx would otherwise walk through the environments and the test tools.
 exclude_patterns = [".[!g]*", ".git", "dist"]
+# These links only keep the paths that released messages print.
+exclude_patterns += [f"docs/{p.name}" for p in Path(__file__).parent.glob("*.md") if p.is_symlink()]
 # A page may be linked from other pages only.
 suppress_warnings = ["toc.not_included"]
 myst_heading_anchors = 6
