@@ -206,17 +206,9 @@ async def _handle(machine: Machine, route: str, request: Request) -> Response:
                 return respond.json(network)
     if route == "network_remove":
         return await networks.remove(request.params["id"], request)
-    handlers = {"network_create": networks.create}
-    for part in (
-        Backups(daemon),
-        daemon.usage,
-        daemon.volumes,
-        daemon.take_overs,
-        daemon.routes,
-        daemon.images,
-        daemon.nouns,
-    ):
-        handlers.update(part.handlers())
+    handlers = {"network_create": networks.create, **Backups(daemon).handlers()}
+    for group in daemon.manager_api.list_handlers():
+        handlers.update(group)
     if route not in handlers:  # such as the doctor's, which would examine the real host
         return respond.error(501, f"{route} is not simulated")
     return await handlers[route](request)

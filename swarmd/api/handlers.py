@@ -11,6 +11,7 @@ from swarmd.api.docker.networks import ForwardedNetworks
 from swarmd.api.docker.payloads import Payloads
 from swarmd.api.docker.swarm_settings import Settings
 from swarmd.api.extensions import (
+    _protection,
     explain,
     history,
     job_runs,
@@ -73,6 +74,7 @@ _ROUTED: Mapping[str, CallHandler] = {
     },
     **stacks.HANDLERS,
     "stack_project": inspect_project,
+    **_protection.HANDLERS,
     **quotas.HANDLERS,
 }
 

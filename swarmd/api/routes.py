@@ -174,6 +174,11 @@ _OURS = """
     POST   /swarmd/stacks/{id}/expiry              stack_expiry_update  deploy      stack
     GET    /swarmd/stacks/{id}/installations       stack_installations  deploy      stack
     POST   /swarmd/stacks/{id}/take-over           stack_take_over      administer  swarm
+    GET    /swarmd/stacks/{id}/protection          protection_inspect   administer  swarm
+    POST   /swarmd/stacks/{id}/protection          protection_update    administer  swarm
+    POST   /swarmd/stacks/{id}/protection/plan     protection_plan      administer  swarm
+    POST   /swarmd/stacks/{id}/protection/repository protection_repository administer swarm
+    POST   /swarmd/pools                           pool_create          administer  swarm
     GET    /swarmd/stacks/{id}/hand-back           hand_back_plan       administer  swarm
     POST   /swarmd/stacks/{id}/hand-back           hand_back            administer  swarm
     GET    /swarmd/stacks/{id}/handover            handover_inspect     administer  swarm

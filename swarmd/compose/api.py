@@ -116,6 +116,7 @@ class TaskSpec(TypedDict, total=False):
     RestartPolicy: RestartPolicy
     ForceUpdate: int
     Networks: list[NetworkAttachment]
+    Resources: dict[str, object]
 
 
 class Replicated(TypedDict, total=False):

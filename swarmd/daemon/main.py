@@ -74,6 +74,7 @@ from swarmd.linux.log_files import HostLogFiles
 from swarmd.linux.memory_files import MountedFiles, proxy_root_for, root_for, vrrp_root_for
 from swarmd.linux.meters import LinuxMeters
 from swarmd.linux.pool import BtrfsPool
+from swarmd.linux.pool_setup import HostPoolMaker
 from swarmd.linux.task_probes import NamespaceProbes
 from swarmd.model.spec import GenericResource, generic_resource
 from swarmd.net.https import HTTPSigners
@@ -241,6 +242,7 @@ async def _run(
                 meters=LinuxMeters(),
                 volume_files=HostVolumeFiles(),
                 pool=BtrfsPool(),
+                pool_maker=HostPoolMaker(),
                 archive=Restic(cache_dir=_cache_dir(config), engine=engine_path),
                 signers=HTTPSigners(),
                 registries=EngineRegistries(engine_path, config.grants),

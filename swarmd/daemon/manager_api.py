@@ -6,6 +6,7 @@ from typing import Protocol
 
 from swarmd.api.cluster import Cluster
 from swarmd.api.docker.events import EventLog
+from swarmd.api.extensions._protection import ProtectionHandlers
 from swarmd.api.extensions.http_routes import RouteHandlers
 from swarmd.api.extensions.images import ImageHandlers
 from swarmd.api.extensions.take_over import TakeOverHandlers
@@ -24,6 +25,7 @@ from swarmd.routes.report import collect
 from swarmd.routes.samples import ProxyCalls
 from swarmd.store.view import View
 from swarmd.volumes.catalog import Catalog
+from swarmd.volumes.hosts import ask_host
 
 
 class _Daemon(Cluster, Leadership, Protocol):
@@ -55,6 +57,13 @@ class ManagerApi:
             depart=partial(depart, lambda: daemon.node),
             get_take_overs=lambda: managing().take_overs,
         )
+        self._protection = ProtectionHandlers(
+            ports,
+            daemon.view,
+            lambda node, request: ask_host(
+                ports, managing().identity, managing().peers, node, request
+            ),
+        )
         self.images = ImageHandlers(daemon.view, lambda: managing().images)
         self.routes = RouteHandlers(
             daemon.view, daemon.now, self._proxy_reports, ports.crypto, self._make_proxy_calls
@@ -63,7 +72,7 @@ class ManagerApi:
     def list_handlers(self) -> list[Mapping[str, Handler]]:
         """The handlers of each group, by route name."""
         groups = self.usage, self.volumes, self.take_overs, self.images, self.routes, self.nouns
-        return [group.handlers() for group in groups]
+        return [group.handlers() for group in (*groups, self._protection)]
 
     def _make_proxy_calls(self) -> ProxyCalls:
         node = self._managing()

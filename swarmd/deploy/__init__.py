@@ -5,6 +5,7 @@
     remove    removes objects of a stack
     revision  makes the requests one revision; applies a saved plan
     commit    has the leader carry them out in one write
+    protect   carries out the plan of `swarmd protect`
     project   finds the files, variables and name of a project, and reads what it mounts
     sources   what the swarm knows of a deployed project
     request   what a caller asks for

@@ -9,6 +9,7 @@ import msgspec
 from swarmd.model.branch import BranchSpec
 from swarmd.model.project import Source
 from swarmd.model.storage.handover import Report
+from swarmd.model.storage.protection import Protection
 
 #: A URL's protocol and credentials.
 _ACCESS = re.compile(r"^(\w+://)?([^/@]*@)?")
@@ -26,6 +27,7 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     #: the state that a plan starts from, to be sent with it; None if the leader takes no whole plan
     premises: Mapping[str, str] | None = None
     handover: Report | None = None
+    protection: Protection = {}
 
     def describe_source(self) -> str:
         """Continues a sentence that begins with the project's name."""

@@ -3,11 +3,13 @@
 Every function needs root, and raises SwarmError or OSError.
 """
 
+import asyncio
 import contextlib
 import os
 import shutil
 import stat
 import subprocess
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -55,23 +57,57 @@ def create_in_file(engine_root: Path, size_bytes: int) -> None:
     bypass_page_cache(engine_root / POOL_NAME)
 
 
-def create_on_device(engine_root: Path, device: Path) -> None:
-    """Make the pool of an empty block device."""
-    _check_absent(engine_root)
+def _check_device(device: Path) -> None:
     if not (device.exists() and stat.S_ISBLK(device.stat().st_mode)):
-        raise InvalidArgumentError(
-            f"{device} is no block device: name one, or give --size for a file"
-        )
+        raise InvalidArgumentError(f"{device} is no block device: name one that `lsblk` lists")
     if signatures := _run("wipefs", "--noheadings", "--output=TYPE", device).split():
         raise PreconditionError(
             f"{device} is not empty ({', '.join(sorted(set(signatures)))}): choose another device"
         )
+
+
+def create_on_device(engine_root: Path, device: Path) -> None:
+    """Make the pool of an empty block device."""
+    _check_absent(engine_root)
+    _check_device(device)
     _run("mkfs.btrfs", device)
     with contextlib.ExitStack() as undo:
         undo.callback(_run, "wipefs", "--all", device)
         uuid = _run("blkid", "--probe", "--match-tag=UUID", "--output=value", device).strip()
         _mount(engine_root, f"UUID={uuid}", _DEVICE_OPTIONS, device)
         undo.pop_all()
+
+
+class HostPoolMaker:
+    """See `ports.pool.PoolMaker`."""
+
+    def __init__(self) -> None:
+        #: A thread goes on when its caller is cancelled.
+        self._lock = threading.Lock()
+
+    async def check(self, engine_root: str, device: str) -> int:
+        """See `PoolMaker`."""
+        return await asyncio.to_thread(self._check, Path(engine_root), device)
+
+    def _check(self, engine_root: Path, device: str) -> int:
+        with self._lock:
+            _check_absent(engine_root)
+        if not device:
+            return 0
+        _check_device(Path(device))
+        with Path(device).open("rb") as opened:
+            return opened.seek(0, os.SEEK_END)
+
+    async def create(self, engine_root: str, device: str, size_bytes: int) -> None:
+        """See `PoolMaker`."""
+        await asyncio.to_thread(self._create, Path(engine_root), device, size_bytes)
+
+    def _create(self, engine_root: Path, device: str, size_bytes: int) -> None:
+        with self._lock:
+            if device:
+                create_on_device(engine_root, Path(device))
+            else:
+                create_in_file(engine_root, size_bytes)
 
 
 def grow(engine_root: Path, size_bytes: int | None) -> None:

@@ -206,3 +206,5 @@ REPOSITORY_CHECKS_LEVEL = 10
 AUTH_CALLBACKS_LEVEL = 10
 #: The leader carries out take-overs and hand-backs.
 HANDOVER_LEVEL = 10
+#: A node makes its pool on request, and a trial starts a project on its copy.
+PROTECTION_LEVEL = 10

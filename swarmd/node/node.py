@@ -121,9 +121,8 @@ class Node:
         self._faults = NodeFaults(ports, identity.cluster_id, *parts, self.images.list_unrecorded)
         self._listing = InventorySource(ports.engine)
         self.inventory = InventoryCache(own, self._records, self.peers)
-        self.checker = Checker(
-            ports, own, self.peers, self.gossip.alive, self.planes, settings.state_dir
-        )
+        alive = self.gossip.alive
+        self.checker = Checker(ports, own, self.peers, alive, self.planes, settings.state_dir)
         self.keeper = Keeper(ports, settings.kept_logs, identity.cluster_id, self._tasks)
         self.images.manage_logs(self.keeper)
         self.log_search = Gatherer(ports, own, self.peers, self.keeper)
@@ -359,6 +358,7 @@ class Node:
             methods.SEARCH_LOGS: self.log_search.own.answer,
             **self.volumes.answers(),
             **self.take_overs.handlers,
+            **self._runner.handlers,
             methods.INVENTORY: self._listing.answer,
             **self.images.handlers,
             **self._artifacts.handlers,

@@ -72,6 +72,7 @@ SEARCH_LOGS = "node.search_logs"
 VOLUMES = "node.volumes"
 SNAPSHOT_SLOTS = "node.snapshot-slots"
 WRITERS = "node.writers"
+PREPARE_HOST = "node.prepare-host"
 REMOVE_VOLUME = "node.remove-volume"
 INSPECT_FOLDER = "node.inspect-folder"
 RELEASE_VOLUME = "node.release-volume"
@@ -161,6 +162,7 @@ RULES: Mapping[str, Access] = {
     SEARCH_LOGS: Access.MANAGERS,
     VOLUMES: Access.MANAGERS,
     WRITERS: Access.MANAGERS,
+    PREPARE_HOST: Access.MANAGERS,
     REMOVE_VOLUME: Access.MANAGERS,
     SNAPSHOT_SLOTS: Access.MANAGERS,
     INSPECT_FOLDER: Access.MANAGERS,

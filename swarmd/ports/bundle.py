@@ -25,7 +25,7 @@ from swarmd.ports.follower import Follower
 from swarmd.ports.kernel import IdleRelay
 from swarmd.ports.log_files import LogFiles
 from swarmd.ports.notifier import Notifier
-from swarmd.ports.pool import Pool
+from swarmd.ports.pool import Pool, PoolMaker
 from swarmd.ports.proxy import Proxy
 from swarmd.ports.registries import Registries
 from swarmd.ports.resolver import Listen, Probe, StandbyResolver
@@ -81,6 +81,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     check_vrrp_config: CheckVrrpConfig | None = None
     #: None means that the relay for IPv6 clients always runs
     idle_relay: IdleRelay | None = None
+    #: None means that this daemon makes no pool
+    pool_maker: PoolMaker | None = None
 
     async def supervise(self, name: str, run: Callable[[], Awaitable[None]]) -> None:
         """Run a loop, and start it again whenever it crashes (`lib.tasks`)."""

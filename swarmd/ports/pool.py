@@ -40,6 +40,18 @@ class Scrub(msgspec.Struct, frozen=True, kw_only=True):
     has_found_damage: bool = False
 
 
+class PoolMaker(Protocol):
+    """Gives a host its pool: on an empty device, or without one in a file.  Raises SwarmError too."""
+
+    async def check(self, engine_root: str, device: str) -> int:
+        """Raise unless that can work, given room.  Returns the device's size in bytes."""
+        ...
+
+    async def create(self, engine_root: str, device: str, size_bytes: int) -> None:
+        """Format and mount it, now and at each boot."""
+        ...
+
+
 class Pool(Protocol):
     """Makes, copies and deletes trees and snapshots.  Each of those is complete, or has another name."""
 

@@ -29,7 +29,7 @@ from swarmd.sim.fakes.memory_files import SimMemoryFiles
 from swarmd.sim.fakes.meters import IdleMeters
 from swarmd.sim.fakes.net import Fabric, SimNetwork
 from swarmd.sim.fakes.notifier import SimNotifier
-from swarmd.sim.fakes.pool import SimPool
+from swarmd.sim.fakes.pool import SimPool, SimPoolMaker
 from swarmd.sim.fakes.probes import Probes
 from swarmd.sim.fakes.prometheus import SimPrometheus
 from swarmd.sim.fakes.proxy import SimProxy
@@ -164,6 +164,7 @@ class World:
             engine=SimEngine(machine.engine, lambda: process.is_alive),
             kernel=kernel,
             meters=IdleMeters(),
+            pool_maker=SimPoolMaker(machine.engine, lambda: process.is_alive),
             pool=SimPool(machine.engine, lambda: process.is_alive),
             volume_files=SimVolumeFiles(machine.engine, lambda: process.is_alive),
             archive=SimArchive(machine.engine, lambda: process.is_alive, self.storage),

@@ -11,6 +11,7 @@ outcome    what came of a revision
 branches   the git branches that stacks follow, and what suspends that
 sources    where a stack comes from: files, a branch or an app
 manual_settings  which settings a deployment keeps although its files lack them
+protection  finds a project's protection, and keeps it in a rollback
 commits    what came of a followed commit
 compare    the differences between two revisions
 basis      what a saved plan depends on, and what has changed since

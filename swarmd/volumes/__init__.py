@@ -15,6 +15,8 @@ Decide (no I/O):
     departure   what becomes of the slots of a node that leaves the swarm
     phases      takes each operation through its phases
     scratch     the service into which a dump is loaded
+    trial       starts a project's services on the volumes of a trial
+    protection  plans and judges the protection of a whole project
     orders      what the leader tells a node of an operation, and what it accepts from it
     messages    the types of those orders and reports
     repository  where backups are, and the password of each service
@@ -38,6 +40,7 @@ Act:
     take_over   a node hands the data of Docker Compose's containers to a stack, and back
     catalog     a manager creates the repository, and lists backups
     report      a node lists or removes its volumes, and a manager asks for that
+    hosts       a node checks its disk and a repository, or makes its pool
     restic      the Archive port
     volume_files  the VolumeFiles port: rsync
 """

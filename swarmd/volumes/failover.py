@@ -371,9 +371,16 @@ def _check_data(view: View, service: Service, slot: int, backup: Backup, age: in
         )
     if backup.mode is Mode.DUMP and not value(labels, RESTORE_COMMAND):
         yield "nothing says how to load its dump: set --restore-command"
+    yield from list_spec_obstacles(view, service, slot, is_mirrored=backup.is_mirror)
+
+
+def list_spec_obstacles(
+    view: View, service: Service, slot: int, *, is_mirrored: bool
+) -> Iterator[str]:
+    """Yield what in the specs of a home's services prevents its fail-over."""
     for member in sharers(view, service, slot):
         spec = view.spec(member)
-        if backup.is_mirror:
+        if is_mirrored:
             yield from describe_unmirrored_mounts(spec)
         else:
             yield from describe_unsaved_mounts(spec, is_owner=member is service)

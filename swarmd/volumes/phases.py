@@ -3,7 +3,7 @@
     move            online → stopping → offline → switching
     backup          online; a stopped copy goes on: stopping → offline
     restore         online → (a dump: loading → unloading) → stopping → switching
-    trial restore   online → (a dump: loading → unloading)
+    trial restore   online → (a dump: loading → unloading) → (if asked: starting)
     prune           online
     import          online → stopping → switching
     export          as a backup
@@ -31,7 +31,7 @@ from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_one_off, min_running
 from swarmd.model.spec import SECOND
-from swarmd.model.storage.operation import Action, Mode, Operation, Phase
+from swarmd.model.storage.operation import Action, Mode, Operation, Phase, operation_id
 from swarmd.model.storage.volumes import old_copy_label
 from swarmd.model.task import Task, TaskState, ending
 from swarmd.ports import Timestamp
@@ -48,7 +48,7 @@ from swarmd.store.entry import (
 from swarmd.store.homes import relabelled
 from swarmd.store.losses import end_loss, record_new_home
 from swarmd.store.view import View
-from swarmd.volumes import scratch
+from swarmd.volumes import scratch, trial
 from swarmd.volumes.archive_requests import check_unmounted
 from swarmd.volumes.drains import continue_drain
 from swarmd.volumes.failover import record_lost_writes
@@ -139,6 +139,8 @@ def retry_or_fail(view: View, operation: Operation, why: str, now: Timestamp) ->
 
 def _delete_scratch(view: View, operation: Operation) -> list[Change]:
     service_id = scratch.scratch_id(operation)
+    if operation.phase is Phase.STARTING:
+        return trial.delete_services(view, operation)
     return [Delete(kind=Kind.SERVICE, id=service_id)] if view.service(service_id) else []
 
 
@@ -155,14 +157,30 @@ def _advance_operation(
         and not operation.must_finish
     ):
         raise _InterruptedError("the swarm was restored or recovered meanwhile")
+    if _is_moot(view, operation):
+        yield from (*_delete_scratch(view, operation), Delete(kind=Kind.OPERATION, id=operation.id))
+        return
     if operation.phase is Phase.QUEUED:
         yield from _enter_next_phase(view, _begin(view, operation, leader, now), now)
         return
     _check_preconditions(view, operation, now)
     if operation.phase is Phase.LOADING and not operation.container_id:
         yield PutOperation(record=_with_scratch_task(view, operation, now))
+    elif operation.phase is Phase.STARTING:
+        verdict = trial.judge(view, operation, find_slot(view, operation.subject)[0], now)
+        if verdict.waits_for:
+            raise WaitError(verdict.waits_for)
+        judged = replace(operation, warnings=(*operation.warnings, *verdict.warnings))
+        yield from _enter_next_phase(view, judged, now)
     elif operation.is_reported or (not operation.awaits_node and _has_stopped(view, operation)):
         yield from _enter_next_phase(view, operation, now)
+
+
+def _is_moot(view: View, operation: Operation) -> bool:
+    """A routine check that `down` cuts short says nothing of the backups, so it raises no alarm."""
+    is_routine = operation.action in (Action.TRIAL, Action.PRUNE) and not operation.is_requested
+    is_removed = bool(operation.service) and view.service_named(operation.service) is None
+    return is_routine and is_removed and not operation.earlier_problem
 
 
 def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> Operation:
@@ -233,7 +251,7 @@ def _list_phases(operation: Operation) -> tuple[Phase, ...]:
         Action.MOVE: (*copies, Phase.SWITCHING),
         Action.BACKUP: copies if operation.mode is Mode.STOPPED else (),
         Action.RESTORE: (*loads, Phase.STOPPING, Phase.SWITCHING),
-        Action.TRIAL: loads,
+        Action.TRIAL: (*loads, Phase.STARTING) if operation.starts_services else loads,
         Action.PRUNE: (),
         Action.IMPORT: (Phase.STOPPING, Phase.SWITCHING),
         Action.EXPORT: copies if operation.mode is Mode.STOPPED else (),
@@ -276,6 +294,8 @@ def _check_home(view: View, operation: Operation) -> None:
     is_source_gone = may_lack_home and view.node(operation.source) is None
     if [node.id for node in homes] != ([] if is_source_gone else [operation.source]):
         raise _InterruptedError(f"the home of {operation.subject} changed meanwhile")
+    if operation.starts_services and operation_id(*slot, Action.RESTORE) in view.open_operations():
+        raise PreconditionError("it has given way to a restore or a fail-over")
     if operation.is_for_lost_home and homes and not is_lost(view, homes[0], *slot):
         raise PreconditionError(f"{name_of(homes[0])} is back with the data of {operation.subject}")
 
@@ -343,7 +363,9 @@ def _enter_next_phase(view: View, operation: Operation, now: Timestamp) -> Itera
     phase, *ahead = operation.ahead or (Phase.DONE,)
     if phase is Phase.LOADING:
         yield from scratch.created(view, operation, find_slot(view, operation.subject)[0])
-    elif phase is Phase.UNLOADING:
+    elif phase is Phase.STARTING:
+        yield from trial.start(view, operation, find_slot(view, operation.subject)[0])
+    elif phase is Phase.UNLOADING or operation.phase is Phase.STARTING:
         yield from _delete_scratch(view, operation)
     elif phase is Phase.STOPPING:
         yield from _stop_home_tasks(view, operation, find_slot(view, operation.subject)[0], now)

@@ -149,6 +149,11 @@ def repository_of(view: View, crypto: Crypto, service: str) -> Repository:
     if view.cluster is None or not (location := location_of(view)):
         raise PreconditionError(NO_REPOSITORY)
     credentials = credentials_in(view, crypto, view.cluster.spec.labels.get(BACKUP_SECRET, ""))
+    return make_repository(location, credentials, service)
+
+
+def make_repository(location: str, credentials: Mapping[str, str], service: str) -> Repository:
+    """As `repository_of`, at any location."""
     state = state_repository(location, credentials)
     # Otherwise a host without the mount would fill its own disk with backups that nobody finds.
     landmark = f"{state.location}/config" if location.startswith("/") else ""

@@ -39,7 +39,7 @@ from swarmd.store.find import find_node
 from swarmd.store.homes import is_down_since_restore
 from swarmd.store.losses import find_mirror_copy, find_mirror_node
 from swarmd.store.view import View
-from swarmd.volumes import archive_requests, scratch
+from swarmd.volumes import archive_requests, scratch, trial
 from swarmd.volumes.lookups import absence, homes_of, is_lost, name_of, sharers
 from swarmd.volumes.repository import NO_REPOSITORY, SNAPSHOT_ID, last_good, location_of
 from swarmd.volumes.slots import (
@@ -74,6 +74,7 @@ class Request(
     constraints: tuple[str, ...] = ()
     after: dict[str, str] = {}
     mirror: bool = False
+    start: bool = False
 
 
 def queued(
@@ -118,11 +119,12 @@ def requested(view: View, request: Request, run: str, now: Timestamp) -> Operati
         queued(view, request.action, service.name, slot, run, now),
         is_requested=True,
         allows_empty=request.allow_empty,
+        starts_services=request.start and request.action is Action.TRIAL,
         is_for_lost_home=request.if_lost,
         node_id=find_node(view, request.node).id if request.node else NO_NODE,
     )
     if request.mirror:
-        if request.backup or request.action is not Action.RESTORE:
+        if request.backup or not (request.action is Action.RESTORE or operation.starts_services):
             raise InvalidArgumentError("only a restore takes the mirror's copy, and then no backup")
         operation = msgspec.structs.replace(operation, uses_snapshots=True)
     elif request.backup or request.action is Action.RESTORE:
@@ -254,7 +256,10 @@ def planned(view: View, operation: Operation) -> Operation:
         raise WaitError(reason)
     if operation.reads_dump and (reason := describe_outdated_node(view, operation, node)):
         raise PreconditionError(reason)
-    return _use_snapshots(view, msgspec.structs.replace(operation, volumes=volumes), service)
+    operation = msgspec.structs.replace(operation, volumes=volumes)
+    if operation.starts_services:
+        trial.check(view, operation)
+    return _use_snapshots(view, operation, service)
 
 
 def _plan_mirror_restore(view: View, operation: Operation) -> Operation:

@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 from swarmd.errors import (
     EngineError,
@@ -26,6 +27,7 @@ from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.volumes.dump_errors import ListTasks, hide_task_secrets
+from swarmd.volumes.hosts import answer_host
 from swarmd.volumes.images import PrePull, fetch_images
 from swarmd.volumes.local import LocalVolumes
 from swarmd.volumes.messages import Order
@@ -71,6 +73,7 @@ class Runner:
         self.transfers = Transfers(ports, peers, lambda: self._operations or ())
         self.mirrors = MirrorKeeper(ports, node_id, peers, ask_leader, pre_pull)
         self.stamps = StampKeeper(ports, self.mirrors.rearranging, ask_leader, list_tasks)
+        self.handlers = {methods.PREPARE_HOST: partial(answer_host, ports)}
         #: by a connection's purpose: the permission that its peer needs, and what serves it
         self.streams = {
             methods.VOLUME: (methods.COPY_VOLUME, self.transfers.serve),

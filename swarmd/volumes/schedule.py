@@ -24,6 +24,7 @@ from swarmd.volumes.passwords import are_passwords_due
 from swarmd.volumes.repository import has_only_manual_backups, last_good, location_of
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import bound_slots, follows_schedule
+from swarmd.volumes.trial import delete_unused_networks
 
 #: The retry interval after a failure.  A stale lock has cleared by then.
 RETRY = HOUR * 31 // 60
@@ -56,6 +57,7 @@ def due(view: View, now: Timestamp) -> list[Change]:
     return [
         *(PutOperation(record=op) for op in new if op.id not in view.open_operations()),
         *(Delete(kind=Kind.OPERATION, id=op.id) for op in obsolete if now - op.since > HOUR),
+        *delete_unused_networks(view),
         *(
             Delete(kind=Kind.LOSS, id=loss.id)
             for loss in view.losses().values()

@@ -53,6 +53,11 @@ def obstacle(node: Node) -> str:
 
 def created(view: View, operation: Operation, service: Service) -> list[Change]:
     """Return the changes that create the operation's scratch service."""
+    return create_copy(view, service, scratch_id(operation), build_spec(view, operation, service))
+
+
+def build_spec(view: View, operation: Operation, service: Service) -> ServiceSpec:
+    """The service's spec for one task on the operation's node and its new volumes."""
     current = view.current(service)
     template = current.spec.task_template
     container = template.container_spec or ContainerSpec()
@@ -68,13 +73,19 @@ def created(view: View, operation: Operation, service: Service) -> list[Change]:
         networks=(NetworkAttachmentConfig(target="none"),),
     )
     shared = {key: text for key, text in current.spec.labels.items() if key == SHARE_IMAGE}
-    spec = ServiceSpec(
+    return ServiceSpec(
         name=operation.scratch_name,
         labels={OPERATION_LABEL: operation.run, TOLERATE: "*", **shared},
         task_template=template,
         mode=ServiceMode(replicated=Replicated(replicas=1)),
     )
-    service_id = scratch_id(operation)
+
+
+def create_copy(
+    view: View, service: Service, service_id: ServiceID, spec: ServiceSpec
+) -> list[Change]:
+    """Return the changes that create a service with the very image of another, and its login."""
+    current = view.current(service)
     stored = untried(view, service_id, _VERSION, spec)
     record = Service(
         id=service_id,

@@ -10,7 +10,7 @@ import pytest
 
 from tests.real.swarm import RealSwarm
 
-_RCLONE = Path(__file__).parents[2] / ".rclone" / "bin" / "rclone"
+RCLONE = Path(__file__).parents[2] / ".rclone" / "bin" / "rclone"
 _KEY, _SECRET = "swarmd-tests", "not-a-real-secret"
 
 
@@ -23,7 +23,7 @@ class Store(NamedTuple):
 
 @contextlib.contextmanager
 def s3(swarm: RealSwarm, folder: Path) -> Iterator[Store]:
-    if not _RCLONE.exists():
+    if not RCLONE.exists():
         pytest.fail("no rclone to serve S3: install micromamba, and run `make .rclone/bin/rclone`")
     outside = swarm.numbers[-1] + 1
     host, address = swarm.host(outside), f"{swarm.ip(outside)}:9000"
@@ -33,7 +33,7 @@ def s3(swarm: RealSwarm, folder: Path) -> Iterator[Store]:
         f"AWS_ACCESS_KEY_ID={_KEY}\nAWS_SECRET_ACCESS_KEY={_SECRET}\n"
     )
     flags = (f"--addr={address}", f"--auth-key={_KEY},{_SECRET}", "--config=/dev/null")
-    argv = [str(_RCLONE), "serve", "s3", *flags, str(folder / "buckets")]
+    argv = [str(RCLONE), "serve", "s3", *flags, str(folder / "buckets")]
     with (folder / "s3.log").open("w") as output:
         server = swarm.lab.popen(host, argv, output=output.fileno())
         try:

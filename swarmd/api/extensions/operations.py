@@ -25,7 +25,13 @@ from swarmd.dispatcher.scheduler.lost_data import (
     is_lost,
 )
 from swarmd.dispatcher.scheduler.misplaced_data import list_unusable
-from swarmd.errors import BadRequestError, NotFoundError, PreconditionError, SwarmError
+from swarmd.errors import (
+    BadRequestError,
+    NotFoundError,
+    NotPermittedError,
+    PreconditionError,
+    SwarmError,
+)
 from swarmd.model.features import ARCHIVES_LEVEL, DRAINS_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.settings import home_label
@@ -184,6 +190,8 @@ async def create(call: Call) -> Response:
     request = read_json(call.request, msgspec.json.Decoder(Request).decode, None)
     if request is None:
         raise BadRequestError("the request has no body: name an Action and a Slot")
+    if request.start and not call.rights.is_root:  # no quota counts its services
+        raise NotPermittedError("a trial that starts services needs the role administer")
     run = id_from("operation", call.request_id)
     for slot in (request.slot, *request.after):
         check_slot(call.view, call.rights, slot)

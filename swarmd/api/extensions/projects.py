@@ -8,6 +8,7 @@ from swarmd.api.extensions._handovers import report_handover
 from swarmd.api.message import Response
 from swarmd.stacks.manual_settings import list_manual_settings
 from swarmd.stacks.premises import list_premises
+from swarmd.stacks.protection import find_protection
 from swarmd.stacks.sources import find_branch, find_source, is_project
 
 
@@ -26,6 +27,7 @@ async def inspect_project(call: Call) -> Response:
             "Source": find_source(view, stack),
             "Branch": branch.spec if branch else None,
             "ManualSettings": {name: labels for name, labels in manual.items() if labels},
+            "Protection": find_protection(view, stack),
             "Handover": handover,
             "Premises": list_premises(view, stack),
         }

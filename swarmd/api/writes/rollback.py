@@ -50,6 +50,7 @@ from swarmd.ports import Timestamp
 from swarmd.stacks.content import Key, content_at, live, members, written_since
 from swarmd.stacks.guard import find_risks
 from swarmd.stacks.manual_settings import find_kept_settings
+from swarmd.stacks.protection import find_protection, protect_specs
 from swarmd.stacks.uploads import find_mounted, is_upload
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
 from swarmd.store.find import find_newest
@@ -120,7 +121,7 @@ class RollbackDecision:
             for one in self._wanted.values():
                 if payload := one.config or (None if self._keeps_secrets else one.secret):
                     self._restore_payload(Kind(one.kind), payload)
-            specs = [(one, self._spec(one)) for one in self._wanted.values() if one.service]
+            specs = self._list_specs()
             if not self._problems:
                 self._restore_services(specs)
                 self._remove_others()
@@ -219,6 +220,14 @@ class RollbackDecision:
         else:
             remedy = "add --keep-secrets to use its current data"
         self._problems.append(f"the former data of {kind} {name} was destroyed: {remedy}")
+
+    def _list_specs(self) -> list[tuple[StackObject, ServiceSpec]]:
+        """A user's rollback neither ends a project's protection, nor brings it back."""
+        former = [member for member in self._wanted.values() if member.service]
+        specs = {member.name: self._spec(member) for member in former}
+        if not self._is_automatic:
+            specs = protect_specs(specs, find_protection(self._before, self._target.stack))
+        return [(member, specs[member.name]) for member in former]
 
     def _spec(self, one: StackObject) -> ServiceSpec:
         """The former spec, with the ids that its networks, secrets and configs have now."""

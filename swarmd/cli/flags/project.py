@@ -19,6 +19,7 @@ _VERBS = (
     "restart",
     "forward",
     "config",
+    "protect",
 )
 #: names, whether it may be repeated, help
 _FLAGS = (

@@ -33,6 +33,10 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     ),
     "doctor": ("swarmd doctor", "swarmd doctor --bundle report.tar.gz"),
     "history": ("swarmd history --since 3h shop_web",),
+    "protect": (
+        "swarmd protect --backup-to s3:https://s3.example.com/bucket",
+        "swarmd protect --trial",
+    ),
     "whatif": ("swarmd whatif --any-down", "swarmd whatif --down node2 --scale shop_web=10"),
     "console": (
         "swarmd console --listen 127.0.0.1:8080 --no-browser",

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 
 COMMAND_HEADINGS: Mapping[str, Mapping[str, str]] = {
     "": {
-        "Common commands": "up ps logs exec status down",
+        "Common commands": "up ps logs exec status protect down",
         "Projects and tasks": "app run start stop restart pull forward cp top stats",
         "Swarm objects": "node service stack route volume secret config network task",
         "Monitoring": "doctor history console notify whatif",

@@ -10,6 +10,7 @@ Modules:
     tasks    the replicas, node and labels of services
     rollout  the labels that make updates safe
     backups  which services a scheduled backup stops
+    protection  keeps what `swarmd protect` has set, and extends it to new data
     risks    the data and the protection that a deployment leaves behind
 
     image_volumes  names the volumes that images declare

@@ -15,6 +15,7 @@ from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.data_notes import pins
 from swarmd.compose.errors import ComposeError
+from swarmd.compose.project.protection import link_protected
 from swarmd.errors import ErrorCode
 from swarmd.model.container_options import PARTNER_LABELS
 from swarmd.model.features import ROLLOUT_LEVEL
@@ -28,6 +29,7 @@ from swarmd.model.settings import (
     move_after,
 )
 from swarmd.model.storage.folders import is_folder_volume, is_store
+from swarmd.model.storage.protection import Protection
 from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volumes import (
     MIRROR,
@@ -63,6 +65,7 @@ class Swarm:
     former: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
     #: `GET /swarmd/versions`; empty if the manager is too old for that
     versions: Callable[[], api.Versions] = api.Versions
+    protection: Protection = field(default_factory=dict)
 
     def has_safeguards(self) -> bool:
         """Whether the swarm knows guarded deployments and pull policies."""
@@ -116,6 +119,12 @@ class Swarm:
         """The nodes with the home label of the service's first slot."""
         return self.labelled(home_label(service, 1).__eq__)
 
+    def may_join(self, spec: api.ServiceSpec, owner: str) -> bool:
+        """Whether the spec's volumes are new, or at that service's home."""
+        copies = (copy for volume in _list_volumes(spec) for copy in self.copies(volume.name))
+        nodes = {copy["NodeID"] for copy in copies if copy["State"] != "old copy"}
+        return nodes <= self.homes(owner)
+
     def is_lost(self, service: str) -> bool:
         """Whether the service's first slot has lost its home, and has no new one."""
         return not self.homes(service) and f"{service}.1" in self.volumes().get("LostSlots", ())
@@ -168,6 +177,9 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
     stores = [store for store in mounted if any(_overlap(store, other) for other in filled)]
     links = [(a.service, b.service) for a in filled for b in stores if _overlap(a, b)]
     links += [(name, other) for name, spec in services.items() for other in list_partners(spec)]
+    if swarm.protection:
+        sets = [names for names in _connected(links) if any(s.service in names for s in stores)]
+        links += link_protected(services, sets, swarm.protection, swarm.may_join)
     found = []
     for members in _connected(links):
         own = [store for store in stores if store.service in members]
@@ -288,11 +300,12 @@ class _Placing:
     def _rank(self, name: str) -> tuple[bool, ...]:
         spec, deployed = self._members[name], self._swarm.services.get(name, {"Labels": {}})
         is_owner = deployed["Labels"].get(SHARED_HOME) == name
+        was_owner = self._swarm.protection.get(name, {}).get(SHARED_HOME) == name
         return (
             not (is_owner or name in self._chosen),  # the owner has to have the label
             not (spec["Labels"].get(BACKUP) or spec["Labels"].get(MIRROR)),
             bool(list_partners(spec)),
-            not is_owner,
+            not (is_owner or was_owner),
             not (
                 self._swarm.homes(name) or (not self._swarm.services and self._swarm.is_lost(name))
             ),

@@ -14,6 +14,7 @@ from swarmd.compose.project.folders import FolderChooser
 from swarmd.compose.project.image_volumes import Paths, add_mounts, label_adopted
 from swarmd.compose.project.mounts import Carried, LocalFile, carried, find_covered, find_uses
 from swarmd.compose.project.private_files import convert_private_configs
+from swarmd.compose.project.protection import keep_protection
 from swarmd.compose.relations import awaited, name_in
 from swarmd.compose.selection import only
 from swarmd.deploy.project import Project, confine, local_files, read_payload
@@ -56,7 +57,8 @@ class DataPlan:
             return self.files.data.get(file) or read_payload(self.root, file, kind)
 
         specs = add_mounts(compose.specs(loaded, self.stack, read_data=read), self.kept)
-        return tied(label_adopted(specs, self.adopted), self.groups)
+        specs = tied(label_adopted(specs, self.adopted), self.groups)
+        return keep_protection(specs, self.swarm.protection)
 
     def lines(self) -> Iterator[str]:
         """Yield the plan as lines for the user."""

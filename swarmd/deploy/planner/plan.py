@@ -189,7 +189,9 @@ def plan_project(
     loaded, files = project.load(request.profiles, request.names)
     wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
     deployed = request.deployed or facts.fetch_project(project.name)  # before all other facts
-    swarm = facts.look_at(project.name, request.ignored_nodes)
+    swarm = replace(
+        facts.look_at(project.name, request.ignored_nodes), protection=deployed.protection
+    )
     if request.is_one_off:
         _drop_waits(loaded, wanted)
     loaded, binds, take_over = _plan_take_over(facts, project.name, loaded, swarm, request, warn)

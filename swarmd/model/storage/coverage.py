@@ -67,10 +67,14 @@ def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iter
 
 def describe_unmirrored_mounts(spec: ServiceSpec) -> Iterator[str]:
     """A warning for each mount that a mirror leaves out."""
+    for mount in list_uncopied_mounts(spec):
+        yield f"the mirror leaves out {mount.target} of {spec.name}: only named local volumes are copied"
+
+
+def list_uncopied_mounts(spec: ServiceSpec) -> list[Mount]:
+    """The writable mounts that are no named local volumes."""
     copied = _list_copied_targets(spec)
-    for mount in list_data_mounts(spec):
-        if mount.target not in copied:
-            yield f"the mirror leaves out {mount.target} of {spec.name}: only named local volumes are copied"
+    return [mount for mount in list_data_mounts(spec) if mount.target not in copied]
 
 
 def check_dump_covers(spec: ServiceSpec) -> None:

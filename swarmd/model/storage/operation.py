@@ -49,6 +49,8 @@ class Phase(StrEnum):
     LOADING = "loading"
     #: the scratch service stops
     UNLOADING = "unloading"
+    #: the project's services run on a trial's volumes; from `features.PROTECTION_LEVEL` on
+    STARTING = "starting"
     STOPPING = "stopping"
     #: the node works while the slot is stopped
     OFFLINE = "offline"
@@ -179,6 +181,8 @@ class Operation(Record, frozen=True, kw_only=True):
     #: what the volumes that it reads must have, and what the new ones get; from `features.STAMPS_LEVEL` on
     source_stamps: tuple[Stamp, ...] = ()
     new_stamps: tuple[Stamp, ...] = ()
+    #: a trial: it has the phase `STARTING`
+    starts_services: bool = False
     #: a move: its source is drained once all slots have left; from `features.DRAINS_LEVEL` on
     is_for_drain: bool = False
     #: a prune: the part of the repository that it reads first, from 1; 0 before
@@ -192,7 +196,7 @@ class Operation(Record, frozen=True, kw_only=True):
     @property
     def reads_mirror(self) -> bool:
         """Whether it restores the mirror's copy.  Its `backup` then only describes that."""
-        return self.action is Action.RESTORE and self.uses_snapshots
+        return self.action in (Action.RESTORE, Action.TRIAL) and self.uses_snapshots
 
     @property
     def is_in_place(self) -> bool:

@@ -18,6 +18,21 @@ _TOTAL_BYTES = 100 << 30
 _Files = dict[str, tuple[str, ...]]
 
 
+class SimPoolMaker(Programs):
+    """See `ports.pool.PoolMaker`."""
+
+    async def check(self, engine_root: str, device: str) -> int:
+        """See `PoolMaker`."""
+        del engine_root
+        return _TOTAL_BYTES if device else 0
+
+    async def create(self, engine_root: str, device: str, size_bytes: int) -> None:
+        """See `PoolMaker`."""
+        del engine_root, device, size_bytes
+        await self._work()
+        self._state.has_pool = True
+
+
 class SimPool(Programs):
     """See `ports.pool.Pool`."""
 

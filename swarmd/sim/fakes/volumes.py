@@ -238,8 +238,10 @@ class SimArchive(Programs):
         self, repository: Repository, *, skips_unreadable: bool = False
     ) -> Sequence[Snapshot]:
         """See `Archive`."""
-        is_there = repository.location in self._storage.passwords
-        listed = await self._opened(repository) if is_there else []
+        is_missing = (
+            self._storage.is_reachable and repository.location not in self._storage.passwords
+        )
+        listed = [] if is_missing else await self._opened(repository)
         readable = [snapshot for snapshot in listed if snapshot.id not in self._storage.unreadable]
         if len(readable) < len(listed) and not skips_unreadable:
             raise UnreadableSnapshotError(f"a snapshot in {repository.location} cannot be read")

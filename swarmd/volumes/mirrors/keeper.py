@@ -168,7 +168,7 @@ class MirrorKeeper:
     def _list_incoming_mirrors(self) -> list[Mirror]:
         """The mirrors that target this node, except while a move or restore here replaces them."""
         own = (op for op in self._operations if op.uses_snapshots and op.node_id == self._node_id)
-        busy = {operation.subject for operation in own}
+        busy = {operation.subject for operation in own if not operation.starts_services}
         mirrors = (mirror for mirror in self._mirrors or () if mirror.target == self._node_id)
         return [mirror for mirror in mirrors if mirror.source and mirror.subject not in busy]
 

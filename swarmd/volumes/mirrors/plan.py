@@ -203,7 +203,9 @@ def _move_into_pool(
     if earlier and (earlier.phase is Phase.FAILED and earlier.has_stopped):
         return  # each attempt is an outage
     if earlier and now - earlier.since < _MOVE_RETRY_DELAY:
-        return
+        has_new_volume = set(mirror.volumes) - {volume.name for volume in earlier.volumes}
+        if not (earlier.phase is Phase.DONE and has_new_volume):
+            return
     for member, slot in slots_at_home(view, service, mirror.slot):
         for task in tasks_in(view, member, slot):
             is_settled = task.is_ready and now - task.running_at >= _MIN_TASK_UPTIME

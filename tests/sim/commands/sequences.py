@@ -62,13 +62,15 @@ HANDOVERS = (
     ("hand_back HOST", range(9, 16)),
     ("take_over", range(16, 19)),
 )
+#: Every fifth seed protects its project early, and later takes one of these steps.
+PROTECTIONS = ("protect", "protect --trial", "protect --off")
 LENGTH = 16
 _MAX_TRIES = 10
 #: The commands that `User` types for the other steps, and when it follows advice.
 TYPED = (
     *("up", "backup", "restore", "swarm join", "swarm leave", "node drain", "node rm"),
     *("node update", "volume move", "volume import", "volume accept-loss"),
-    *("app install", "app upgrade"),
+    *("app install", "app upgrade", "protect"),
 )
 
 
@@ -82,6 +84,9 @@ def draw(seed: int) -> list[str]:
             steps.insert(
                 chance.choice(places), handover.replace("HOST", chance.choice(["home", "other"]))
             )
+    if seed % 5 == 0:
+        steps.insert(chance.randrange(4), "protect")
+        steps.insert(chance.randrange(4, 18), chance.choice(PROTECTIONS))
     return steps
 
 

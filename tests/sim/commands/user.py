@@ -52,7 +52,7 @@ class User:
         self._dead: set[str] = set()
         self._unnoticed_prunes: set[str] = set()
         self._steps_since_death = 0
-        self._has_swarm_backup = self._is_external = False
+        self._has_swarm_backup = self._is_external = self._was_protected = False
         #: the step may delete the last copy of rows
         self._may_delete = False
         #: by which edits are deployed; empty before the first choice
@@ -115,13 +115,13 @@ class User:
 
     def _note_consent(self, command: str) -> None:
         """Tell the judge which loss the command accepts."""
-        judge = self.judge
+        judge, has_mirror = self.judge, self._has_mirror or self._was_protected
         if "volume rm" in command and "--force" in command:
             self._may_delete = True
         self._may_delete |= "--volumes" in command
         for volume in self._list_concerned(command):
             if "volume restore" in command:
-                is_of_backup = not (self._has_mirror and re.search("--mirror|--lost", command))
+                is_of_backup = not (has_mirror and re.search("--mirror|--lost", command))
                 judge.accept(volume, self._read_last_backup(volume) if is_of_backup else set())
             elif _GIVES_UP.search(command) or self._may_delete:
                 judge.accept(volume)
@@ -130,7 +130,8 @@ class User:
     def _list_concerned(self, command: str) -> list[str]:
         """A command about `web` or its volume spares the database, unless they have shared a home."""
         is_of_files = "blog_web" in command or FILES in command
-        return [FILES] if is_of_files and self._layout == "apart" else [DATA, FILES]
+        is_apart = self._layout == "apart" and not self._was_protected
+        return [FILES] if is_of_files and is_apart else [DATA, FILES]
 
     def _read_last_backup(self, volume: str) -> set[str]:
         saved = [content for content in self._world.storage.contents.values() if volume in content]
@@ -185,6 +186,10 @@ class User:
             ran = ways.upload("blog") if self._way == "console" else ways.push("blog")
             self._log(f"exit status {ran.code}\n{ran.err}")
         self._terminal.calls_left = None
+
+    def do_protect(self, *flags: str) -> None:
+        self._was_protected = True
+        self.type(" ".join(("protect --yes", *flags)))
 
     def do_release(self) -> None:
         """Both services follow their tags, which get new images."""

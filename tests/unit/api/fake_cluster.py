@@ -402,6 +402,7 @@ class Api:
             "stack_image",
             "stack_image_nodes",
             "node_logs",
+            *("protection_plan", "protection_repository", "pool_create"),
         )
         others = {*routes.names(routes.Kind.MERGED), *local}
         backups = Backups(cluster).handlers()

@@ -4,5 +4,6 @@ lists       ls, ps and backups
 operations  moves, backups and restores, and `node drain`
 copy        import and export
 pool        the pool of this host
+protect     `swarmd protect`
 remove      rm
 """

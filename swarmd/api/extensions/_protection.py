@@ -1,0 +1,193 @@
+"""`/swarmd/stacks/{id}/protection`.  The manager that is asked asks the nodes; the leader writes."""
+
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from typing import TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.api import respond
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.message import Handler, Request, Response
+from swarmd.api.read import read_json
+from swarmd.api.writes._protection import set_protection
+from swarmd.api.writes.levels import check_level
+from swarmd.errors import BadRequestError, PreconditionError, SwarmError
+from swarmd.model.features import PROTECTION_LEVEL
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Node
+from swarmd.model.setting_types import LOCATION
+from swarmd.model.storage.protection import NewPool, Options, Settings
+from swarmd.peers.fan_out import for_ready_nodes
+from swarmd.ports.bundle import Ports
+from swarmd.ports.volumes import Repository
+from swarmd.store.find import find_node
+from swarmd.store.marks import MANAGING
+from swarmd.store.view import View
+from swarmd.volumes.hosts import CALL_TIMEOUT_S, HostFacts, HostRequest, count_backups
+from swarmd.volumes.lookups import absence, name_of
+from swarmd.volumes.protection.homes import Home, list_homes, name_homes
+from swarmd.volumes.protection.plan import Planner, Survey
+from swarmd.volumes.protection.status import assess
+from swarmd.volumes.repository import location_of, make_repository, read_credentials, repository_of
+
+_Body = TypeVar("_Body")
+#: No service has this name, so the password that a node gets for it opens nothing.
+_PROBE = ".probe"
+
+
+def _read(request: Request, kind: type[_Body]) -> _Body:
+    return read_json(request, msgspec.json.Decoder(kind).decode, kind())
+
+
+class ProtectionHandlers:
+    """The handlers that take long.  The callables raise NotManagerError on other nodes."""
+
+    def __init__(
+        self,
+        ports: Ports,
+        view: Callable[[], View],
+        ask: Callable[[Node, HostRequest], Awaitable[HostFacts]],
+    ) -> None:
+        self._ports, self._view, self._ask = ports, view, ask
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """The handlers by route name."""
+        return {
+            "protection_plan": self._plan,
+            "protection_repository": self._create_repository,
+            "pool_create": self._create_pool,
+        }
+
+    async def _plan(self, request: Request) -> Response:
+        view, stack = self._view(), request.params["id"]
+        check_level(view, PROTECTION_LEVEL, "`swarmd protect`")
+        options, homes = _read_options(view, request), list_homes(view, stack)
+        probe = None
+        if location_of(view):
+            await self._count_states(repository_of(view, self._ports.crypto, ""), location_of(view))
+            probe = repository_of(view, self._ports.crypto, _PROBE)
+        elif options.location:
+            await self._check_unused(options)
+            probe = _locate(options, _PROBE, is_new=True)
+        hosts = await self._survey(view, homes, options, probe)
+        sizes = {
+            home.subject: sum(hosts[home.node.id].sizes.get(name, 0) for name in home.volumes)
+            for home in homes
+        }
+        return respond.json(Planner(view, stack, options, Survey(hosts, sizes)).plan(homes))
+
+    async def _create_repository(self, request: Request) -> Response:
+        """Only once it exists can the nodes tell whether their directory is the same one."""
+        view = self._view()
+        options, homes = _read_options(view, request), list_homes(view, request.params["id"])
+        if not options.location:
+            raise BadRequestError("name a Location")
+        await self._check_unused(options)
+        await self._ports.archive.open(_locate(options, "", is_new=True), creates=True)
+        if options.location.startswith("/"):
+            await self._survey(view, homes, options, _locate(options, _PROBE, is_new=False))
+        return respond.empty()
+
+    async def _create_pool(self, request: Request) -> Response:
+        pool = _read(request, NewPool)
+        node = find_node(self._view(), pool.node)
+        order = HostRequest(creates_pool=True, device=pool.device, size_bytes=pool.size_bytes)
+        if problem := (await self._ask(node, order)).pool_problem:
+            raise PreconditionError(f"{name_of(node)} could make no pool: {problem}")
+        return respond.empty()
+
+    async def _count_states(self, repository: Repository, location: str) -> int:
+        try:
+            return await count_backups(self._ports, repository)
+        except SwarmError as error:
+            raise PreconditionError(f"{location} cannot be used for backups: {error}") from error
+
+    async def _check_unused(self, options: Options) -> None:
+        """Two swarms in one repository would prune each other's backups."""
+        if await self._count_states(_locate(options, "", is_new=True), options.location):
+            raise PreconditionError(
+                f"{options.location} has backups already: choose an empty place, such as a "
+                "subfolder of it"
+            )
+
+    async def _survey(
+        self, view: View, homes: Sequence[Home], options: Options, probe: Repository | None
+    ) -> Mapping[NodeID, HostFacts]:
+        """Ask the nodes that could run the data or save the state.  No other gets the keys."""
+        nodes = {node.id: node for node in _list_concerned(view, homes, options)}
+        hosts: dict[NodeID, HostFacts] = {}
+        errors = dict.fromkeys(nodes, "it does not answer: see `swarmd status`")
+
+        async def ask(node: Node) -> None:
+            volumes = [name for home in homes if home.node.id == node.id for name in home.volumes]
+            device = options.devices.get(node.id, "")
+            try:
+                hosts[node.id] = await self._ask(
+                    node, HostRequest(repository=probe, device=device, volumes=volumes)
+                )
+            except SwarmError as error:
+                errors[node.id] = str(error)
+
+        await for_ready_nodes(view, ask, each_s=CALL_TIMEOUT_S, all_s=CALL_TIMEOUT_S, among=nodes)
+        for node in sorted(nodes.values(), key=name_of):
+            if node.id not in hosts:
+                raise PreconditionError(f"could not check {name_of(node)}: {errors[node.id]}")
+            _check_host(name_of(node), hosts[node.id], has_device=node.id in options.devices)
+        return hosts
+
+
+def _check_host(name: str, facts: HostFacts, *, has_device: bool) -> None:
+    if facts.repository_problem:
+        raise PreconditionError(f"{name} cannot reach the backups: {facts.repository_problem}")
+    if has_device and facts.pool_problem:
+        raise PreconditionError(f"{name} can have no pool: {facts.pool_problem}")
+
+
+def _list_concerned(view: View, homes: Sequence[Home], options: Options) -> Iterator[Node]:
+    for home in homes:
+        if reason := absence(home.node):
+            raise PreconditionError(
+                f"{name_of(home.node)} has the data of {name_homes(view, [home])}, and {reason}: "
+                "see `swarmd status`"
+            )
+        yield from (home.node, *home.spares)
+    yield from (node for node in view.nodes_marked(MANAGING) if not absence(node))
+    yield from filter(None, map(view.node, options.devices))
+
+
+def _read_options(view: View, request: Request) -> Options:
+    options = _read(request, Options)
+    location = options.location and LOCATION.parse("--backup-to", options.location)
+    if location and location_of(view) not in ("", location):
+        raise PreconditionError(
+            f"the swarm keeps the backups of all its projects at {location_of(view)}: leave out "
+            "--backup-to"
+        )
+    if options.pool_bytes < 0:
+        raise BadRequestError("a pool's size cannot be negative")
+    devices = {find_node(view, name).id: device for name, device in options.devices.items()}
+    return replace(options, location=location, devices=devices)
+
+
+def _locate(options: Options, service: str, *, is_new: bool) -> Repository:
+    credentials = read_credentials(options.credentials.encode(), "the file with the password")
+    repository = make_repository(options.location, credentials, service)
+    is_new_directory = is_new and repository.landmark
+    return replace(repository, landmark=options.location) if is_new_directory else repository
+
+
+async def _inspect(call: Call) -> Response:
+    now = await call.time()
+    return respond.json(assess(call.view, call.request.params["id"], now))
+
+
+async def _update(call: Call) -> Response:
+    """Without policies, this ends the protection."""
+    stack, settings = call.request.params["id"], _read(call.request, Settings)
+    call.author = call.author._replace(message="protect" if settings.policies else "protect --off")
+    await call.write(set_protection(stack, settings))
+    return await _inspect(call)
+
+
+HANDLERS: Mapping[str, CallHandler] = {"protection_inspect": _inspect, "protection_update": _update}

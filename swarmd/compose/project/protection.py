@@ -1,0 +1,67 @@
+"""Keeps a protected project's data in one unit, and gives new data the same protection."""
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from swarmd.compose import api
+from swarmd.compose.convert import StackSpecs
+from swarmd.model.container_options import NETWORK_OF, RUNTIME
+from swarmd.model.storage.protection import Protection, add_protection, has_own_settings
+from swarmd.model.storage.volumes import SHARED_HOME, volumes
+
+
+def keep_protection(specs: StackSpecs, protection: Protection) -> StackSpecs:
+    """Return the specs with the labels of the project's protection, if it has one."""
+    if not protection:
+        return specs
+    labels, services = add_protection(specs.services, protection), dict(specs.services)
+    for name, spec in specs.services.items():
+        services[name] = {**spec, "Labels": labels[name]}
+    return replace(specs, services=services)
+
+
+def link_protected(
+    services: Mapping[str, api.ServiceSpec],
+    groups: Sequence[Collection[str]],
+    protection: Protection,
+    may_join: Callable[[api.ServiceSpec, str], bool],
+) -> Iterator[tuple[str, str]]:
+    """Yield pairs of services whose groups are one: they were so, or one is new and fits the other.
+
+    `may_join` says whether a spec's data could be at the home of a service.
+    """
+    homes = {name: old[SHARED_HOME] for name, old in protection.items() if SHARED_HOME in old}
+    sizes = Counter(homes.values())
+    largest = max(sorted(sizes), key=sizes.__getitem__, default="")
+    unit = [spec for name, spec in services.items() if homes.get(name) == largest]
+    first_members: dict[str, str] = {}
+    for names in groups:
+        specs = [services[name] for name in sorted(names) if name in services]
+        owner = min((homes[name] for name in names if name in homes), default="")
+        if not owner and all(_fits(spec, unit) and may_join(spec, largest) for spec in specs):
+            owner = largest
+        is_apart = owner not in names and any(has_own_settings(spec["Labels"]) for spec in specs)
+        if owner and not is_apart:
+            yield specs[0]["Name"], first_members.setdefault(owner, specs[0]["Name"])
+
+
+def _fits(spec: api.ServiceSpec, unit: Sequence[api.ServiceSpec]) -> bool:
+    """Whether it surely runs wherever the unit does.  `swarmd protect` decides the other cases."""
+    template = spec["TaskTemplate"]
+    container = template["ContainerSpec"]
+    binds = (mount for mount in container.get("Mounts", ()) if mount["Type"] == "bind")
+    return (
+        "Replicated" in spec["Mode"]
+        and _list_constraints([spec]) <= _list_constraints(unit)
+        and not template.get("Resources", {}).get("Reservations")
+        and all(mount.get("ReadOnly") for mount in binds)
+        and all(volume.is_local and not volume.device for volume in volumes(spec))
+        and all(network["Target"] != "host" for network in template.get("Networks", ()))
+        and container.get("Labels", {}).keys().isdisjoint((NETWORK_OF, RUNTIME))
+    )
+
+
+def _list_constraints(specs: Sequence[api.ServiceSpec]) -> set[str]:
+    placements = (spec["TaskTemplate"]["Placement"] for spec in specs)
+    return {text for placement in placements for text in placement.get("Constraints", ())}

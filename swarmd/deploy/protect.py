@@ -1,0 +1,136 @@
+"""Carries out the plan that protects a project.  Each step can be repeated after an interruption."""
+
+import base64
+import hashlib
+from collections.abc import Callable, Iterator
+from typing import cast
+
+import msgspec
+
+from swarmd.client.http import Client, Json, path
+from swarmd.client.operations import OPERATIONS, followed
+from swarmd.client.polling import Deadline, poll, retry
+from swarmd.errors import PreconditionError
+from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
+from swarmd.model.storage.protection import HomeStatus, Options, Plan, Settings, Status
+
+_Progress = Callable[[str], None]
+#: The longest wait while no node works on a copy.
+_STALL_TIMEOUT_S = 300.0
+_POLL_INTERVAL_S = 1.0
+_GOES_ON = "The settings stay: see `swarmd status`, and then run `swarmd protect` again"
+
+
+def _locate(stack: str, *parts: str) -> str:
+    return path("swarmd", "stacks", stack, "protection", *parts)
+
+
+def fetch_status(client: Client, stack: str) -> Status:
+    """How well the project is protected now."""
+    return msgspec.convert(client.get(_locate(stack)), Status)
+
+
+def plan_protection(client: Client, stack: str, options: Options) -> Plan:
+    """Check the nodes and the repository, and change nothing.  Raises SwarmError with the remedy."""
+    return msgspec.convert(client.post(_locate(stack, "plan"), msgspec.to_builtins(options)), Plan)
+
+
+def apply_protection(
+    client: Client, stack: str, plan: Plan, options: Options, progress: _Progress
+) -> Status:
+    """Carry the plan out, and wait for the first copies.  Raises SwarmError."""
+    if plan.creates_repository:
+        progress("Creating the repository")
+        _create_repository(client, stack, options)
+    for pool in plan.pools:
+        progress(f"Making the pool of {pool.hostname}")
+        client.post("/swarmd/pools", msgspec.to_builtins(pool))
+    for home in fetch_status(client, stack).homes:
+        if (node := plan.moves.get(home.slot, home.node)) != home.node:
+            progress(f"Moving {home.title}")
+            _check(home, _run_operation(client, home, Action="move", Node=node))
+    client.post(_locate(stack), msgspec.to_builtins(plan.settings))
+    return _await_copies(client, stack, progress)
+
+
+def end_protection(client: Client, stack: str) -> Status:
+    """Remove the settings that the protection has added.  All data stays."""
+    return msgspec.convert(client.post(_locate(stack), msgspec.to_builtins(Settings())), Status)
+
+
+def _create_repository(client: Client, stack: str, options: Options) -> None:
+    client.post(_locate(stack, "repository"), msgspec.to_builtins(options))
+    data = options.credentials.encode()
+    name = f"swarmd-backups-{hashlib.sha256(data).hexdigest()[:12]}"
+    if client.find(path("secrets", name)) is None:
+        client.post("/secrets/create", {"Name": name, "Data": base64.b64encode(data).decode()})
+    swarm = client.get("/swarm")
+    labels = swarm["Spec"].get("Labels") or {}
+    if labels.get(BACKUP_TO):
+        raise PreconditionError("the swarm has got a repository meanwhile: leave out --backup-to")
+    spec = swarm["Spec"] | {"Labels": labels | {BACKUP_TO: options.location, BACKUP_SECRET: name}}
+    client.post("/swarm/update", spec, {"version": str(swarm["Version"]["Index"])})
+
+
+def _await_copies(client: Client, stack: str, progress: _Progress) -> Status:
+    deadline, shown = Deadline(_STALL_TIMEOUT_S), set[str]()
+    requested = set[tuple[str, str]]()
+    statuses = poll(
+        lambda: fetch_status(client, stack), interval_s=_POLL_INTERVAL_S, advice=_GOES_ON
+    )
+    while True:
+        status = next(statuses)
+        if not (waiting := [home for home in status.homes if home.waits_for]):
+            return status
+        for home in waiting:
+            is_new = (line := f"{home.title}: {home.waits_for}") not in shown
+            if is_new:
+                shown.add(line)
+                progress(line)
+            if home.next_action and (home.slot, home.next_action) not in requested:
+                requested.add((home.slot, home.next_action))
+                node = home.node if home.next_action == "move" else ""
+                _check(home, _run_operation(client, home, Action=home.next_action, Node=node))
+            if is_new or home.is_busy:
+                deadline = Deadline(_STALL_TIMEOUT_S)
+        if deadline.has_passed:
+            raise PreconditionError(
+                f"the protection of {waiting[0].title} is not complete ({waiting[0].waits_for}). "
+                + _GOES_ON
+            )
+
+
+def _run_operation(client: Client, home: HomeStatus, **request: object) -> Json:
+    """A schedule or an interrupted run may have begun one of the same kind, which ends first."""
+    earlier = [
+        operation
+        for operation in client.get(OPERATIONS)["Operations"]
+        if (operation["Slot"], operation["Action"]) == (home.slot, request["Action"])
+        if operation["Phase"] not in ("queued", "done", "failed")
+    ]
+    for ended in followed(client, earlier, lambda _: None):
+        if ended["Phase"] == "done" and ended["Action"] != "trial":
+            return ended
+    begun = cast("Json", client.post(OPERATIONS, {"Slot": home.slot, **request}))
+    return next(followed(client, [{**request, **begun}], lambda _: None))
+
+
+def _check(home: HomeStatus, operation: Json) -> None:
+    if operation["Phase"] != "done":
+        raise PreconditionError(f"the {operation['Action']} of {home.title} {operation['Text']}")
+
+
+def try_copies(client: Client, stack: str, progress: _Progress) -> Iterator[tuple[str, Json]]:
+    """Start each copy in isolation.  Yields what it is, and the operation when that has ended."""
+    homes = retry(lambda: fetch_status(client, stack)).homes
+    bare = [home.title for home in homes if not (home.has_mirror or home.has_backup)]
+    if bare or not homes:
+        raise PreconditionError(
+            f"there is no current copy of {', '.join(bare) or stack}: run `swarmd protect`"
+        )
+    for home in homes:
+        for kind, exists in (("mirror", home.has_mirror), ("backup", home.has_backup)):
+            if exists:
+                progress(f"Starting {home.title} on a clone of the {kind}")
+                request = {"Action": "trial", "Mirror": kind == "mirror", "Start": True}
+                yield f"{kind} of {home.title}", _run_operation(client, home, **request)

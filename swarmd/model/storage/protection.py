@@ -1,0 +1,165 @@
+"""The labels of a protected project, and the messages of `swarmd protect`.
+
+Each service names in `PROTECTED` the settings that its data is to have.  A deployment or a rollback
+passes that on, so the files need not know of it.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import TypeAlias
+
+import msgspec
+
+from swarmd.lib.golang import duration_text
+from swarmd.model.settings import BACKUP, MOVE_AFTER, is_sticky, mirror_interval
+from swarmd.model.storage.volumes import (
+    FAILOVER_MAX_LOSS,
+    MIRROR,
+    PROTECTED,
+    SHARED_HOME,
+    Spec,
+    volumes,
+)
+
+_Labels: TypeAlias = Mapping[str, str]
+#: The labels of a protected project's services, by their names.  Empty for any other project.
+Protection: TypeAlias = Mapping[str, _Labels]
+
+#: Names the settings of a service that come from the protection, and not from its file.
+_ADDED = "io.swarmd.protected.added"
+_DEFAULTS = {BACKUP: "@daily", MIRROR: "10s", FAILOVER_MAX_LOSS: "5m"}
+#: A fail-over accepts a copy that is so many of a slow mirror's intervals old.
+_LOST_INTERVALS = 3
+_SLOW_INTERVAL_NS = 100 * 10**9
+
+
+def format_policy(settings: Collection[str]) -> str:
+    """The value of `PROTECTED` that asks for these settings."""
+    return ",".join(sorted(settings)) or "none"
+
+
+def _read_settings(labels: _Labels, key: str) -> set[str]:
+    return set(labels.get(key, "").split(",")) & _DEFAULTS.keys()
+
+
+def strip_protection(labels: _Labels) -> dict[str, str]:
+    """The labels without those that the protection has added."""
+    added = {PROTECTED, _ADDED, *_read_settings(labels, _ADDED)}
+    return {key: text for key, text in labels.items() if key not in added}
+
+
+def has_own_settings(labels: _Labels) -> bool:
+    """Whether a service says itself how its data is copied.  Only the owner of a home can."""
+    return any(key.startswith((*_DEFAULTS, MOVE_AFTER)) for key in strip_protection(labels))
+
+
+def add_protection(specs: Mapping[str, Spec], protection: Protection) -> dict[str, dict[str, str]]:
+    """Return the labels of these specs with the protection.  Their own settings win."""
+    result = {name: strip_protection(spec.get("Labels", {})) for name, spec in specs.items()}
+    if not protection:
+        return result
+    whole = set[str]().union(*(_read_settings(old, PROTECTED) for old in protection.values()))
+    homes: dict[str, list[str]] = {}
+    for name, spec in specs.items():
+        if "Replicated" in spec["Mode"]:
+            homes.setdefault(result[name].get(SHARED_HOME) or name, []).append(name)
+    for owner, members in homes.items():
+        before = [protection[name] for name in (owner, *members) if name in protection]
+        policy = _read_settings(before[0], PROTECTED) if before else whole
+        for name in members:
+            result[name][PROTECTED] = format_policy(policy)
+        # A partial deployment may lack the members that have the volumes.
+        was_owner = _ADDED in protection.get(owner, {})
+        has_data = was_owner or any(_has_data(specs[name]) for name in members)
+        if owner in members and has_data and is_sticky(result[owner]):
+            owners = [protection.get(old.get(SHARED_HOME, ""), old) for old in before]
+            result[owner] |= _choose_settings(result[owner], policy, owners[0] if owners else {})
+    return result
+
+
+def _has_data(spec: Spec) -> bool:
+    return any(item.keeps_data and item.is_local and not item.device for item in volumes(spec))
+
+
+def _choose_settings(own: _Labels, policy: set[str], before: _Labels) -> dict[str, str]:
+    """The settings that the owner of a home lacks.  Those that the home had keep their values."""
+    if SHARED_HOME not in own:
+        policy = policy & {BACKUP}  # a replica that returns from the past would upset the others
+    defaults = dict(_DEFAULTS)
+    if (interval := mirror_interval({**before, **own}) or 0) > _SLOW_INTERVAL_NS:
+        defaults[FAILOVER_MAX_LOSS] = duration_text(_LOST_INTERVALS * interval)
+    added = {key: before.get(key) or defaults[key] for key in sorted(policy) if key not in own}
+    if MIRROR in own and not own[MIRROR]:
+        added.pop(FAILOVER_MAX_LOSS, None)
+    return {**added, _ADDED: ",".join(added)} if added else {}
+
+
+class _Message(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    pass
+
+
+class Options(_Message, frozen=True, kw_only=True):
+    """What the user asks for."""
+
+    #: for the swarm's first repository: where, and the text of its secret
+    location: str = ""
+    credentials: str = ""
+    #: of each new pool's file; 0 lets the plan choose
+    pool_bytes: int = 0
+    #: by node: the empty device that is to become its pool
+    devices: Mapping[str, str] = {}
+
+
+class NewPool(_Message, frozen=True, kw_only=True):
+    """A pool on an empty device, or else in a file."""
+
+    node: str = ""
+    hostname: str = ""
+    device: str = ""
+    size_bytes: int = 0
+
+
+class Settings(_Message, frozen=True, kw_only=True):
+    """By service: the value of `PROTECTED`, and the owner of its new home."""
+
+    policies: Mapping[str, str] = {}
+    owners: Mapping[str, str] = {}
+
+
+class Plan(_Message, frozen=True, kw_only=True):
+    """What `swarmd protect` will do, in this order."""
+
+    #: sentences for the user: the steps, and what they cost
+    lines: Sequence[str] = ()
+    costs: Sequence[str] = ()
+    creates_repository: bool = False
+    pools: Sequence[NewPool] = ()
+    #: slot → node
+    moves: Mapping[str, str] = {}
+    settings: Settings = Settings()
+
+
+class HomeStatus(_Message, frozen=True, kw_only=True):
+    """How far the copies of one home are."""
+
+    slot: str
+    #: its services, as the files name them
+    title: str
+    node: str = ""
+    has_mirror: bool = False
+    has_backup: bool = False
+    #: what its first copies wait for; empty once they are made
+    waits_for: str = ""
+    #: a node works on that
+    is_busy: bool = False
+    #: the operation that the client is to request now, if any
+    next_action: str = ""
+
+
+class Status(_Message, frozen=True, kw_only=True):
+    """How well a project is protected now."""
+
+    is_protected: bool = False
+    homes: Sequence[HomeStatus] = ()
+    #: sentences for the user: what a dead host costs, and what is still exposed
+    outcomes: Sequence[str] = ()
+    exposures: Sequence[str] = ()

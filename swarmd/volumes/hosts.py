@@ -1,0 +1,108 @@
+"""A manager has a node check its disk and a repository, or make its pool."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from swarmd.errors import PreconditionError, SwarmError
+from swarmd.model.features import PROTECTION_LEVEL
+from swarmd.model.node import Node
+from swarmd.peers import methods
+from swarmd.peers.identity import Identity
+from swarmd.peers.pool import ConnectionPool
+from swarmd.ports import Peer, Seconds
+from swarmd.ports.bundle import Ports
+from swarmd.ports.meters import DiskSpace
+from swarmd.ports.pool import PoolInfo
+from swarmd.ports.volumes import Repository
+from swarmd.wire.packed import pack, unpack
+
+#: restic would retry for many minutes.
+_REPOSITORY_TIMEOUT_S: Seconds = 40.0
+#: Formatting a device discards all its blocks.
+CALL_TIMEOUT_S: Seconds = 300.0
+
+
+class HostRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """What a node is to check, or to make."""
+
+    repository: Repository | None = None
+    #: to be measured
+    volumes: Sequence[str] = ()
+    #: the pool is made on the device, or else in a file of that size
+    creates_pool: bool = False
+    device: str = ""
+    size_bytes: int = 0
+
+
+class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """A node's answer."""
+
+    disk: DiskSpace = DiskSpace()
+    pool: PoolInfo | None = None
+    device_bytes: int = 0
+    sizes: Mapping[str, int] = {}
+    #: why it could make no pool, and why it cannot use the repository
+    pool_problem: str = ""
+    repository_problem: str = ""
+
+
+async def ask_host(
+    ports: Ports, identity: Identity, peers: ConnectionPool, node: Node, request: HostRequest
+) -> HostFacts:
+    """Raises SwarmError."""
+    if node.id == identity.node_id:
+        return unpack(await answer_host(ports, Peer(), pack(request)), HostFacts)
+    if node.feature_level < PROTECTION_LEVEL:
+        raise PreconditionError("its swarmd is too old: run `swarmd node upgrade --all`")
+    link = await peers.to_node(node, identity.advertise_address)
+    answer = await link.call(methods.PREPARE_HOST, pack(request), timeout_s=CALL_TIMEOUT_S)
+    return unpack(answer, HostFacts)
+
+
+async def answer_host(ports: Ports, _peer: Peer, payload: bytes) -> bytes:
+    """Answer a `HostRequest` with `HostFacts`.  Raises SwarmError."""
+    request = unpack(payload, HostRequest)
+    try:
+        facts = await _prepare_pool(ports, request)
+        sizes = {
+            volume.name: await ports.volume_files.size(volume.path)
+            for volume in await ports.engine.list_volumes()
+            if volume.name in request.volumes and not volume.options
+        }
+    except OSError as error:
+        raise PreconditionError(f"could not read the engine's disk: {error}") from error
+    try:
+        if request.repository:
+            await count_backups(ports, request.repository)
+    except SwarmError as error:
+        facts = msgspec.structs.replace(facts, repository_problem=str(error))
+    return pack(msgspec.structs.replace(facts, sizes=sizes))
+
+
+async def _prepare_pool(ports: Ports, request: HostRequest) -> HostFacts:
+    root = (await ports.engine.info()).root_dir
+    disk = await ports.meters.disk(root)
+    if not (ports.pool and ports.pool_maker):
+        return HostFacts(disk=disk, pool_problem="its swarmd mirrors nothing")
+    if pool := await ports.pool.inspect(root):
+        return HostFacts(disk=disk, pool=pool, pool_problem=pool.problem)
+    try:
+        device_bytes = await ports.pool_maker.check(root, request.device)
+        if request.creates_pool:
+            await ports.pool_maker.create(root, request.device, request.size_bytes)
+    except (SwarmError, OSError) as error:
+        return HostFacts(disk=disk, pool_problem=str(error))
+    return HostFacts(disk=disk, device_bytes=device_bytes)
+
+
+async def count_backups(ports: Ports, repository: Repository) -> int:
+    """How many snapshots a repository has, which need not exist.  Raises SwarmError."""
+    try:
+        async with asyncio.timeout(_REPOSITORY_TIMEOUT_S):
+            return len(await ports.archive.snapshots(repository, skips_unreadable=True))
+    except TimeoutError:
+        raise PreconditionError("it does not answer: check its address and its keys") from None
+    except OSError as error:
+        raise PreconditionError(str(error)) from error

@@ -1,0 +1,257 @@
+"""Decides on the pools, moves and settings that protect a project."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from swarmd.errors import PreconditionError
+from swarmd.lib.golang import size_text
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Node
+from swarmd.model.settings import BACKUP, BACKUP_COMMAND, BACKUP_MODE, home_label
+from swarmd.model.storage.protection import NewPool, Options, Plan, Settings, format_policy
+from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR
+from swarmd.ports.meters import DiskSpace
+from swarmd.store.marks import MANAGING
+from swarmd.store.view import View
+from swarmd.volumes.hosts import HostFacts
+from swarmd.volumes.local import SPARE_BYTES
+from swarmd.volumes.lookups import name_of
+from swarmd.volumes.protection.homes import (
+    Home,
+    can_join,
+    join_words,
+    list_places,
+    list_services,
+    name_homes,
+)
+from swarmd.volumes.repository import location_of
+from swarmd.volumes.slots import assume_moved, refusal
+
+_GIB = 1 << 30
+#: The home, its mirror, and a node for the next mirror after a fail-over.
+_POOLS_PER_UNIT = 3
+#: A pool needs room for a restore beside the data, and should have some to grow.
+_NEEDED_COPIES, _WANTED_COPIES = 2, 4
+_USUAL_POOL_BYTES = 10 * _GIB
+#: A pool's file leaves the engine at least this much.
+_DISK_RESERVE_BYTES = 2 * _GIB
+#: With fewer, one manager's death would stop the data on all other hosts too.
+MIN_MANAGERS = 3
+
+
+class Survey(NamedTuple):
+    """What the nodes have reported."""
+
+    hosts: Mapping[NodeID, HostFacts]
+    #: by the subject of a home
+    sizes: Mapping[str, int]
+
+
+class _Unit(NamedTuple):
+    """Homes that become one.  The first one's owner owns it."""
+
+    homes: Sequence[Home]
+    node: Node
+    #: the nodes that are to have a pool for it, beginning with its own
+    pools: Sequence[Node]
+    #: why it does not fit
+    problem: str = ""
+
+
+def _count_free(space: DiskSpace) -> int:
+    return space.total_bytes - space.used_bytes
+
+
+def has_enough_managers(view: View) -> bool:
+    """Whether the swarm outlives any one of its hosts."""
+    return len(list(view.nodes_marked(MANAGING))) >= MIN_MANAGERS
+
+
+class Planner:
+    """Plans one project.  The keys of `options.devices` are ids."""
+
+    def __init__(self, view: View, stack: str, options: Options, survey: Survey) -> None:
+        self._view, self._stack, self._options, self._survey = view, stack, options, survey
+        self._location = location_of(view) or options.location
+        #: by node: the data that the units so far bring into its pool
+        self._planned = Counter[NodeID]()
+
+    def plan(self, homes: Sequence[Home]) -> Plan:
+        """Raises PreconditionError, with the remedy."""
+        units = list(self._form_units(homes))
+        if not (self._location or any(unit.pools for unit in units)):
+            raise PreconditionError(
+                f"no second host can keep a copy of {self._stack}: add one with `swarmd node add`, "
+                "or name a place for backups with --backup-to"
+                if units
+                else f"{self._stack} has no data in volumes: there is nothing to protect"
+            )
+        nodes = {node.id: node for unit in units for node in unit.pools}
+        nodes |= {node.id: node for node in map(self._view.node, self._options.devices) if node}
+        pools = [self._plan_pool(n) for n in nodes.values() if not self._survey.hosts[n.id].pool]
+        pools.sort(key=lambda pool: pool.hostname)
+        is_first = bool(self._location) and not location_of(self._view)
+        lines = [f"Create the swarm's repository for backups at {self._location}."]
+        lines = [*(lines if is_first else ()), *_describe_pools(pools)]
+        costs = [cost for unit in units for cost in self._describe_costs(unit)]
+        if any(not pool.device for pool in pools):
+            costs.append(
+                "A pool's file takes its whole size now, and the data cannot outgrow it. A database's "
+                "commits take about three times as long in it; --pool-device avoids that."
+            )
+        return Plan(
+            lines=[*lines, *(line for unit in units for line in self._describe(unit))],
+            costs=costs,
+            creates_repository=is_first,
+            pools=pools,
+            moves={home.subject: unit.node.id for unit in units for home in _list_moved(unit)},
+            settings=self._collect_settings(units),
+        )
+
+    def _form_units(self, homes: Sequence[Home]) -> Iterator[_Unit]:
+        waiting = list(homes)
+        while waiting:
+            unit = self._place([waiting.pop(0)])
+            if unit.problem:
+                raise PreconditionError(unit.problem)
+            for home in list(waiting):
+                if can_join(self._view, unit.homes, home):
+                    joined = self._place([*unit.homes, home])
+                    if not joined.problem:
+                        unit = joined
+                        waiting.remove(home)
+            self._planned.update({node.id: self._count_new(unit.homes) for node in unit.pools})
+            yield unit
+
+    def _place(self, homes: Sequence[Home]) -> _Unit:
+        """Choose the node that has most of the data, and the nodes for its mirror."""
+        places = [node for node in list_places(homes) if self._can_run_all(homes, node)]
+        if len(places) < (2 if homes[0].spares else 1):
+            return _Unit(homes, homes[0].node, (), "no node can run them all")
+        node = max(places, key=lambda n: self._measure([h for h in homes if h.node.id == n.id]))
+        others = [other for other in places if other.id != node.id]
+        if not others:
+            return _Unit(homes, node, ())
+        hosts, size = self._survey.hosts, self._count_new(homes)
+        others.sort(key=lambda n: not (hosts[n.id].pool or n.id in self._options.devices))
+        fitting = [other for other in others if not self._check_room(other, size, 0)]
+        arriving = self._measure([home for home in homes if home.node.id != node.id])
+        problem = self._check_room(node, size, arriving)
+        if not (problem or fitting):
+            problem = self._check_room(others[0], size, 0)
+        return _Unit(homes, node, [node, *fitting][:_POOLS_PER_UNIT], problem)
+
+    def _can_run_all(self, homes: Sequence[Home], node: Node) -> bool:
+        """Each may fit the node alone, but not beside the others."""
+        moved: dict[str, str] = {}
+        for home in (home for home in homes if home.node.id != node.id):
+            if moved and refusal(assume_moved(self._view, moved), home.owner, home.slot, node):
+                return False
+            moved[home.subject] = node.id
+        return True
+
+    def _measure(self, homes: Sequence[Home]) -> int:
+        return sum(self._survey.sizes[home.subject] for home in homes)
+
+    def _is_mirrored(self, home: Home) -> bool:
+        mirror = self._view.mirrors().get(home_label(home.owner.name, home.slot))
+        return bool(mirror and mirror.copy and not mirror.needs_move)
+
+    def _count_new(self, homes: Sequence[Home]) -> int:
+        """How many bytes enter the pools.  Homes that become one are all copied again."""
+        return 0 if len(homes) == 1 and self._is_mirrored(homes[0]) else self._measure(homes)
+
+    def _check_room(self, node: Node, size: int, arriving: int) -> str:
+        """Why the node cannot take so much more into a pool; `arriving` comes by way of its disk."""
+        facts, name = self._survey.hosts[node.id], name_of(node)
+        needed = _NEEDED_COPIES * (size + self._planned[node.id]) + SPARE_BYTES
+        if facts.pool_problem:
+            return f"{name} can have no pool: {facts.pool_problem}"
+        if facts.pool:
+            room = _count_free(facts.pool.space)
+            remedy = "run `sudo swarmd volume pool grow` there"
+        elif node.id in self._options.devices:
+            room, remedy = facts.device_bytes, "name a larger device"
+        elif 0 < self._options.pool_bytes < max(needed, _GIB):
+            return f"a pool needs {size_text(max(needed, _GIB))} for this data: raise --pool-size"
+        else:
+            needed = max(needed, _GIB, self._options.pool_bytes)
+            room = max(_count_free(facts.disk) - _DISK_RESERVE_BYTES - arriving, 0)
+            remedy = f"free some space, or give it an empty disk with --pool-device {name}=DEVICE"
+        if room >= needed:
+            return ""
+        return f"{name} has {size_text(room)} for a pool, and needs {size_text(needed)}: {remedy}"
+
+    def _plan_pool(self, node: Node) -> NewPool:
+        facts, data = self._survey.hosts[node.id], self._planned[node.id]
+        if device := self._options.devices.get(node.id):
+            return NewPool(node=node.id, hostname=name_of(node), device=device)
+        free = _count_free(facts.disk)
+        wanted = max(_WANTED_COPIES * data + _GIB, min(_USUAL_POOL_BYTES, free // 4))
+        size = min(wanted, (free - data) // 2) // _GIB * _GIB
+        size = self._options.pool_bytes or max(size, _NEEDED_COPIES * data + SPARE_BYTES, _GIB)
+        return NewPool(node=node.id, hostname=name_of(node), size_bytes=size)
+
+    def _choose_policy(self, unit: _Unit) -> set[str]:
+        policy = {BACKUP} if self._location else set[str]()
+        if unit.pools:
+            policy.add(MIRROR)
+            if has_enough_managers(self._view) and not unit.homes[0].obstacles:
+                policy.add(FAILOVER_MAX_LOSS)
+        # A host that is drained or down today must not end what an earlier run has set.
+        labels = self._view.spec(unit.homes[0].owner).labels
+        return policy | {key for key in (MIRROR, FAILOVER_MAX_LOSS) if labels.get(key)}
+
+    def _collect_settings(self, units: Sequence[_Unit]) -> Settings:
+        """A service without data gets all that any unit has, for the day when it has some."""
+        whole = set[str]().union(*map(self._choose_policy, units)) or {BACKUP}
+        services = list_services(self._view, self._stack)
+        policies = {service.name: format_policy(whole) for service in services}
+        owners: dict[str, str] = {}
+        for unit in units:
+            for member in (member for home in unit.homes for member in home.members):
+                policies[member.name] = format_policy(self._choose_policy(unit))
+            owners |= {home.owner.name: unit.homes[0].owner.name for home in unit.homes[1:]}
+        return Settings(policies=policies, owners=owners)
+
+    def _describe(self, unit: _Unit) -> Iterator[str]:
+        view, node = self._view, name_of(unit.node)
+        title, labels = name_homes(view, unit.homes), view.spec(unit.homes[0].owner).labels
+        for home in _list_moved(unit):
+            yield f"Move {name_homes(view, [home])} from {name_of(home.node)} to {node}."
+        if unit.homes[1:]:
+            yield f"Keep {title} together, so that each copy has their data of one moment."
+        size = size_text(self._measure(unit.homes))
+        steps = {
+            MIRROR: f"Mirror the data of {title} ({size}) from {node} to a second host.",
+            FAILOVER_MAX_LOSS: f"Start {title} on that mirror if {node} dies.",
+            BACKUP: f"Back up the data of {title} to {self._location}, now and each day.",
+        }
+        policy = self._choose_policy(unit)
+        yield from (text for key, text in steps.items() if key in policy and key not in labels)
+
+    def _describe_costs(self, unit: _Unit) -> Iterator[str]:
+        title, policy = name_homes(self._view, unit.homes), self._choose_policy(unit)
+        labels = self._view.spec(unit.homes[0].owner).labels
+        if unit.pools and (unit.homes[1:] or not self._is_mirrored(unit.homes[0])):
+            count = "for each move, and once more" if _list_moved(unit) else "once,"
+            yield f"There is a short stop of {title} {count} as the data enters the pool."
+        if FAILOVER_MAX_LOSS in policy - labels.keys():
+            yield f"While most managers are unreachable, {title} will stop, so as never to run twice."
+        has_own_way = not labels.keys().isdisjoint((BACKUP, BACKUP_COMMAND, BACKUP_MODE))
+        if BACKUP in policy and MIRROR not in policy and not has_own_way:
+            yield f"Without a mirror, each backup stops {title} while it copies."
+
+
+def _list_moved(unit: _Unit) -> list[Home]:
+    return [home for home in unit.homes if home.node.id != unit.node.id]
+
+
+def _describe_pools(pools: Sequence[NewPool]) -> Iterator[str]:
+    files = [f"{pool.hostname} ({size_text(pool.size_bytes)})" for pool in pools if not pool.device]
+    if files:
+        yield f"Make a pool for mirrored data in a new file on {join_words(files)}."
+    for pool in pools:
+        if pool.device:
+            yield f"Format {pool.device} of {pool.hostname} as its pool for mirrored data."

@@ -1,0 +1,184 @@
+"""What a project's first copies wait for, what a dead host costs it, and what is still exposed."""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.lib.golang import duration_text
+from swarmd.model.project import short_name
+from swarmd.model.routes import routes_of
+from swarmd.model.settings import BACKUP, FLOATING_ADDRESS, home_label
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.coverage import list_data_mounts, list_uncopied_mounts
+from swarmd.model.storage.mirror import Mirror
+from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
+from swarmd.model.storage.protection import HomeStatus, Status
+from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, PROTECTED, SHARED_HOME
+from swarmd.model.storage.writers import is_system_path
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+from swarmd.volumes.failover import find_fence, forecast
+from swarmd.volumes.lookups import absence, name_of
+from swarmd.volumes.mirrors.plan import find_move_into_pool
+from swarmd.volumes.protection.homes import Home, list_homes, list_services, name_homes
+from swarmd.volumes.protection.plan import has_enough_managers
+from swarmd.volumes.repository import last_good, location_of
+from swarmd.volumes.slots import list_read_only_volumes
+
+_WORK = {Action.MOVE: "moving the data", Action.BACKUP: "making a backup"}
+_AGAIN = "and run this command again"
+
+
+def assess(view: View, stack: str, now: Timestamp) -> Status:
+    """Judge by the copies that exist, whatever the labels ask for.  Raises PreconditionError."""
+    homes = list_homes(view, stack)
+    specs = [view.spec(service) for service in list_services(view, stack)]
+    states = [_assess_home(view, home, now) for home in homes]
+    pairs = list(zip(homes, states, strict=True))
+    exposures = [text for pair in pairs for text in _list_home_exposures(view, *pair)]
+    exposures += _list_project_exposures(view, specs, homes)
+    return Status(
+        is_protected=any(PROTECTED in spec.labels for spec in specs),
+        homes=states,
+        outcomes=[_describe_death(view, home, state, now) for home, state in pairs],
+        exposures=list(dict.fromkeys(exposures)),
+    )
+
+
+def _find_mirror(view: View, home: Home) -> Mirror | None:
+    return view.mirrors().get(home_label(home.owner.name, home.slot))
+
+
+def _assess_home(view: View, home: Home, now: Timestamp) -> HomeStatus:
+    labels, mirror = view.spec(home.owner).labels, _find_mirror(view, home)
+    last = view.operations().get(operation_id(home.owner.name, home.slot, Action.BACKUP))
+    backup = last_good(view, last) if last and not last.failure else None
+    copy = mirror.copy if mirror and not mirror.is_late(now) else None
+    state = HomeStatus(
+        slot=home.subject,
+        title=name_homes(view, [home]),
+        node=home.node.id,
+        has_mirror=bool(copy and set(home.volumes) <= set(copy.volumes)),
+        has_backup=bool(backup and set(home.volumes) <= {*backup.filled, *backup.empty}),
+    )
+    if reason := absence(home.node):
+        return replace(state, waits_for=f"{name_of(home.node)} {reason}")
+    for operation in view.open_operations().values():
+        if operation.subject == home.subject and operation.action in _WORK:
+            text = operation.problem or _WORK[operation.action]
+            return replace(state, waits_for=text, is_busy=operation.is_under_way)
+    if labels.get(MIRROR) and not state.has_mirror:
+        return _await_mirror(view, state, mirror)
+    if labels.get(BACKUP) and location_of(view) and not state.has_backup:
+        return replace(state, waits_for=_WORK[Action.BACKUP], next_action=Action.BACKUP)
+    state = replace(state, waits_for=_find_last_wait(view, home, now))
+    return _await_swarm_state(view, state, last) if last and backup else state
+
+
+def _await_mirror(view: View, state: HomeStatus, mirror: Mirror | None) -> HomeStatus:
+    if mirror is None or not mirror.target:
+        return replace(state, waits_for="choosing a second host for the mirror")
+    if mirror.needs_move:
+        # The leader makes the first attempt, and would put a second one off.
+        action = Action.MOVE if find_move_into_pool(view, mirror) else ""
+        text = "the data enters the pool once its services have run for a minute"
+        return replace(state, waits_for=text, next_action=action)
+    text = mirror.problem or "making the mirror's first copy"
+    return replace(state, waits_for=text, is_busy=not mirror.problem)
+
+
+def _find_last_wait(view: View, home: Home, now: Timestamp) -> str:
+    """What is left once the copies exist: the start after a move, and the fence."""
+    for member in home.members:
+        if any(task.is_active and not task.is_ready for task in view.tasks_of(member.id).values()):
+            return f"waiting for {short_name(view.spec(member))} to run"
+    place = view, home.owner, home.slot, home.node
+    wants_failover = view.spec(home.owner).labels.get(FAILOVER_MAX_LOSS)
+    if wants_failover and not (forecast(*place, now).obstacle or find_fence(*place)):
+        return f"waiting for {name_of(home.node)} to prepare the fail-over"
+    return ""
+
+
+def _await_swarm_state(view: View, state: HomeStatus, backup: Operation) -> HomeStatus:
+    """A rebuild finds the project and its backup in the swarm's state, which is saved next."""
+    saving = view.operations().get(operation_id("", 0, Action.BACKUP))
+    if saving and saving.phase is Phase.FAILED:
+        return replace(state, waits_for=f"the swarm's state was not saved: {saving.problem}")
+    if saving and saving.has_ended and saving.queued_at >= backup.since:
+        return state
+    return replace(
+        state, waits_for="saving the swarm's state", is_busy=bool(view.open_operations())
+    )
+
+
+def _describe_death(view: View, home: Home, state: HomeStatus, now: Timestamp) -> str:
+    start, mirror = f"If {name_of(home.node)} dies", _find_mirror(view, home)
+    if not (state.has_mirror or state.has_backup):
+        return f"{start}, the data of {state.title} is lost."
+    loss = "the writes since the last backup"
+    if mirror and state.has_mirror:
+        loss = f"the writes of the last {duration_text(2 * mirror.interval)} or so"
+    prediction = forecast(view, home.owner, home.slot, home.node, now)
+    if find_fence(view, home.owner, home.slot, home.node) and not prediction.obstacle:
+        delay = duration_text(prediction.delay)
+        return f"{start}, another host starts {state.title} after about {delay}, without {loss}."
+    if home.node.member and not has_enough_managers(view):
+        return f"{start}, the swarm stops with it. {_describe_rebuild(state)}"
+    text = f"{start}, `swarmd volume restore --lost` brings {state.title} back, without {loss}."
+    if view.spec(home.owner).labels.get(FAILOVER_MAX_LOSS) and prediction.obstacle:
+        return f"{text} That does not happen by itself, because {prediction.obstacle}."
+    return text
+
+
+def _describe_rebuild(state: HomeStatus) -> str:
+    if state.has_backup:
+        return (
+            "On a new host, `swarmd restore --from LOCATION --secret-file FILE --nodes 1` brings "
+            f"{state.title} back as of the last backup."
+        )
+    return f"The data of {state.title} is then only in the other host's pool."
+
+
+def _list_home_exposures(view: View, home: Home, state: HomeStatus) -> Iterator[str]:
+    labels = view.spec(home.owner).labels
+    for name in list_read_only_volumes(view, home.owner):
+        yield f"Volume {name} has no copy, because it is only mounted read-only."
+    if SHARED_HOME not in labels or labels.get(FAILOVER_MAX_LOSS):
+        return
+    if len(view.nodes()) == 1:
+        yield f"There is only one host: add two with `swarmd node add`, {_AGAIN}."
+    elif not home.spares:
+        yield f"No other host can run {state.title}: check constraints and `up --node`, {_AGAIN}."
+    elif home.obstacles:
+        yield f"There is no fail-over of {state.title}, because {home.obstacles[0]}."
+    elif not has_enough_managers(view):
+        yield (
+            "A fail-over needs three managers: promote more, or add a small host with "
+            f"`swarmd node add --witness`, {_AGAIN}."
+        )
+
+
+def _list_project_exposures(
+    view: View, specs: Sequence[ServiceSpec], homes: Sequence[Home]
+) -> Iterator[str]:
+    if not location_of(view):
+        yield "There is no backup, and a mirror copies a mistake at once: add --backup-to LOCATION."
+    elif location_of(view).startswith("/"):
+        yield f"The backups outlive a host only if {location_of(view)} is another machine's disk."
+    if homes[1:]:
+        parts = "; ".join(name_homes(view, [home]) for home in homes)
+        yield f"These are copied separately, so at different moments: {parts}."
+    covered = {member.name for home in homes for member in home.members}
+    for spec in specs:
+        mounts = list_uncopied_mounts(spec) if spec.name in covered else list_data_mounts(spec)
+        for mount in mounts:
+            if mount.type != "bind" or not is_system_path(mount.source):
+                source = f" ({mount.source})" if mount.source else ""
+                yield f"{mount.target} of {short_name(spec)}{source} has no copy."
+    is_public = any(spec.ports or routes_of(spec) for spec in specs)
+    has_floating = view.cluster and view.cluster.spec.labels.get(FLOATING_ADDRESS)
+    if is_public and len(view.nodes()) > 1 and not has_floating:
+        yield (
+            "Clients that use one host's address lose the site with that host: use a load balancer, "
+            "or `swarmd swarm update --floating-address ADDRESS`."
+        )

@@ -1,0 +1,243 @@
+"""Starts a project's services on the new volumes of a trial, and judges them.  Pure.
+
+They have their images, variables, secrets and checks, and their names in an internal network of
+their own.  They get no port, route, hook or device, and no mount but the trial's volumes.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.control.slots import new_task
+from swarmd.errors import PreconditionError
+from swarmd.model import container_options as options
+from swarmd.model.dependencies import dependencies
+from swarmd.model.features import PROTECTION_LEVEL
+from swarmd.model.ids import NetworkID, ServiceID, id_from
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.network import Network, NetworkSpec
+from swarmd.model.node import Availability
+from swarmd.model.project import START_DEADLINE, container_name, short_name
+from swarmd.model.rollout import PULL_POLICY
+from swarmd.model.service import Service
+from swarmd.model.settings import DEPENDS_ON, is_one_off, is_sticky
+from swarmd.model.spec import (
+    SECOND,
+    ContainerSpec,
+    Mount,
+    NetworkAttachmentConfig,
+    RestartCondition,
+    RestartPolicy,
+    ServiceSpec,
+)
+from swarmd.model.storage.operation import OPERATION_LABEL, Operation
+from swarmd.model.task import TaskState, ending
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, Delete, Kind, PutNetwork, level_of
+from swarmd.store.view import View
+from swarmd.volumes import scratch
+from swarmd.volumes.lookups import name_of, sharers
+from swarmd.wire.container import hostname_of
+
+#: On a trial's service: the name of the service that it copies.
+_ORIGIN_LABEL = "io.swarmd.trial-of"
+_KEPT_OPTIONS = (options.READY, options.COMMAND_SECRETS, options.SHM_SIZE, options.RUNTIME)
+#: An application may exit until its database answers.
+_RESTARTS = RestartPolicy(condition=RestartCondition.ANY, delay=10 * SECOND, max_attempts=3)
+#: A server that cannot read its files exits within this time.
+_STEADY_TIME = 15 * SECOND
+_START_TIMEOUT = 15 * 60 * SECOND
+#: How long the services without data get, once those with data run.
+_OTHERS_TIMEOUT = 2 * 60 * SECOND
+
+
+class Verdict(NamedTuple):
+    """How far the services are."""
+
+    #: empty once the trial has succeeded
+    waits_for: str = ""
+    #: what it has not shown
+    warnings: tuple[str, ...] = ()
+
+
+def _make_network_id(run: str) -> NetworkID:
+    return NetworkID(id_from("trial", run))
+
+
+def _make_service_id(run: str, origin: str) -> ServiceID:
+    return ServiceID(id_from("trial", run, origin))
+
+
+def _name_copy(trial: Operation, origin: str) -> str:
+    return f"{origin[:46]}-trial-{_make_service_id(trial.run, origin)[-8:]}"
+
+
+def _is_server(view: View, service: Service) -> bool:
+    """A migration that has done its work is not repeated."""
+    spec, tasks = view.spec(service), view.tasks_of(service.id).values()
+    last = max(tasks, key=lambda task: task.created_at, default=None)
+    has_completed = last is not None and last.state is TaskState.COMPLETE
+    is_lasting = service.job is None and not is_one_off(spec.labels)
+    return is_lasting and not has_completed and not options.options_of(spec).network_of
+
+
+def _select(view: View, trial: Operation, owner: Service) -> dict[str, Service]:
+    """The home's servers, and those of the project that have no data."""
+    stack = view.spec(owner).labels.get(NAMESPACE_LABEL, "")
+    others = [
+        service
+        for service in view.services_in(stack)
+        if stack and not is_sticky(view.spec(service).labels)
+        if any(task.is_active for task in view.tasks_of(service.id).values())
+    ]
+    services = (*sharers(view, owner, trial.slot), *others)
+    return {service.name: service for service in services if _is_server(view, service)}
+
+
+def check(view: View, trial: Operation) -> None:
+    """Raises PreconditionError unless the services of a planned trial can start."""
+    for node in filter(None, map(view.node, (trial.node_id, trial.source))):
+        if min(node.feature_level, level_of(view.cluster)) < PROTECTION_LEVEL:
+            raise PreconditionError("this trial needs swarmd 0.5: run `swarmd node upgrade --all`")
+        if node.id == trial.node_id and node.spec.availability is not Availability.ACTIVE:
+            raise PreconditionError(f"{name_of(node)} takes no tasks: try again when it is active")
+    if not trial.volumes:
+        raise PreconditionError("nothing says how to load its dump: set --restore-command")
+
+
+def start(view: View, trial: Operation, owner: Service) -> Iterator[Change]:
+    """Yield the changes that create the trial's network and services."""
+    name, labels = f"trial-{trial.run[-12:]}", {OPERATION_LABEL: trial.run}
+    network = NetworkSpec(name=name, labels=labels, internal=True)
+    yield PutNetwork(record=Network(id=_make_network_id(trial.run), spec=network))
+    selected = _select(view, trial, owner)
+    for service in selected.values():
+        spec = _isolate(view, trial, service, selected)
+        yield from scratch.create_copy(
+            view, service, _make_service_id(trial.run, service.name), spec
+        )
+
+
+def _isolate(
+    view: View, trial: Operation, service: Service, selected: Mapping[str, Service]
+) -> ServiceSpec:
+    origin, spec = view.spec(service), scratch.build_spec(view, trial, service)
+    container = spec.task_template.container_spec or ContainerSpec()
+    task = new_task(view, service, view.time, slot=trial.slot)
+    container = replace(
+        container,
+        labels={key: text for key, text in container.labels.items() if key in _KEPT_OPTIONS},
+        mounts=tuple(mount for mount in container.mounts if _is_own(trial, mount)),
+        # Some programs file their data under it.
+        hostname=hostname_of(task, origin, view.nodes()[trial.node_id]),
+    )
+    names = [alias for network in origin.task_template.networks for alias in network.aliases]
+    names += [origin.name, short_name(origin), container_name(origin, trial.slot)]
+    network = NetworkAttachmentConfig(
+        target=_make_network_id(trial.run), aliases=tuple(dict.fromkeys(filter(None, names)))
+    )
+    labels = {
+        key: text for key, text in origin.labels.items() if key in (START_DEADLINE, PULL_POLICY)
+    }
+    awaited = (name for name in dependencies(origin) if name in selected)
+    if waits := ",".join(_name_copy(trial, name) for name in awaited):
+        labels[DEPENDS_ON] = waits
+    return replace(
+        spec,
+        name=_name_copy(trial, origin.name),
+        labels={**spec.labels, **labels, _ORIGIN_LABEL: origin.name},
+        task_template=replace(
+            spec.task_template,
+            container_spec=container,
+            networks=(network,),
+            restart_policy=_RESTARTS,
+        ),
+    )
+
+
+def _is_own(trial: Operation, mount: Mount) -> bool:
+    """A volume without a name may still bind a host's directory, by its driver's options."""
+    if mount.type != "volume":
+        return mount.type == "tmpfs"
+    if mount.source:
+        return mount.source.endswith(trial.incoming(""))
+    return not (mount.volume_options and mount.volume_options.driver_config)
+
+
+def _list_copies(view: View, trial: Operation) -> dict[str, Service]:
+    """The trial's services, by the names of their origins."""
+    named = ((view.spec(item).labels.get(_ORIGIN_LABEL), item) for item in view.services().values())
+    return {
+        name: service
+        for name, service in named
+        if name and service.id == _make_service_id(trial.run, name)
+    }
+
+
+def judge(view: View, trial: Operation, owner: Service, now: Timestamp) -> Verdict:
+    """Raises PreconditionError if a service with data does not run.
+
+    One without data may need what a trial withholds, so its failure is only a warning.
+    """
+    copies, members = _list_copies(view, trial), {trial.service, *trial.sharers}
+    prefix = f"{view.spec(owner).labels.get(NAMESPACE_LABEL)}_"
+    if members.isdisjoint(copies):
+        raise PreconditionError("none of its services is a server that could be started")
+    waiting, warnings, unchecked, started_at = list[str](), [], [], trial.since
+    for name in sorted(copies, key=lambda name: (name not in members, name)):
+        short, tasks = name.removeprefix(prefix), view.tasks_of(copies[name].id).values()
+        ready = next((task for task in tasks if task.is_wanted and task.is_ready), None)
+        if ready and now - ready.running_at >= _STEADY_TIME:
+            if name in members:
+                started_at = max(started_at, ready.running_at)
+            if not _has_check(view.spec(copies[name])):
+                unchecked.append(short)
+            continue
+        is_late = now - trial.since > _START_TIMEOUT
+        if name not in members and not waiting:
+            is_late = now - started_at > _OTHERS_TIMEOUT
+        if not (failure := _describe_failure(view, copies[name], is_late=is_late)):
+            waiting.append(short)
+        elif name in members:
+            raise PreconditionError(f"{short} {failure}")
+        else:
+            warnings.append(f"{short} may need what a trial withholds, and {failure}")
+    if unchecked:
+        warnings.append(f"A healthcheck of {', '.join(unchecked)} would show more than a start.")
+    return Verdict(f"watching {', '.join(waiting)}" if waiting else "", tuple(warnings))
+
+
+def _has_check(spec: ServiceSpec) -> bool:
+    container = spec.task_template.container_spec
+    return bool(container and container.healthcheck) or bool(options.options_of(spec).ready)
+
+
+def _describe_failure(view: View, service: Service, *, is_late: bool) -> str:
+    """Empty while the service may yet run."""
+    tasks = sorted(view.tasks_of(service.id).values(), key=lambda task: task.created_at)
+    advice = f": see `swarmd service logs {service.name}`"
+    if tasks and all(task.is_terminal and not task.is_wanted for task in tasks):
+        return ending(tasks[-1]) + advice
+    if not is_late:
+        return ""
+    cause = tasks[-1].status.full_error if tasks else ""
+    return f"did not start ({cause})" if cause else f"did not become healthy{advice}"
+
+
+def delete_services(view: View, trial: Operation) -> list[Change]:
+    """Return the changes that remove the trial's services."""
+    return [Delete(kind=Kind.SERVICE, id=item.id) for item in _list_copies(view, trial).values()]
+
+
+def delete_unused_networks(view: View) -> Iterator[Change]:
+    """Yield the changes that remove the networks of ended trials, after their last tasks."""
+    for network in view.networks().values():
+        run = network.spec.labels.get(OPERATION_LABEL)
+        if not run or network.id != _make_network_id(run):
+            continue
+        attached = (
+            item for stored in view.all_specs() for item in stored.spec.task_template.networks
+        )
+        if all(item.target != network.id for item in attached):
+            yield Delete(kind=Kind.NETWORK, id=network.id)

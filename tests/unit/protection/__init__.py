@@ -1,0 +1,1 @@
+"""`swarmd protect`, typed on simulated hosts."""
