@@ -145,11 +145,11 @@ def _start_daemons(daemons: Sequence[HostSwarmd]) -> None:
 
 
 def _make_swarm(lab: Lab, daemons: Sequence[HostSwarmd]) -> None:
-    first, manager, worker = daemons
+    first, *others = daemons
     address = lab.ip(first.host)
     _show(first, "swarm", "init", "--advertise-addr", address)
-    for daemon, role in ((manager, "manager"), (worker, "worker")):
-        token = _swarmd(first, "swarm", "join-token", "--quiet", role).strip()
+    token = _swarmd(first, "swarm", "join-token", "--quiet", "manager").strip()
+    for daemon in others:
         _show(daemon, "swarm", "join", "--token", token, f"{address}:2377")
 
 
@@ -294,6 +294,7 @@ def _print_what_next(lab: Lab, seconds: float) -> None:
 The swarm is up after {seconds:.0f} s, and stays up.  Commands to try:
 
   . ./{_environment_file(lab).name}                                   # SWARMD_HOST is the first host's socket
+  {swarmd} status
   {swarmd} service scale {SERVICE}=6
   {swarmd} service ps {SERVICE}
   {swarmd} service logs {SERVICE}

@@ -73,6 +73,9 @@ def test_the_demo_runs_after_one_that_was_interrupted_and_again_and_leaves_no_tr
     assert all(Path(url.removeprefix("unix://")).is_socket() for url in urls)
     assert all(Path("/run/netns", host).exists() for host in HOSTS)
 
+    status = [sys.executable, "-m", "swarmd", "--host", urls[0], "status"]
+    assert "Nothing is wrong" in subprocess.check_output(status, text=True, timeout=WITHIN_S)
+
     again = demo("up")
     assert "using them again" in again
     assert_shown(again)
@@ -94,4 +97,4 @@ def assert_shown(printed: str) -> None:
     assert all(f"  {host}  hello from " in printed for host in HOSTS)
     assert "3/3" in printed
     assert "Leader" in printed
-    assert "Reachable" in printed
+    assert printed.count("Reachable") == 2
