@@ -7,9 +7,11 @@ The others are here to keep the defaults in one place.
 import msgspec
 
 from swarmd.defaults import API_HOST, ENGINE_HOST, TUNNEL_PORT
+from swarmd.legacy.calls import RenamedFields
+from swarmd.legacy.hook import keep_old_names
 
 
-class AgentConfig(msgspec.Struct, frozen=True, kw_only=True):
+class AgentConfig(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=True):
     """The agent's limits, timeouts and intervals."""
 
     #: has the socket for tasks
@@ -94,3 +96,6 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     kept_logs: KeptLogsConfig = KeptLogsConfig()
     #: UDP port of the WireGuard tunnel
     encrypted_port: int = TUNNEL_PORT
+
+
+keep_old_names(__name__)

@@ -10,6 +10,7 @@ from typing import Literal
 import msgspec
 
 from swarmd.agent.assigned import SpecKey
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.base import Labels
 from swarmd.model.container_options import Hook
 from swarmd.model.rollout import PullPolicy
@@ -257,3 +258,6 @@ Outcome = (
     | Lost
     | Blocked
 )
+
+
+keep_old_names(__name__)

@@ -49,6 +49,8 @@ from swarmd.agent.orders import Order
 from swarmd.agent.pulls import Pulls
 from swarmd.config import AgentConfig
 from swarmd.errors import EngineError, PreconditionError, SwarmError, UnavailableError
+from swarmd.legacy.calls import RenamedFields
+from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.tasks import expire
 from swarmd.model.ids import TaskID
 from swarmd.model.storage.operation import INCOMING_INFIX, OPERATION_LABEL, describe_incoming_mount
@@ -76,7 +78,7 @@ GuardStart = Callable[[str], AbstractAsyncContextManager[object]]
 Admit = Callable[[Sequence[ExpectedCopy]], Awaitable[str]]
 
 
-class NodeNetworks(msgspec.Struct, frozen=True, kw_only=True):
+class NodeNetworks(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=True):
     """What the node's data plane does for a task."""
 
     #: awaited before a create; returns the task's endpoints once its networks are set up here.
@@ -387,3 +389,6 @@ class Executor:
                 await self._engine.remove_container(container_id)
             raise
         return container_id
+
+
+keep_old_names(__name__)

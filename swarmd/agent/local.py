@@ -142,6 +142,8 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     #: the number of consecutive failed actions, and the earliest time for a retry
     failures: int = 0
     retry_at: Timestamp = 0
+    #: only for programs that use `Worker.signalled` of version 0.2.0
+    is_signalled: bool = False
 
     def __repr__(self) -> str:
         return redacted(self, "registry_auth")

@@ -13,6 +13,7 @@ from functools import partial
 
 import msgspec
 
+from swarmd.agent import wiring
 from swarmd.agent._renewals import LeaseRenewer
 from swarmd.agent.actions import Lost, Remove, Start
 from swarmd.agent.description import describe
@@ -36,12 +37,12 @@ from swarmd.agent.session import NodeView, SessionLoop
 from swarmd.agent.state import Writer, erase, load
 from swarmd.agent.task import Rules, is_working, vacated
 from swarmd.agent.waiting import SteadyClock
-from swarmd.agent.wiring import AgentHooks, AgentPorts
 from swarmd.agent.worker import Worker
 from swarmd.config import AgentConfig
 from swarmd.defaults import STOP_GRACE
 from swarmd.engine.version import parse_version
 from swarmd.errors import EngineError, UnavailableError
+from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.model.assignment import PayloadData, SessionMessage, StatusUpdate
 from swarmd.model.container_options import pre_stop_limit
@@ -75,8 +76,8 @@ class Agent:
 
     def __init__(
         self,
-        ports: AgentPorts,
-        hooks: AgentHooks,
+        ports: wiring.AgentPorts,
+        hooks: wiring.AgentHooks,
         config: AgentConfig,
         *,
         node_id: NodeID,
@@ -460,11 +461,8 @@ def _log_state(update: StatusUpdate) -> None:
     """Log a state change: starts and ends at INFO for operators, the rest at DEBUG."""
     status = update.status
     is_notable = status.state is TaskState.RUNNING or status.state.is_terminal
-    log.log(
-        logging.INFO if is_notable else logging.DEBUG,
-        "task state changed",
-        extra={"task": update.task_id, "state": status.state.value, "err": status.err},
-    )
+    extra = {"task": update.task_id, "state": status.state.value, "err": status.err}
+    log.log(logging.INFO if is_notable else logging.DEBUG, "task state changed", extra=extra)
 
 
 async def leave(
@@ -495,3 +493,6 @@ async def _remove_containers(engine: Engine, cluster_id: ClusterID) -> None:
                 "could not remove a container",
                 extra={"container": container_id, "reason": error.message},
             )
+
+
+keep_old_names(__name__)

@@ -40,7 +40,7 @@ class Outbox:
             due_at = now + self._max_delay // 4
         self.due_at = due_at if self.due_at is None else min(self.due_at, due_at)
 
-    def found(self, version: SpecKey, *, digest: str = "", image_id: str = "") -> None:
+    def found(self, version: SpecKey, digest: str = "", *, image_id: str = "") -> None:
         """Queue the digest that was pulled for a spec version, or else the id of its local image."""
         if digest or version not in self._images:
             self._images[version] = FoundImage(

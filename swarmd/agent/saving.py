@@ -1,6 +1,6 @@
 """Converts the worker's tasks to the records that are saved on disk, and back."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterable, Iterator
 
 from swarmd.agent.assigned import AssignedSet
 from swarmd.agent.local import Local
@@ -15,13 +15,14 @@ _STOPPED_START_ID = "stopped"
 
 
 def to_save(
-    tasks: Collection[Local],
+    tasks: Iterable[Local],
     assigned: AssignedSet,
     credentials: RegistryCredentials,
     rules: Rules,
-    engine_start: str,
+    engine_start: str = "",
 ) -> Saved:
     """Build the records from which the worker can continue after a restart."""
+    tasks = list(tasks)
     assignments = SavedAssignments(
         format=FORMAT,
         cluster_id=rules.cluster_id,

@@ -1,5 +1,7 @@
 """Changes a task's status, which never goes back."""
 
+import re
+
 import msgspec
 
 from swarmd.agent.local import Local, Memory
@@ -7,6 +9,8 @@ from swarmd.model.task import EXITED, ContainerStatus, Task, TaskState, TaskStat
 from swarmd.ports import Container, Timestamp
 
 UNHEALTHY = "dockerexec: unhealthy container"
+#: A word with a digit: a time, a counter, the id of a request.
+_NUMBERED = re.compile(r"\w*\d\w*")
 
 
 def at_least(local: Local, state: TaskState, message: str) -> Local:
@@ -85,3 +89,10 @@ def with_memory(local: Local, **changes: object) -> Local:
     """Return the task with these fields of its `Memory` replaced."""
     memory = msgspec.structs.replace(local.memory, **changes)
     return msgspec.structs.replace(local, memory=memory)
+
+
+def choose_health_output(local: Local, container: Container) -> str:
+    """The check output to report.  Each change costs a commit, so changed numbers are ignored."""
+    reported = local.memory.status.container
+    old, new = reported.health_output if reported else "", container.health_output
+    return new if new and _NUMBERED.sub("0", new) != _NUMBERED.sub("0", old) else old

@@ -17,7 +17,7 @@ import re
 
 import msgspec
 
-from swarmd.agent import hooks
+from swarmd.agent import hooks, statuses
 from swarmd.agent.actions import (
     Action,
     AwaitNetworks,
@@ -39,6 +39,7 @@ from swarmd.agent.probes import describe_slow_start, slow_start_ends_at
 from swarmd.agent.statuses import UNHEALTHY, at_least, ended, note_exit, with_memory, with_status
 from swarmd.defaults import STOP_GRACE
 from swarmd.engine.archive import pinned_digest
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.base import Record
 from swarmd.model.container_options import options_of
 from swarmd.model.ids import ClusterID
@@ -81,8 +82,6 @@ _ALIVE_STATUSES = ("running", "paused", "restarting")
 _REMOVAL_STATUSES = ("removing", "dead")
 #: How the engine reports a kind of interface that the kernel does not know.
 _NO_MODULE = re.compile(r"failed to create the (ipvlan|macvlan) port: operation not supported")
-#: A word with a digit: a time, a counter, the id of a request.
-_NUMBERED = re.compile(r"\w*\d\w*")
 
 
 class Rules(Record, frozen=True, kw_only=True):
@@ -246,7 +245,9 @@ def _mark_alive(local: Local, container: Container) -> Local:
     if container.health == "unhealthy":
         is_checked, unready = True, describe_slow_start(local)
     if is_checked and local.state is TaskState.STARTING:
-        process = msgspec.structs.replace(process, health_output=_health_output(local, container))
+        process = msgspec.structs.replace(
+            process, health_output=statuses.choose_health_output(local, container)
+        )
     is_awaited = local.state is TaskState.STARTING and (is_checked or awaits_port(local))
     if is_awaited or local.awaits_readiness:
         starting = msgspec.structs.replace(
@@ -265,13 +266,6 @@ def _mark_alive(local: Local, container: Container) -> Local:
         host_ports=list_host_ports(local.spec, container),
     )
     return with_status(local, running)
-
-
-def _health_output(local: Local, container: Container) -> str:
-    """The check output to report.  Each change costs a commit, so changed numbers are ignored."""
-    reported = local.memory.status.container
-    old, new = reported.health_output if reported else "", container.health_output
-    return new if new and _NUMBERED.sub("0", new) != _NUMBERED.sub("0", old) else old
 
 
 def _start(local: Local, container: Container) -> Step:
@@ -497,3 +491,6 @@ def is_going(container: Container) -> bool:
 
 def _step(local: Local, action: Action | None = None) -> Step:
     return Step(memory=local.memory, action=action)
+
+
+keep_old_names(__name__)

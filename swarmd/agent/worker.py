@@ -29,6 +29,7 @@ from swarmd.agent.records import Saved
 from swarmd.agent.saving import restored, to_save
 from swarmd.agent.statuses import not_behind, stamped
 from swarmd.agent.task import Rules, is_alive, is_working, next_step
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.assignment import Assignments, StatusUpdate
 from swarmd.model.ids import TaskID
 from swarmd.model.labels import TASK_ID_LABEL
@@ -492,6 +493,8 @@ class Worker:
         local = self._tasks.get(task_id)
         if local is None:
             return False
-        container = local.sighting.container if local.sighting else None
-        has_started = container is not None and container.status != "created"
+        has_started = local.container is not None and local.container.status != "created"
         return has_started or local.state.rank >= TaskState.RUNNING.rank
+
+
+keep_old_names(__name__)

@@ -55,9 +55,9 @@ class Route(msgspec.Struct, frozen=True):
     method: str
     pattern: str
     #: of its handler, if swarmd has one
-    name: str
-    role: UserRole
-    scope: Scope
+    name: str = ""
+    role: UserRole = UserRole.ADMINISTER
+    scope: Scope = Scope.SWARM
 
 
 class Match(msgspec.Struct, frozen=True):

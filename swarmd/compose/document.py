@@ -21,6 +21,7 @@ from swarmd.compose.errors import ComposeError
 from swarmd.compose.notes import Note, Severity
 from swarmd.compose.pasted import Mended, mended
 from swarmd.compose.syntax import explained
+from swarmd.legacy.hook import keep_old_names
 
 Json: TypeAlias = "bool | int | float | str | Sequence[Json] | Mapping[str, Json] | None"
 #: Keys and list indices from the top of a file.
@@ -441,3 +442,6 @@ def _integer(text: str) -> int | str:
 def integer_or_text(value: int, text: str) -> int | str:
     """The value if it fits 64 bits.  In go-yaml a longer one, such as a key in hex, is a string."""
     return value if -(2**63) <= value < 2**64 else text
+
+
+keep_old_names(__name__)

@@ -9,6 +9,7 @@ from swarmd.compose.notes import Severity
 from swarmd.compose.relations import SHARED_MEMORY, Services, network_owner
 from swarmd.compose.translation import Translation
 from swarmd.errors import InvalidArgumentError
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.container_options import CPU_SHARES, CPUSET, MEMORY_SWAP, SHM_SIZE
 
 #: The kernel's default, in microseconds.
@@ -160,3 +161,6 @@ def _mount_tmpfs(one: Translation, target: str, options: model.TmpfsOptions) -> 
     mounts = one.service.setdefault("volumes", [])
     if all(mount.get("target") != target for mount in mounts):
         mounts.append({"type": "tmpfs", "target": target, "tmpfs": options})
+
+
+keep_old_names(__name__)

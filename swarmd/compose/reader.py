@@ -5,7 +5,7 @@ A service that `extends` another, in any file, is merged with it by the rules fo
 
 import posixpath
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from swarmd.compose import build, mounts, shapes
@@ -52,7 +52,7 @@ class Reader:
     #: of other files, which the files extend or include; filled while they are read
     others: list[Document]
     #: (folder, path) → the documents of a file that services extend; filled likewise
-    extended: dict[tuple[str, str], tuple[Document, ...]]
+    extended: dict[tuple[str, str], tuple[Document, ...]] = field(default_factory=dict)
 
     def read(self, document: Document) -> dict[str, Json]:
         """The file in normal form.  Raises ComposeError."""

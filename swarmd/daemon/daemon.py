@@ -34,6 +34,7 @@ from swarmd.health.doctor.facts import Answered
 from swarmd.ingress.overlay_router import separate_unused_overlays
 from swarmd.kept_logs.gather import Gathering
 from swarmd.kept_logs.query import Query
+from swarmd.legacy.hook import keep_old_names
 from swarmd.manager.export import export
 from swarmd.manager.hooks import ApiHooks
 from swarmd.model.assignment import LogBatch, LogOptions
@@ -88,11 +89,9 @@ class Daemon:
         self, ports: Ports, settings: NodeSettings, *, default_advertise_address: str = ""
     ) -> None:
         self._ports = ports
-        self.crashes, self.registries, self.notifier = (
-            ports.crashes,
-            ports.registries,
-            ports.notifier,
-        )
+        self.crashes = ports.crashes
+        self.registries = ports.registries
+        self.notifier = ports.notifier
         self.crypto = ports.crypto
         self.dns_zones = ports.acme.dns
         self._default_advertise = default_advertise_address
@@ -496,3 +495,6 @@ class Daemon:
     async def wait_applied(self, index: Version) -> None:
         """See `Leadership`."""
         await self._manager().store.wait_for(index)
+
+
+keep_old_names(__name__)

@@ -31,6 +31,7 @@ from swarmd.errors import (
     SwarmError,
     UnavailableError,
 )
+from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell
 from swarmd.linux.table_writer import TableWriter
 from swarmd.model.ids import NetworkID, TaskID, id_of
@@ -394,3 +395,6 @@ class StandaloneLoop:
     def networks(self) -> Sequence[PlaneNetwork]:
         """The cluster networks on this node, including node-local ones."""
         return (*self._plane.networks, *self._ports.local.networks)
+
+
+keep_old_names(__name__)

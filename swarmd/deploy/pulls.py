@@ -10,6 +10,7 @@ from swarmd.deploy.messages import Messages
 from swarmd.deploy.planner.images import ImagePlanner
 from swarmd.deploy.request import Logins
 from swarmd.errors import PreconditionError
+from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import one_line
 from swarmd.model.rollout import PullPolicy
 from swarmd.model.settings import shares_image
@@ -121,3 +122,6 @@ class Puller:
         constraints = self._images.list_constraints(name, hostname)
         query = ImageQuery(Image=image, Service=name, Constraints=constraints, Policy=policy)
         return query_image(self._client, self._images.stack, query, self._logins)
+
+
+keep_old_names(__name__)

@@ -5,6 +5,7 @@ import shlex
 
 from swarmd.importing.fields import Field
 from swarmd.importing.manifests import Pod, Pods
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model import settings
 
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
@@ -139,3 +140,6 @@ def _spread(pod: Pod, rule: Field) -> None:
         rule["topologyKey"].to("deploy.placement.preferences")
     else:
         rule.left_out("tasks spread over nodes by default")
+
+
+keep_old_names(__name__)

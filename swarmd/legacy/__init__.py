@@ -1,9 +1,8 @@
 """Keeps the Python names and signatures of released versions working for other programs.
 
-swarmd's own code uses none of this.  It only installs the hook, which reads the two tables; the
-other modules are loaded when another program needs them.
+swarmd's own code uses no old name.  The adapters are loaded when another program needs them.
 
-    hook       the import hook
+    hook       serves the old names of the two tables
     moved      the table of modules and names that are elsewhere now
     changed    the tables of changed signatures and of removed members of classes
     calls      tells a call in the form of version 0.2.0 from a current one

@@ -1,21 +1,18 @@
 """The agent's state and hooks, as version 0.2.0 made them."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Any
 
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
-from swarmd.agent import saving
-from swarmd.agent.assigned import AssignedSet, SpecKey
-from swarmd.agent.local import Local
+from swarmd.agent.assigned import SpecKey
 from swarmd.agent.observe import EngineWatch
 from swarmd.agent.outbox import Outbox
-from swarmd.agent.payloads import RegistryCredentials
-from swarmd.agent.records import Saved
-from swarmd.agent.task import Rules, is_alive
+from swarmd.agent.task import is_alive
 from swarmd.agent.waiting import SteadyClock
 from swarmd.agent.wiring import AgentHooks, AgentPorts
 from swarmd.agent.worker import Worker
+from swarmd.legacy.hook import keep_old_names
 from swarmd.legacy.sim import make_task_probes
 from swarmd.linux.clock import SystemClock
 from swarmd.linux.task_probes import NamespaceProbes
@@ -26,24 +23,18 @@ from swarmd.sim.fakes.engine import SimEngine
 is_signalled = property(lambda _: False)
 
 
-class SignalledLocal(Local, frozen=True, kw_only=True):
-    """A task that records whether its container was sent a signal."""
-
-    is_signalled: bool = False
-
-
 def signalled(self: Worker, task_id: TaskID) -> None:
     """Note that a task's container was sent a signal, as by an engine that is about to stop."""
     local = self._tasks.get(task_id)
     if local is not None and local.memory.stopping is None and not local.is_condemned:
-        self._tasks[task_id] = SignalledLocal(**asdict(local) | {"is_signalled": True})
+        self._tasks[task_id] = replace(local, is_signalled=True)
         self.look(task_id)
 
 
 def engine_silent(self: Worker) -> None:
     """Note that the engine's events ended: it may be stopping the containers that it signalled."""
     for task_id, local in self._tasks.items():
-        if isinstance(local, SignalledLocal) and local.is_signalled:
+        if local.is_signalled:
             has_survived = local.container is not None and is_alive(local.container)
             is_cut_off = local.is_cut_off or not has_survived
             self._tasks[task_id] = replace(local, is_signalled=False, is_cut_off=is_cut_off)
@@ -74,8 +65,4 @@ def queue_digest(self: Outbox, version: SpecKey, digest: str) -> None:
     self.found(version, digest=digest)
 
 
-def to_save(
-    tasks: Iterable[Local], assigned: AssignedSet, credentials: RegistryCredentials, rules: Rules
-) -> Saved:
-    """Return the worker's records, with the engine's start unknown."""
-    return saving.to_save(list(tasks), assigned, credentials, rules, "")
+keep_old_names(__name__)

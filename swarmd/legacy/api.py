@@ -13,13 +13,12 @@ from swarmd.api.extensions.doctor import Doctor, Examination
 from swarmd.api.message import Request, Response
 from swarmd.api.proxy.remote_containers import RemoteContainers
 from swarmd.api.proxy.upstream import Upstream
-from swarmd.api.routes import Kind, Route, Scope
 from swarmd.api.server import Guards, Server
 from swarmd.api.socket_activation import Inherited
 from swarmd.ca.crypto import X509Crypto
 from swarmd.errors import BadRequestError
+from swarmd.legacy.hook import keep_old_names
 from swarmd.linux.clock import SystemClock
-from swarmd.model.user import UserRole
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 
@@ -32,11 +31,6 @@ class _Records(NamedTuple):
 def init_doctor(self: Doctor, examination: Examination) -> None:
     """Use the real cryptography."""
     Doctor.__init__(self, examination, X509Crypto())
-
-
-def make_route(kind: Kind, method: str, pattern: str, name: str = "") -> Route:
-    """Make a route that only administrators may call."""
-    return Route(kind, method, pattern, name, UserRole.ADMINISTER, Scope.SWARM)
 
 
 def init_server(
@@ -63,3 +57,6 @@ def init_swarm_handlers(self: SwarmHandlers, cluster: Cluster) -> None:
         raise BadRequestError("`SwarmHandlers` was made without `update`")
 
     SwarmHandlers.__init__(self, cluster, refuse_update)
+
+
+keep_old_names(__name__)

@@ -1,6 +1,5 @@
 """Makes a function, method or class take the arguments of version 0.2.0 besides its current ones."""
 
-import copyreg
 import functools
 import inspect
 from collections.abc import Callable, Mapping, Sequence
@@ -21,16 +20,27 @@ _AMBIGUOUS: Mapping[str, tuple[str, Callable[[Any], bool]]] = {
     "compose.document:Document": ("is_compose", lambda value: isinstance(value, list)),
     "daemon.addresses:cards": ("links", lambda value: isinstance(value, bytes | str)),
     "daemon.addresses:interfaces": ("links", lambda value: isinstance(value, bytes | str)),
-    "lib.gotemplate.parser:Parser": ("budget", lambda value: isinstance(value, int)),
     "overlay.ends:attach_lines": ("inner", lambda value: isinstance(value, str)),
     "overlay.observe:Route": ("gateway", str.isalpha),
 }
 
 
+class RenamedFields(msgspec.StructMeta):
+    """The type of a struct that has kept its module, and has a row in `KEYWORDS`."""
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        """Make the struct, also from the former names of its fields."""
+        renamed = KEYWORDS.get(f"{self.__module__.removeprefix('swarmd.')}:{self.__name__}", {})
+        old = {new: kwargs.pop(name) for name, new in renamed.items() if name in kwargs}
+        return super().__call__(*args, **kwargs, **old)
+
+
 def adapt(path: str, current: Any) -> Any:
-    """Return what other programs get for `path`.  An ordinary class is changed in place."""
+    """Return the object for `path`.  An ordinary class is changed in place."""
     if not isinstance(current, type):
         return _wrap(path, current)
+    if isinstance(current, RenamedFields):
+        return current
     if issubclass(current, msgspec.Struct):
         return _make_stand_in(path, current)
     for row in (*KEYWORDS, *ADAPTERS):
@@ -77,7 +87,7 @@ def _is_current(path: str, arguments: Mapping[str, Any] | None) -> bool:
 class _StandIn(msgspec.StructMeta):
     """The type of a subclass that makes and recognises instances of its base, a struct.
 
-    A struct's constructor is written in C and cannot be replaced.  Patches of the stand-in reach
+    Only a struct's former path leads to one.  Its constructor is written in C and cannot be replaced.  Patches of the stand-in reach
     the struct, and a program's own subclasses behave as usual.
     """
 
@@ -112,10 +122,4 @@ def _make_stand_in(path: str, struct: type[msgspec.Struct]) -> type:
     namespace = {"__module__": struct.__module__, "__doc__": struct.__doc__}
     stand_in = _StandIn(struct.__name__, (struct,), namespace)
     _constructors[stand_in] = _wrap(path, struct)
-    # pickle refuses an instance if the name of its class leads to another object.
-    copyreg.pickle(struct, lambda value: (_unpickle, (path, msgspec.structs.asdict(value))))
     return stand_in
-
-
-def _unpickle(path: str, fields: Mapping[str, Any]) -> Any:
-    return resolve_name(f"swarmd.{path}")(**fields)

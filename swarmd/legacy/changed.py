@@ -34,14 +34,10 @@ KEYWORDS = {
 #: A callable by its old path → the function that takes its old arguments.  That of a struct
 #: returns an instance; that of another class stands for `__init__`.
 ADAPTERS = {
-    "agent.local:Local": "legacy.agent:SignalledLocal",
     "agent.loop:AgentHooks": "legacy.agent:make_hooks",
     "agent.loop:AgentPorts": "legacy.agent:make_ports",
     "agent.observe:EngineWatch.run": "legacy.agent:watch_engine",
-    "agent.outbox:Outbox.found": "legacy.agent:queue_digest",
-    "agent.saving:to_save": "legacy.agent:to_save",
     "api.doctor:Doctor": "legacy.api:init_doctor",
-    "api.routes:Route": "legacy.api:make_route",
     "api.server:Server": "legacy.api:init_server",
     "api.swarm:SwarmHandlers": "legacy.api:init_swarm_handlers",
     "cli.output:image_name": "legacy.cli:image_name",
@@ -51,7 +47,6 @@ ADAPTERS = {
     "cli.stack_revision:apply_plan": "legacy.cli:apply_plan",
     "cli.stack_revision:wait_for": "legacy.cli:wait_for",
     "compose.document:Document": "legacy.parsers:init_document",
-    "compose.reader:Reader": "legacy.parsers:init_reader",
     "console.client:Client.post": "legacy.console:post",
     "console.feed:Feed.messages": "legacy.console:stream_messages",
     "console.server:Console": "legacy.console:init_console",
@@ -65,16 +60,12 @@ ADAPTERS = {
     "daemon.measuring:Sampler": "legacy.daemon:init_sampler",
     "daemon.ports:Ports": "legacy.daemon:make_ports",
     "daemon.pre_pull:PrePulls": "legacy.daemon:init_pre_pulls",
-    "dispatcher.control.homes:bind_homes": "legacy.leader:bind_homes",
-    "dispatcher.control.revisions:renewed": "legacy.leader:renewed",
     "dispatcher.control.rollback:obstacle": "legacy.leader:obstacle",
     "dispatcher.control.rollback:rolled_back": "legacy.leader:rolled_back",
     "dispatcher.explain:Autoscaled": "legacy.leader:make_autoscaled",
     "dispatcher.explain:Failure": "legacy.leader:make_failure",
     "doctor.between:down": "legacy.leader:down",
     "ingress.entering:unserved": "legacy.network:unserved",
-    "lib.gotemplate.parser:Parser": "legacy.parsers:init_parser",
-    "lib.tasks:supervise": "legacy.daemon:supervise",
     "net.guests:Quota.enter": "legacy.network:enter_quota",
     "net.guests:Quota.leave": "legacy.network:leave_quota",
     "net.guests:QuotaEntry": "legacy.network:init_quota_entry",
@@ -90,7 +81,6 @@ ADAPTERS = {
 #: A removed member, by its class's current path → its new name, or the path of its implementation.
 MEMBERS = {
     "agent.executor:NodeNetworks.led_away": "drained",
-    "agent.local:Local.is_signalled": "legacy.agent:is_signalled",
     "agent.node_local:LocalNetworks.look": "resync",
     "agent.wiring:AgentHooks.on_plain": "on_standalone",
     "agent.worker:Worker.engine_silent": "legacy.agent:engine_silent",

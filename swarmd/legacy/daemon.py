@@ -16,8 +16,8 @@ from swarmd.images.pre_pull import PrePulls
 from swarmd.images.prune import Pruner
 from swarmd.images.sources import PullOn
 from swarmd.ingress.virtual_ips.counters import ContainerCounts
+from swarmd.legacy.hook import keep_old_names
 from swarmd.legacy.sim import make_simulated_ports
-from swarmd.lib import tasks
 from swarmd.linux.disk import FileDisk
 from swarmd.linux.log_files import HostLogFiles
 from swarmd.linux.memory_files import proxy_root_for
@@ -43,17 +43,6 @@ from swarmd.store.view import View
 from swarmd.usage.collector import Sampler
 from swarmd.volumes.restic import Restic
 from swarmd.volumes.volume_files import HostVolumeFiles
-
-
-async def supervise(
-    name: str,
-    run: Callable[[], Awaitable[None]],
-    uniform: Callable[[float, float], float],
-    *,
-    fatal: tuple[type[Exception], ...] = (),
-) -> None:
-    """Restart a loop whenever it crashes.  The crashes are only logged."""
-    await tasks.supervise(name, run, uniform, tasks.Crashes(), fatal=fatal)
 
 
 def make_ports(*, engine: Engine, disk: Disk, kernel: Kernel, **ports: Any) -> Ports:
@@ -169,3 +158,6 @@ def init_sampler(
 def init_pre_pulls(self: PrePulls, store: Store, pull_on: PullOn) -> None:
     """Use the real cryptography for the swarm's logins."""
     PrePulls.__init__(self, store, pull_on, X509Crypto())
+
+
+keep_old_names(__name__)

@@ -1,9 +1,14 @@
-"""The import hook that applies the tables of `moved` and `changed` as each module is loaded."""
+"""Serves the old names in the tables of `moved` and `changed`.  Every importer gets the same objects.
+
+A module that is gone is found by `install`.  One that has only lost or changed some names says so
+itself, by calling `keep_old_names`.
+"""
 
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
+from functools import cache, partial
 from importlib import import_module
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
@@ -11,12 +16,32 @@ from swarmd.legacy.changed import ADAPTERS, KEYWORDS, MEMBERS
 from swarmd.legacy.moved import OLD_NAMES
 
 _PREFIX = "swarmd."
+#: As `module:name`: the functions and classes that also take former arguments.
+_ADAPTED = {
+    f"{module}:{name.partition('.')[0]}"
+    for module, _, name in (row.partition(":") for row in (*KEYWORDS, *ADAPTERS))
+}
 
 
 def install() -> None:
-    """Make `import` find the old names."""
-    if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
-        sys.meta_path.insert(0, _Finder())
+    """Make `import` find the modules that have moved."""
+    if not any(isinstance(finder, _MovedModules) for finder in sys.meta_path):
+        # First, or a checkout's leftover `__pycache__` would pass for the old package.
+        sys.meta_path.insert(0, _MovedModules())
+
+
+def keep_old_names(module_name: str) -> None:
+    """Apply a module's rows, at its end.  A `__getattr__` in its source would blind the type check."""
+    names, path = vars(sys.modules[module_name]), module_name.removeprefix(_PREFIX)
+    names["__getattr__"] = partial(_find_old_name, path)
+    for row, target in MEMBERS.items():
+        if row.startswith(f"{path}:"):
+            owner, member = row.partition(":")[2].split(".")
+            setattr(names[owner], member, _OldMember(target))
+    for row in _ADAPTED:
+        if row.startswith(f"{path}:") and row not in OLD_NAMES:
+            name = row.partition(":")[2]
+            names[name] = _adapt(row, names[name])
 
 
 def _resolve(path: str) -> Any:
@@ -25,75 +50,53 @@ def _resolve(path: str) -> Any:
     return getattr(import_module(_PREFIX + module), name)
 
 
-def _group_by_module(paths: Iterable[str]) -> dict[str, list[str]]:
-    names: dict[str, list[str]] = {}
-    for path in paths:
-        module, _, name = path.partition(":")
-        names.setdefault(module, []).append(name)
-    return names
+@cache
+def _adapt(row: str, current: Any) -> Any:
+    from swarmd.legacy.calls import adapt  # noqa: PLC0415 - most commands never need it
+
+    return adapt(row, current)
 
 
-_CALLABLES = _group_by_module([*KEYWORDS, *ADAPTERS])
-_MEMBERS = _group_by_module(MEMBERS)
-_MODULES = {_PREFIX + path.partition(":")[0] for path in (*OLD_NAMES, *_CALLABLES, *_MEMBERS)}
+def _find_old_name(path: str, name: str) -> object:
+    """The `__getattr__` of the module at `path`."""
+    row = f"{path}:{name}"
+    if f"{path}.{name}" in OLD_NAMES:
+        return import_module(f"{_PREFIX}{path}.{name}")
+    if row in OLD_NAMES:
+        value = _resolve(OLD_NAMES[row])
+    elif path in OLD_NAMES and not name.startswith("__"):
+        value = _resolve(f"{OLD_NAMES[path]}:{name}")
+    else:
+        raise AttributeError(f"module '{_PREFIX}{path}' has no attribute '{name}'")
+    return _adapt(row, value) if row in _ADAPTED else value
 
 
-class _Finder:
-    """Finds the modules in the tables, before Python looks for their files."""
+class _MovedModules:
+    """The finder and loader of the modules in `OLD_NAMES`.  It touches no other."""
 
     def find_spec(
-        self, name: str, path: Sequence[str] | None, _target: ModuleType | None = None, /
+        self, name: str, _path: Sequence[str] | None, _target: ModuleType | None = None, /
     ) -> ModuleSpec | None:
-        if name not in _MODULES:
+        path = name.removeprefix(_PREFIX)
+        if path == name or path not in OLD_NAMES:
             return None
-        old = name.removeprefix(_PREFIX)
-        if old in OLD_NAMES:
-            is_package = any(other.startswith(f"{old}.") for other in OLD_NAMES)
-            spec = ModuleSpec(name, None, is_package=is_package)
-        elif (found := PathFinder.find_spec(name, path)) is not None:
-            spec = found
-        else:
-            return None
-        spec.loader = _Loader(old, spec.loader)  # type: ignore[assignment]  # importlib.abc is slow to import
-        return spec
-
-
-class _Loader:
-    """Fills a module from its own file or from its successor, and adds its old names."""
-
-    def __init__(self, path: str, file_loader: Any) -> None:
-        self._path, self._file_loader = path, file_loader
+        is_package = any(row.startswith(f"{path}.") for row in OLD_NAMES)
+        return ModuleSpec(name, self, is_package=is_package)  # type: ignore[arg-type]  # importlib.abc is slow to import
 
     def create_module(self, _spec: ModuleSpec) -> None:
         """Let Python make an ordinary module."""
 
     def exec_module(self, module: ModuleType) -> None:
-        names = vars(module)
-        if self._file_loader is not None:
-            self._file_loader.exec_module(module)
-        else:
-            successor = import_module(_PREFIX + OLD_NAMES[self._path])
-            # A package's modules are imported by their own old paths, which may have more names.
-            names.update(
-                (name, value)
-                for name, value in vars(successor).items()
-                if not name.startswith("__") and f"{self._path}.{name}" not in OLD_NAMES
+        """It is its successor, or forwards to that if it has rows of its own."""
+        path = module.__name__.removeprefix(_PREFIX)
+        successor = import_module(_PREFIX + OLD_NAMES[path])
+        if any(row.startswith((f"{path}:", f"{path}.")) for row in (*OLD_NAMES, *_ADAPTED)):
+            public = [name for name in vars(successor) if not name.startswith("_")]
+            vars(module).update(
+                __getattr__=partial(_find_old_name, path), __all__=public, __dir__=public.copy
             )
-        names["__getattr__"] = self._find_renamed
-        for member in _MEMBERS.get(self._path, ()):
-            owner, name = member.split(".")
-            setattr(names[owner], name, _OldMember(MEMBERS[f"{self._path}:{member}"]))
-        if changed := [name.partition(".")[0] for name in _CALLABLES.get(self._path, ())]:
-            descriptors = {name: _ChangedCallable(self._path, name, module) for name in changed}
-            module.__class__ = type("module", (ModuleType,), descriptors)
-
-    def _find_renamed(self, name: str) -> object:
-        if f"{self._path}.{name}" in OLD_NAMES:
-            return import_module(f"{_PREFIX}{self._path}.{name}")
-        new = OLD_NAMES.get(f"{self._path}:{name}")
-        if new is None:
-            raise AttributeError(f"module '{_PREFIX}{self._path}' has no attribute '{name}'")
-        return _resolve(new)
+        else:
+            sys.modules[module.__name__] = successor
 
 
 class _OldMember:
@@ -113,37 +116,3 @@ class _OldMember:
         if ":" in self._target:
             raise AttributeError("this member of version 0.2.0 is read-only")
         setattr(instance, self._target, value)
-
-
-class _ChangedCallable:
-    """An attribute of a module that other programs get in a form that also takes the old arguments.
-
-    Many such modules have kept their path, so only the importer's name tells who asks.  swarmd's
-    own modules get the plain object, and a daemon never loads or runs an adapter.
-    """
-
-    def __init__(self, path: str, name: str, module: ModuleType) -> None:
-        self._path, self._name = f"{path}:{name}", name
-        self._plain = self._adapted = vars(module)[name] = getattr(module, name)
-        self._is_adapted = False
-
-    def __get__(self, module: ModuleType | None, _owner: type) -> object:
-        if module is None:
-            return self
-        if self._name not in vars(module):
-            raise AttributeError(self._name)
-        value = vars(module)[self._name]
-        importer = sys._getframe(1).f_globals.get("__name__", "")
-        if value is not self._plain or importer.startswith(_PREFIX):
-            return value
-        if not self._is_adapted:
-            from swarmd.legacy.calls import adapt  # noqa: PLC0415 - a daemon never needs it
-
-            self._adapted, self._is_adapted = adapt(self._path, value), True
-        return self._adapted
-
-    def __set__(self, module: ModuleType, value: object) -> None:
-        vars(module)[self._name] = self._plain if value is self._adapted else value
-
-    def __delete__(self, module: ModuleType) -> None:
-        del vars(module)[self._name]

@@ -1,31 +1,19 @@
 """The leader's passes and explanations.  A pass that was given no time uses that of its view."""
 
-from collections.abc import Iterator, Mapping
 from typing import Any
 
-from swarmd.dispatcher.control import homes, revisions, rollback
+from swarmd.dispatcher.control import rollback
 from swarmd.explain.service import Autoscaled, Failure
 from swarmd.health.doctor import swarm_findings
 from swarmd.health.doctor.facts import Finding
-from swarmd.model.payload import Payload
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import Mount
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change
 from swarmd.store.view import View
 
 #: The length of a log subscription's queue in version 0.2.0.
 QUEUE_BATCHES = 64
-
-
-def bind_homes(view: View, service: Service) -> Iterator[Change]:
-    """Make the node of each placed task its slot's home, unless the slot has one."""
-    return homes.bind_homes(view, service, view.time)
-
-
-def renewed(view: View, service: Service, newer: Mapping[str, Payload]) -> tuple[Change, ...]:
-    """Return the changes that move a service to the `newer` revisions."""
-    return revisions.renewed(view, service, newer, view.time)
 
 
 def digest_of(view: View, service: Service) -> str:
@@ -73,3 +61,6 @@ def make_autoscaled(**fields: Any) -> Autoscaled:
 def down(hostname: str, node_id: str, *, is_manager: bool) -> Finding:
     """Return the warning for a node that is down, without naming slots that wait for it."""
     return swarm_findings.down(hostname, node_id, (), is_manager=is_manager)
+
+
+keep_old_names(__name__)

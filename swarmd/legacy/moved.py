@@ -3,6 +3,8 @@
 #: Old → new, below `swarmd`: of a module, or as `module:name` of one thing in it.
 OLD_NAMES = {
     "agent.actions:LeadAway": "agent.actions:DrainConnections",
+    "agent.loop:AgentHooks": "agent.wiring:AgentHooks",
+    "agent.loop:AgentPorts": "agent.wiring:AgentPorts",
     "agent.task:not_behind": "agent.statuses:not_behind",
     "agent.task:stamped": "agent.statuses:stamped",
     "api.access.ownership:check_slot": "api.access.slots:check_slot",
@@ -375,6 +377,12 @@ OLD_NAMES = {
     "ingress.vip": "ingress.virtual_ips.rules",
     "ingress.vips": "ingress.virtual_ips.loop",
     "ingress.written": "ingress.virtual_ips.installed",
+    "legacy.agent:SignalledLocal": "agent.local:Local",
+    "legacy.agent:to_save": "agent.saving:to_save",
+    "legacy.api:make_route": "api.routes:Route",
+    "legacy.daemon:supervise": "lib.tasks:supervise",
+    "legacy.leader:bind_homes": "dispatcher.control.homes:bind_homes",
+    "legacy.leader:renewed": "dispatcher.control.revisions:renewed",
     "lib.decoding:T": "legacy.iproute2:T",
     "lib.decoding:json_list": "legacy.iproute2:json_list",
     "lib.discreet": "lib.redact",

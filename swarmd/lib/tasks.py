@@ -58,7 +58,7 @@ async def supervise(
     name: str,
     run: Callable[[], Awaitable[None]],
     uniform: Callable[[float, float], float],
-    crashes: Crashes,
+    crashes: Crashes | None = None,
     *,
     fatal: tuple[type[Exception], ...] = (),
 ) -> None:
@@ -67,6 +67,7 @@ async def supervise(
     `uniform` draws the jitter (`Random.uniform`).  Cancellation propagates.  So does an exception
     of a type in `fatal`, unwrapped from its group.
     """
+    crashes = crashes or Crashes()
     backoff = Backoff(uniform, first_s=0.1, most_s=8.0)
     while True:
         began = asyncio.get_running_loop().time()

@@ -3,6 +3,8 @@
 A node says its level when it describes itself.  Imports nothing, because the command line uses it.
 """
 
+from swarmd.legacy.hook import keep_old_names
+
 #: The release of each level, without the patch number.  Levels 3 and 4 first came with level 5.
 RELEASES = {1: "0.1", 2: "0.1", 5: "0.2", 6: "0.2", 7: "0.2", 8: "0.3", 9: "0.4", 10: "0.5"}
 
@@ -208,3 +210,6 @@ AUTH_CALLBACKS_LEVEL = 10
 HANDOVER_LEVEL = 10
 #: A node makes its pool on request, and a trial starts a project on its copy.
 PROTECTION_LEVEL = 10
+
+
+keep_old_names(__name__)

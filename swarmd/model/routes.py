@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 from swarmd.defaults import MAX_HEADER_BYTES
 from swarmd.errors import InvalidArgumentError
+from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.golang import nanoseconds, size_bytes
 from swarmd.lib.memo import Memo
 from swarmd.lib.sites import is_host, is_path
@@ -481,3 +482,6 @@ def _preview_routes(own: tuple[Route, ...], host: str) -> tuple[Route, ...]:
 def is_in_mesh(spec: "ServiceSpec") -> bool:
     """Whether its tasks are in the ingress network.  Memoised, because each task asks."""
     return bool(routes_of(spec)) or any(port.is_ingress for port in spec.ports)
+
+
+keep_old_names(__name__)

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import quote_word
 from swarmd.model import container_settings, features, project, rollout, routes
 from swarmd.model.labels import ONE_SHOT_LABEL
@@ -593,3 +594,6 @@ def check_node_settings(labels: Mapping[str, str]) -> None:
 
 
 DEFAULT_MANAGER_GRACE = manager_grace({})
+
+
+keep_old_names(__name__)

@@ -4,7 +4,10 @@ import asyncio
 import logging
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from swarmd.lib.bell import Bell
+from swarmd.model.assignment import SessionMessage
 from swarmd.peers.identity import Identity
 from swarmd.peers.sealed_keys import save
 from swarmd.ports import Seconds
@@ -14,6 +17,18 @@ log = logging.getLogger(__name__)
 
 #: Retry interval after the identity could not be written.
 SAVE_AGAIN_S: Seconds = 1.0
+
+
+def apply_session(identity: Identity, message: SessionMessage) -> Identity:
+    """Return the identity with what the leader's message says of the swarm."""
+    return replace(
+        identity,
+        managers=message.managers or identity.managers,
+        gossip_keys=message.gossip_keys,
+        trusted=message.trusted or identity.trusted,
+        # An older leader names none.
+        demoted=message.demoted or identity.demoted,
+    )
 
 
 class IdentityWriter:

@@ -27,6 +27,7 @@ from swarmd.health.doctor.checks import Checker
 from swarmd.images.fetch import Images
 from swarmd.kept_logs.gather import Gatherer
 from swarmd.kept_logs.keeper import Keeper
+from swarmd.legacy.hook import keep_old_names
 from swarmd.manager.export import export
 from swarmd.manager.hooks import NodeHooks, RoleWatcherHooks
 from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement, following
@@ -46,7 +47,7 @@ from swarmd.node.facts import current_facts
 from swarmd.node.faults import NodeFaults
 from swarmd.node.gossip_setup import is_live, list_dead, new_gossip, seeds
 from swarmd.node.gossip_verdicts import Liveness
-from swarmd.node.identity_writer import IdentityWriter
+from swarmd.node.identity_writer import IdentityWriter, apply_session
 from swarmd.node.liveness_probe import LivenessProbe
 from swarmd.node.manager_addresses import Relocations
 from swarmd.node.settings import NodeSettings
@@ -452,14 +453,7 @@ class Node:
         self._runner.follow_session(message)
         self.entrance.on_session(message)
         self.planes.on_session(self.manager_picker.leader, message)
-        identity = msgspec.structs.replace(
-            self.identity,
-            managers=message.managers or self.identity.managers,
-            gossip_keys=message.gossip_keys,
-            trusted=message.trusted or self.identity.trusted,
-            # An older leader names none.
-            demoted=message.demoted or self.identity.demoted,
-        )
+        identity = apply_session(self.identity, message)
         if identity != self.identity:
             self.keep(identity)
             self.gossip.use_keys(keyring(identity.gossip_keys))
@@ -498,3 +492,6 @@ class Node:
         self.planes.on_liveness(node_id, is_alive=is_alive)
         if self.manager_picker.on_liveness(node_id, is_alive=is_alive):
             self.agent.manager_heard()
+
+
+keep_old_names(__name__)

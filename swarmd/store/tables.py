@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.certificate import Certificate
 from swarmd.model.ids import (
     ConfigID,
@@ -467,3 +468,6 @@ def _list_volume_keys(record: VolumeRecord | None) -> set[tuple[str, str]]:
         return set()
     nodes = (("node", node_id) for node_id in record.node_ids)
     return {("name", record.name), *nodes, *(("home", label) for label in record.homes)}
+
+
+keep_old_names(__name__)

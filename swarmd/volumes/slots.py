@@ -11,6 +11,7 @@ from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.dispatcher.scheduler.stateful import find_project_homes
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.autoscale import scaled
 from swarmd.model.container_options import options_of
 from swarmd.model.node import Node, NodeState, PoolState
@@ -370,3 +371,6 @@ def _find_name_conflict(view: View, service: Service, slot: int, node: Node) -> 
             ):
                 return f"has a volume {name} that {other.name}{f'.{number}' if number else ''} uses"
     return ""
+
+
+keep_old_names(__name__)

@@ -7,9 +7,9 @@ from types import ModuleType
 
 import pytest
 
-from swarmd.legacy.changed import ADAPTERS, KEYWORDS
+from swarmd.legacy.changed import ADAPTERS, KEYWORDS, MEMBERS
 from swarmd.legacy.moved import OLD_NAMES
-from tests.house.tree import ROOT, files, imports, others
+from tests.house.tree import ROOT, files, imports, name_of, others
 from tools.public_api import find_breakages
 
 ADAPTED = {*KEYWORDS, *ADAPTERS}
@@ -20,6 +20,7 @@ WITHOUT_ROW = {
     "daemon.node.Node.port": "never an attribute of the node, but of its tunnel",
     "dispatcher.scheduler.filters.host_ports": "a cache, which takes the spec by position",
     "importing.stack.Stack": "only its private fields have moved",
+    "lib.gotemplate.parser.Parser": "it takes a number of tokens in the place of its budget",
     "model.sameness.in_one_order": "a cache, which takes the spec by position",
     **{
         f"{module}.Kernel.{method}": "a Protocol; both implementations have rows"
@@ -56,11 +57,18 @@ def test_an_old_name_leads_to_the_same_object_as_the_new_one() -> None:
     for old, new in OLD_NAMES.items():
         (was, old_name), (now, new_name) = (one.partition(":")[::2] for one in (old, new))
         before, after = (import_module(f"swarmd.{one}") for one in (was, now))
-        names = {old_name: new_name} if old_name else {n: n for n in vars(before) if n[0] != "_"}
+        names = {old_name: new_name} if old_name else {n: n for n in dir(before) if n[0] != "_"}
         for one, other in names.items():
-            if old_name or not isinstance(getattr(after, other, before), ModuleType):
-                value = vars(before)[one] if f"{was}:{one}" in ADAPTED else getattr(before, one)
+            value, has_row = getattr(before, one), not old_name and f"{was}:{one}" in OLD_NAMES
+            if not (has_row or f"{was}:{one}" in ADAPTED or isinstance(value, ModuleType)):
                 assert value is vars(after)[other], old
+
+
+def test_exactly_the_modules_with_rows_keep_their_old_names() -> None:
+    rows = (row for row in (*OLD_NAMES, *ADAPTED, *MEMBERS) if ":" in row)
+    wanted = {row.partition(":")[0] for row in rows} - OLD_NAMES.keys()
+    calling = (file for file in files() if "\nkeep_old_names(__name__)\n" in file.read_text())
+    assert {name_of(file).removeprefix("swarmd.") for file in calling} == wanted
 
 
 def test_a_name_that_never_existed_is_refused_as_usual() -> None:

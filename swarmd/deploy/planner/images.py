@@ -14,6 +14,7 @@ from swarmd.deploy.answers import NodeImage
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import PreconditionError
+from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import one_line
 from swarmd.model.names import BUILT, is_mutable, tagged_image
 from swarmd.model.project import TAKEN_FROM_LABEL
@@ -202,3 +203,6 @@ class ImagePlanner:
 
 def _get_image(spec: api.ServiceSpec) -> str:
     return spec["TaskTemplate"]["ContainerSpec"]["Image"]
+
+
+keep_old_names(__name__)

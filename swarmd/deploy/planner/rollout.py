@@ -8,6 +8,7 @@ from swarmd.compose.project.rollout import add_safeguards, describe_safeguards
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.deploy.planner.images import ImagePlanner, read_policies
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.rollout import PullPolicy
 
 
@@ -57,3 +58,6 @@ def plan_rollout(
     return Rollout(
         images=images, policies=policies, lines=(*images.choose(), *safeguards), terms=terms
     )
+
+
+keep_old_names(__name__)

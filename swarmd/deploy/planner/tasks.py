@@ -10,6 +10,7 @@ from swarmd.compose.project.data import Swarm
 from swarmd.compose.relations import name_in
 from swarmd.deploy import answers
 from swarmd.deploy.planner.facts import Facts
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.features import COMPOSE_LEVEL
 from swarmd.model.project import COMPOSE, START_DEADLINE
 from swarmd.model.settings import ONE_SHOT
@@ -150,3 +151,6 @@ def _explain_obstacle(swarm: Swarm, name: str) -> str:
                 f"anonymous volume {volume['Name']}: to keep that data, mount it as an external volume"
             )
     return ""
+
+
+keep_old_names(__name__)

@@ -35,11 +35,12 @@ _MIN_LEASE_PERIODS = 4
 LEASE_MARGIN = 5 * SECOND
 
 
-def bind_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
+def bind_homes(view: View, service: Service, now: Timestamp = 0) -> Iterator[Change]:
     """Make the node of each placed task its slot's home, unless the slot has one.
 
     Apply each change to `view` before reading on.
     """
+    now = now or view.time
     if any(view.nodes_marked(OLD_COPY)):
         yield from _unmark_written_copies(view, service, now)
     if not is_sticky(view.spec(service).labels):

@@ -20,6 +20,7 @@ import msgspec
 from swarmd.dispatcher.control.reasons import because
 from swarmd.dispatcher.control.step import Step
 from swarmd.dispatcher.control.versions import successor
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.ids import PROPOSED
 from swarmd.model.payload import Payload, has_payloads, payload_ids, payload_references, with_ids
 from swarmd.model.reason import Cause, Reason
@@ -56,7 +57,7 @@ def renew(view: View, service: Service, now: Timestamp) -> Step:
 
 
 def renewed(
-    view: View, service: Service, newer: Mapping[str, Payload], now: Timestamp
+    view: View, service: Service, newer: Mapping[str, Payload], now: Timestamp = 0
 ) -> tuple[Change, ...]:
     """The changes that move a service to the `newer` revisions; none if that is empty."""
     if not newer:
@@ -66,7 +67,7 @@ def renewed(
     changed = msgspec.structs.replace(
         service,
         spec_version=stored.version,
-        update_status=service.update_status and service.update_status.kept_pause(now),
+        update_status=service.update_status and service.update_status.kept_pause(now or view.time),
         client_version=service.seen_version,
     )
     if not _is_updating(service):
@@ -170,3 +171,6 @@ def outdated(view: View, spec: ServiceSpec) -> dict[str, Payload]:
         if payload is not None and (newest := view.newest(payload)).id != payload_id:
             found[payload_id] = newest
     return found
+
+
+keep_old_names(__name__)

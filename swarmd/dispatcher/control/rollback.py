@@ -28,6 +28,7 @@ from swarmd.dispatcher.control.revisions import outdated
 from swarmd.dispatcher.control.slots import current_tasks
 from swarmd.dispatcher.control.versions import missing, way_back
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.autoscale import policy_of
 from swarmd.model.names import registry_of
 from swarmd.model.project import is_compose
@@ -156,3 +157,6 @@ def obstacle(view: View, service: Service, to: StoredSpec | None) -> str:
     return (
         conflict or cycle_problem(view, to.spec) or explain_empty_start(view.current(service), to)
     )
+
+
+keep_old_names(__name__)

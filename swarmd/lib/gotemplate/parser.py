@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from swarmd.lib.gotemplate import tree
 from swarmd.lib.gotemplate.errors import CallError, TemplateError
 from swarmd.lib.gotemplate.lexer import Token, tokens
-from swarmd.lib.gotemplate.limits import MAX_DEPTH, Budget
+from swarmd.lib.gotemplate.limits import MAX_DEPTH, Budget, Limits
 from swarmd.lib.gotemplate.literals import number, quoted, unquoted
 
 _OPERANDS = ("string", "raw", "char", "number", "field", "dot", "variable", "word", "(")
@@ -16,7 +16,18 @@ _INT64 = range(-(2**63), 2**63)
 class Parser:
     """Parses one source; `templates` are those that it defines, the main one by the name given."""
 
-    def __init__(self, name: str, source: str, functions: Collection[str], budget: Budget) -> None:
+    def __init__(
+        self,
+        name: str,
+        source: str,
+        functions: Collection[str],
+        budget: Budget | int = 0,
+        *,
+        max_tokens: int = 0,
+    ) -> None:
+        """A number of tokens stands for a budget of its own."""
+        if isinstance(budget, int):
+            budget = Budget(Limits(steps=budget or max_tokens))
         self.templates: dict[str, tree.Body] = {}
         self._name = name
         self._source = source

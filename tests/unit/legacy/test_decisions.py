@@ -63,7 +63,7 @@ def test_a_signalled_task_is_cut_off_when_the_engine_falls_silent(has_survived):
 def test_the_state_of_a_worker_is_made_and_saved():
     worker = worker_with(task(1))
     (local,) = worker.tasks()
-    assert old("agent.local:Local")(**asdict(local), is_signalled=True).is_signalled
+    assert old("agent.local:Local")(**asdict(local) | {"is_signalled": True}).is_signalled
     assert old("agent.task:stamped")(local, local.task.status, 5).timestamp == 5
     assert old("agent.task:not_behind")(None, local.task).status == local.task.status
     saved = old("agent.saving:to_save")(iter([local]), worker._assigned, worker._credentials, RULES)

@@ -1,16 +1,18 @@
-"""The hook costs swarmd's own code nothing, and leaves current calls as they are."""
+"""Every importer gets the same objects, and current calls stay as they are."""
 
 import inspect
 import pickle
+import re
 import subprocess
 import sys
+from importlib import import_module
 
 import msgspec
 import pytest
 
 from swarmd.agent import executor
 from swarmd.config import AgentConfig
-from swarmd.legacy.changed import KEYWORDS
+from swarmd.legacy.changed import ADAPTERS, KEYWORDS
 from swarmd.lib import tasks
 from tests.unit.legacy.paths import old
 
@@ -20,7 +22,7 @@ def test_a_daemon_loads_only_the_hook_and_its_tables():
     code = "import sys, swarmd.cli.main, swarmd.daemon.main; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     loaded = {name.rpartition(".")[2] for name in modules if name.startswith("swarmd.legacy.")}
-    assert loaded == {"hook", "moved", "changed"}
+    assert loaded == {"hook", "moved", "changed", "calls"}
 
 
 def test_each_renamed_keyword_leads_to_a_parameter():
@@ -31,9 +33,7 @@ def test_each_renamed_keyword_leads_to_a_parameter():
 def test_both_forms_make_the_same_struct():
     config = AgentConfig(lead_away_s=3)
     assert config == AgentConfig(drain_connections_s=3) == pickle.loads(pickle.dumps(config))
-    assert type(config) is executor.AgentConfig
-    assert isinstance(config, AgentConfig)
-    assert issubclass(type(config), AgentConfig)
+    assert type(config) is AgentConfig is executor.AgentConfig
     assert config.lead_away_s == 3
 
 
@@ -44,6 +44,19 @@ def test_a_struct_can_still_be_decoded_and_subclassed():
     assert (Extended(extra=2).extra, isinstance(AgentConfig(), Extended)) == (2, False)
     assert msgspec.convert({"fetches": 7}, AgentConfig).fetches == 7
     assert type(msgspec.convert({}, executor.AgentConfig)) is executor.AgentConfig
+
+
+def test_a_moved_module_is_its_successor():
+    assert import_module("swarmd.net.clock") is import_module("swarmd.linux.clock")
+
+
+def test_swarmd_and_other_programs_get_the_same_object():
+    for path in (*KEYWORDS, *ADAPTERS):
+        module, name = re.match(r"(.+):(\w+)", path).groups()
+        own, other = {"__name__": "swarmd.own"}, {"__name__": "other"}
+        for importer in (own, other):
+            exec(f"from swarmd.{module} import {name}", importer)  # noqa: S102
+        assert own[name] is other[name], path
 
 
 def test_patches_reach_the_real_objects_and_are_undone():

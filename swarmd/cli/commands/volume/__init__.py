@@ -7,3 +7,7 @@ pool        the pool of this host
 protect     `swarmd protect`
 remove      rm
 """
+
+from swarmd.legacy.hook import keep_old_names
+
+keep_old_names(__name__)
