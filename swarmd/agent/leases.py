@@ -143,10 +143,14 @@ class LeaseKeeper:
             if age >= lease.stop_after or lease.is_revoked
         }
         self._missed.clear()
-        for task in worker.assigned() if kill_times else ():
-            spec = worker.spec_of(task.id)
-            if spec and (kill_at := kill_times.get(_get_home_label(spec, task.slot))) is not None:
-                worker.change(task.id, partial(fenced, now=now, kill_at=kill_at), now)
+        if kill_times:
+            for task in worker.assigned():
+                spec = worker.spec_of(task.id)
+                if (
+                    spec
+                    and (kill_at := kill_times.get(_get_home_label(spec, task.slot))) is not None
+                ):
+                    worker.change(task.id, partial(fenced, now=now, kill_at=kill_at), now)
         # After a renewal, an expired lease runs again.
         remaining = [
             lease.stop_after - (age if age < lease.stop_after else 0)

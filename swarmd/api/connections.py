@@ -51,9 +51,10 @@ def _client(transport: asyncio.BaseTransport) -> Client:
 def _principal(uid: int) -> str:
     """`ops(uid=1000)`.  Only the local file is read: a directory server could block the loop."""
     with contextlib.suppress(OSError):
-        for line in Path("/etc/passwd").read_text(errors="replace").splitlines() if uid else ():
-            if (fields := line.split(":"))[2:3] == [str(uid)]:
-                return f"{fields[0]}(uid={uid})"
+        if uid:
+            for line in Path("/etc/passwd").read_text(errors="replace").splitlines():
+                if (fields := line.split(":"))[2:3] == [str(uid)]:
+                    return f"{fields[0]}(uid={uid})"
     return f"uid={uid}"
 
 

@@ -117,7 +117,7 @@ class RemoteApi:
 
     def warnings(self) -> list[str]:
         """For `docker info`."""
-        return [f"WARNING: {API_PROBLEM}: {self._problem}"] * bool(self._problem)
+        return [f"WARNING: {API_PROBLEM}: {self._problem}"] if self._problem else []
 
     async def run(self, front: RequestRouter) -> None:
         """Run until cancelled."""

@@ -79,7 +79,9 @@ def _list_values(differences: Sequence[Json], side: str) -> Iterator[_Value]:
             continue
         if action == {"Before": "remove", "After": "create"}[side]:
             yield name, "", None
-        for change in difference["Fields"] if action == "update" else ():
+        if action != "update":
+            continue
+        for change in difference["Fields"]:
             if change["Field"] != "image":
                 yield name, change["Field"], change[side]
             elif _strip_digest(change["Before"]) != _strip_digest(change["After"]):

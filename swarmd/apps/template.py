@@ -151,7 +151,8 @@ def _list_unknown_keys(tables: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _list_env(config: _Config) -> Iterator[tuple[str, str]]:
-    for item in config.env if isinstance(config.env, list) else [config.env]:
+    items = config.env if isinstance(config.env, list) else [config.env]
+    for item in items:
         if not isinstance(item, str):
             yield from ((name, _unquote(_to_text(value))) for name, value in item.items())
         elif "=" in item and not item.lstrip().startswith("#"):

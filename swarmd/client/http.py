@@ -433,7 +433,9 @@ def _connected(host: str, local: str, patience_s: float | None) -> socket.socket
             "this as root, or as a member of its group"
         ) from error
     except (OSError, ValueError) as error:
-        hint = " For a swarm on other hosts, use -H or `swarmd node add`." * (host == API_HOST)
+        hint = (
+            " For a swarm on other hosts, use -H or `swarmd node add`." if host == API_HOST else ""
+        )
         raise UnavailableError(
             f"Cannot connect to the swarmd daemon at {host}. Is the swarmd daemon running?{hint}"
         ) from error

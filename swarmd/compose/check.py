@@ -54,9 +54,10 @@ def _parts(loaded: Loaded) -> Iterator[Part]:
         found: dict[str, dict[str, None]] = {}
         for document in loaded.documents:
             entries = document.values.get(section)
-            for name, entry in entries.items() if isinstance(entries, Mapping) else ():
-                keys = entry if isinstance(entry, Mapping) else ()
-                found.setdefault(str(name), {}).update(dict.fromkeys(map(str, keys)))
+            if isinstance(entries, Mapping):
+                for name, entry in entries.items():
+                    keys = entry if isinstance(entry, Mapping) else ()
+                    found.setdefault(str(name), {}).update(dict.fromkeys(map(str, keys)))
         for name, keys in found.items():
             yield _part(loaded, section, name, keys, tuple(notes.get((section, name), ())))
 

@@ -60,7 +60,7 @@ def _difference(key: str, ours: Any, theirs: Any) -> str:
     if key == "environment":
         ours, theirs = ours or {}, theirs or {}
         names = [name for name in theirs if name in ours and ours[name] != theirs[name]]
-        more = " and others" * (len(names) > _MOST_NAMES)
+        more = " and others" if len(names) > _MOST_NAMES else ""
         return _VARIABLES.format(", ".join(names[:_MOST_NAMES]) + more) if names else ""
     if key == "entrypoint" and theirs == []:
         return 'an empty one is dropped, and does not clear the entrypoint: write [""]'

@@ -111,13 +111,18 @@ class Document:
             found = parent and self._child(parent, part)
             parent = found[1] if found else None
         above: str | None = None
-        for key, value in parent.value if isinstance(parent, yaml.MappingNode) else ():
-            is_empty = isinstance(value, yaml.ScalarNode) and not value.value and not value.style
-            if key.value == path[-1]:
-                if is_empty:
-                    return f"; `{key.value}` is empty: indent what belongs to it"
-                return f"; `{above}` above it is empty: indent what belongs to it" if above else ""
-            above = key.value if is_empty else None
+        if isinstance(parent, yaml.MappingNode):
+            for key, value in parent.value:
+                is_empty = (
+                    isinstance(value, yaml.ScalarNode) and not value.value and not value.style
+                )
+                if key.value == path[-1]:
+                    if is_empty:
+                        return f"; `{key.value}` is empty: indent what belongs to it"
+                    return (
+                        f"; `{above}` above it is empty: indent what belongs to it" if above else ""
+                    )
+                above = key.value if is_empty else None
         return ""
 
     def _walk(self, path: Path) -> tuple[int, int]:
@@ -144,7 +149,8 @@ class Document:
                 if key.tag != _TAG + "merge":
                     found.setdefault(str(key.value), (key, value))
                     continue
-                for source in value.value if isinstance(value, yaml.SequenceNode) else [value]:
+                sources = value.value if isinstance(value, yaml.SequenceNode) else [value]
+                for source in sources:
                     for name, child in self._children(source).items():
                         found.setdefault(name, child)
         return self._keys[node]
@@ -407,9 +413,10 @@ class _Constructor:
 def _plain_tag(node: yaml.Node) -> str:
     """The tag that a scalar would have without one of its own."""
     is_plain = isinstance(node, yaml.ScalarNode) and not node.style
-    for tag, pattern, _ in PLAIN_SCALARS if is_plain else ():
-        if re.fullmatch(pattern, node.value):
-            return tag
+    if is_plain:
+        for tag, pattern, _ in PLAIN_SCALARS:
+            if re.fullmatch(pattern, node.value):
+                return tag
     return _TAG + "str"
 
 

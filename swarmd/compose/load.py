@@ -135,13 +135,15 @@ def _translated(written: Model, documents: Sequence[Document], *, has_rules: boo
         if has_rules:
             legacy.translate_rules(one)
     is_compose = documents[0].is_compose
-    for one in services.values() if is_compose else ():
-        single_host.translate(one, services)
+    if is_compose:
+        for one in services.values():
+            single_host.translate(one, services)
     translate_relations(services)
     is_honoured = is_compose or written["version"].startswith("2")
     legacy.translate_single_host(services, is_honoured=is_honoured)
-    for one in services.values() if is_compose else ():
-        single_host.add_name(one, services)
+    if is_compose:
+        for one in services.values():
+            single_host.add_name(one, services)
     return services
 
 

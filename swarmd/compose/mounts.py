@@ -87,8 +87,9 @@ def _expanded(spec: str, at: Place) -> dict[str, Json]:
         "source": source,
         "target": target,
     }
-    for option in rest[0].split(",") if rest else ():
-        _set_option(found, option, at)
+    if rest:
+        for option in rest[0].split(","):
+            _set_option(found, option, at)
     return found
 
 

@@ -27,7 +27,9 @@ def read_pin(texts: Mapping[str, str], variables: Mapping[str, str]) -> Pin | No
     """The pin of the last file that has one, unless a later one resets it.  Raises ComposeError."""
     last = None
     for file, text in texts.items():
-        for document in parse(file, text, is_compose=True) if "x-swarm" in text else ():
+        if "x-swarm" not in text:
+            continue
+        for document in parse(file, text, is_compose=True):
             _refuse_misspelt(document)
             _refuse_misplaced(document)
             if PIN_KEY in document.values:
@@ -56,7 +58,9 @@ def _refuse_misspelt(document: Document) -> None:
 
 def _refuse_misplaced(document: Document) -> None:
     services = document.values.get("services")
-    for name, service in services.items() if isinstance(services, dict) else ():
+    if not isinstance(services, dict):
+        return
+    for name, service in services.items():
         if isinstance(service, dict) and PIN_KEY in service:
             place = Place(document, ("services", name, PIN_KEY))
             raise place.refusal("it pins the whole project: move it to the top of the file")

@@ -61,8 +61,9 @@ def _used(services: Iterable[Json], section: str) -> set[str]:
     found: set[str] = set()
     for service in services:
         uses = _mapping(service).get(section)
-        for use in uses if isinstance(uses, list) else []:
-            found.add(str(_mapping(use).get("source")))
+        if isinstance(uses, list):
+            for use in uses:
+                found.add(str(_mapping(use).get("source")))
     return found
 
 

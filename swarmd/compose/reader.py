@@ -256,7 +256,9 @@ def _services(document: Document) -> Mapping[str, Json]:
 def _refuse_forbidden(document: Document, services: Mapping[str, Json]) -> None:
     found: list[tuple[int, Path]] = []
     for name, service in services.items():
-        for key in service if isinstance(service, dict) else ():
+        if not isinstance(service, dict):
+            continue
+        for key in service:
             if key in FORBIDDEN and document.major_version != "2":
                 path = ("services", name, key)
                 found.append((document.line(path), path))

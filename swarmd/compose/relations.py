@@ -158,9 +158,12 @@ def _add_implied(one: Translation, services: Services) -> None:
     """In Compose, a service starts after those that it links to, or shares something with."""
     with one.leniently("links") as at:
         links = shapes.texts(one.written("links") or [], at) if at.is_compose else []
-        for link in [*links, *_shared(one.service)] if at.is_compose else ():
-            if (name := link.partition(":")[0]) in services:
-                one.service.setdefault("waits_for", {}).setdefault(name, Condition.STARTED.value)
+        if at.is_compose:
+            for link in [*links, *_shared(one.service)]:
+                if (name := link.partition(":")[0]) in services:
+                    one.service.setdefault("waits_for", {}).setdefault(
+                        name, Condition.STARTED.value
+                    )
 
 
 def _let_finish(one: Translation, why: str) -> None:

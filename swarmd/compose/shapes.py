@@ -239,7 +239,8 @@ def hosts(value: Json, at: Place) -> list[str]:
         name, separator, address = line.partition("=" if "=" in line else ":")
         if not separator:
             raise (at if isinstance(value, dict) else at / index).refusal(f"bad format: {line!r}")
-        for one in address.split(",") if at.is_compose else [address]:
+        addresses = address.split(",") if at.is_compose else [address]
+        for one in addresses:
             bare = one[1:-1] if one.startswith("[") and one.endswith("]") else one
             found.append(f"{name}:{bare}")
     return found

@@ -32,7 +32,8 @@ class Decoder:
         self._buffer += data
         if self._has_frames is None and data:
             self._has_frames = data[0] <= _LAST_STREAM
-        return [_line(one) for one in (self._frames() if self._has_frames else self._lines())]
+        parts = self._frames() if self._has_frames else self._lines()
+        return [_line(one) for one in parts]
 
     def _frames(self) -> Iterator[bytearray]:
         buffer = self._buffer

@@ -287,7 +287,7 @@ def _network(network: Json) -> Json:
         **_named(network),
         "driver": network["Driver"],
         "subnets": [one.get("Subnet", "") for one in network["IPAM"].get("Config") or ()],
-        "flags": flags + ["encrypted"] * ("encrypted" in (network.get("Options") or {})),
+        "flags": flags + (["encrypted"] if "encrypted" in (network.get("Options") or {}) else []),
     }
 
 

@@ -45,9 +45,11 @@ class DeadPeers:
             ended = (one for one in gone if one.task_id)
             for endpoint in (*ended, *(one for one in come if one.is_abandoned)):
                 self.due.update(dict.fromkeys(endpoint.addresses, network.id))
-            for endpoint in come if self.due else ():
-                for address in () if endpoint.is_abandoned else endpoint.addresses:
-                    self.due.pop(address, None)
+            if self.due:
+                for endpoint in come:
+                    if not endpoint.is_abandoned:
+                        for address in endpoint.addresses:
+                            self.due.pop(address, None)
 
 
 class ResetLoop:
@@ -98,8 +100,9 @@ class ResetLoop:
                 continue
             except OSError as error:
                 failure = f"{_COMPONENT} could not be reset: {error}"
-        for address in () if failure else due:
-            self._peers.due.pop(address, None)
+        if not failure:
+            for address in due:
+                self._peers.due.pop(address, None)
         return failure
 
     def _list_calls(

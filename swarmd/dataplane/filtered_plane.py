@@ -59,7 +59,8 @@ class FilteredPlane:
 
     def judge(self, task_ids: Iterable[TaskID] | None = None) -> None:
         """Ask again for the faults of these tasks, or of all."""
-        for task_id in self._backends if task_ids is None else task_ids:
+        affected = self._backends if task_ids is None else task_ids
+        for task_id in affected:
             for where, backend in self._backends.get(task_id, {}).items():
                 self._note(where, backend, self._fault_of(where[1], backend))
 

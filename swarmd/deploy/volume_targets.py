@@ -134,7 +134,8 @@ def _plan_target(
             "volume without driver options there"
         )
     owner, slot = (group.owner, 1) if group else home_slot(labels, full_name, slot)
-    members = (services[member] for member in (group.services if group else [full_name]))
+    member_names = group.services if group else [full_name]
+    members = (services[member] for member in member_names)
     placements = (spec["TaskTemplate"]["Placement"] for spec in members)
     return Target(
         slot=f"{owner}.{slot}",

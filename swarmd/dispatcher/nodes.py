@@ -112,7 +112,9 @@ def _check_data_path(view: View, node: Node, description: NodeDescription, host:
     for network in view.networks().values():
         configs = network.used or network.spec.ipam_configs  # it may not be allocated yet
         subnets = (*network.bridge_subnets, *(c.subnet for c in configs if c.subnet))
-        for subnet in () if network.spec.is_node_local else subnets:
+        if network.spec.is_node_local:
+            continue
+        for subnet in subnets:
             if ipaddress.ip_address(text) in ipaddress.ip_network(subnet):
                 raise InvalidArgumentError(
                     f"the data path address {text} is inside network {network.spec.name} "

@@ -279,8 +279,9 @@ class Dispatcher:
             self._wake_all_streams()
             return
         for change in touched:
-            for node_id in () if change.is_status else told_of(self._store.glance(), change):
-                self._streams.wake(node_id)
+            if not change.is_status:
+                for node_id in told_of(self._store.glance(), change):
+                    self._streams.wake(node_id)
 
     def _wake_all_streams(self) -> None:
         self._streams.wake_all()

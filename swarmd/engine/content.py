@@ -34,10 +34,11 @@ async def read_manifests(root_dir: str, digest: str) -> list[bytes]:
     )
 
     def read(wanted: str) -> bytes | None:
-        for store in stores if DIGEST.fullmatch(wanted) else ():
-            path = store.joinpath("blobs", *wanted.split(":"))
-            with contextlib.suppress(OSError), path.open("rb") as file:
-                return file.read(DOCUMENT_BYTES)
+        if DIGEST.fullmatch(wanted):
+            for store in stores:
+                path = store.joinpath("blobs", *wanted.split(":"))
+                with contextlib.suppress(OSError), path.open("rb") as file:
+                    return file.read(DOCUMENT_BYTES)
         return None
 
     return await asyncio.to_thread(manifests_under, digest, read)

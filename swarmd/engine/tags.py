@@ -137,7 +137,8 @@ async def _request(method: str, image: str, auth: str) -> tuple[str, bytes]:
         return "", b""
     server = "registry-1.docker.io" if host == _HUB else host
     # Like the engine, trust the loopback without TLS.
-    for scheme in ("https", "http") if _LOOPBACK.fullmatch(host) else ("https",):
+    schemes = ("https", "http") if _LOOPBACK.fullmatch(host) else ("https",)
+    for scheme in schemes:
         with contextlib.suppress(aiohttp.ClientError, OSError, ValueError):
             connector = aiohttp.TCPConnector(ssl=await asyncio.to_thread(_load_roots, host))
             timeout = aiohttp.ClientTimeout(total=_REQUEST_TIMEOUT_S)

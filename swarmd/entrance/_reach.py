@@ -34,7 +34,8 @@ def list_needs(told: DataPlane, usable: DataPlane) -> Iterator[Need]:
     entered = {
         part.network_id
         for service in usable.services
-        for part in (service.networks if service.id in exposed else ())
+        if service.id in exposed
+        for part in service.networks
         if any(backend.node_id == told.node_id for backend in part.backends)
     }
     # A node's address in a segment may be every node's.

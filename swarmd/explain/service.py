@@ -183,7 +183,7 @@ def _describe_answers(view: View, service: Service) -> str:
             f"`swarmd service update --answer-check off {service.name}`"
         )
     is_doubted = find_pending_check(view, service) is CheckState.DOUBTED
-    return "its new tasks have failed requests, so the update waits for more" * is_doubted
+    return "its new tasks have failed requests, so the update waits for more" if is_doubted else ""
 
 
 def _way_back(view: View, service: Service) -> str:

@@ -45,7 +45,8 @@ def findings(view: View, service: Service, examiner: Examiner, now: Timestamp) -
             base,
             severity=Severity.CRITICAL,
             title=f"the job {service.name} failed",
-            cause=f"{called(view, last)} {ending(last)}" + "; it is tried again" * is_retried,
+            cause=f"{called(view, last)} {ending(last)}"
+            + ("; it is tried again" if is_retried else ""),
             command=logs_command(last) if has_log else base.command,
             since=min(task.observed_at for task in failed),
             grace=2 * MINUTE if is_retried else CERTAIN,

@@ -131,7 +131,9 @@ def _find_unserved_stacks(view: View, reported: Sequence[Reported]) -> Iterator[
     failing = [item for item in reported if item.fault.kind == FaultKind.PROXY]
     for stack in filter(None, view.stacks_with_services() if failing else ()):
         has_routes = any(routes_of(view.spec(service)) for service in view.services_in(stack))
-        for node, _, since in failing[:_MAX_PROXIES_PER_STACK] if has_routes else ():
+        if not has_routes:
+            continue
+        for node, _, since in failing[:_MAX_PROXIES_PER_STACK]:
             yield Problem(
                 key=f"stack-proxy/{stack}/{node.id}",
                 topic=Topic.PROXY,

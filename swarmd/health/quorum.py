@@ -57,7 +57,9 @@ def _list_stopped_slots(view: View, since: Timestamp, now: Timestamp) -> Iterato
     """Only a leader renews leases."""
     for node in view.nodes().values():
         leases = leases_on(view, node)
-        for task in view.tasks_on(node.id).values() if leases else ():
+        if not leases:
+            continue
+        for task in view.tasks_on(node.id).values():
             service = view.service(task.service_id) if task.is_wanted else None
             if service and (lease := leases.get(label_of(view, service, task.slot))):
                 verb = "has stopped" if now - since >= lease.stop_after else "is about to stop"

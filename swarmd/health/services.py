@@ -221,11 +221,12 @@ class Examiner:
                 cause += f". If it is meant to exit, give it the label {ONE_SHOT}=yes"
             return replace(base, cause=cause, since=task.observed_at, task_id=task.id)
         is_outage = base.severity is Severity.CRITICAL and last_good(view, service) is not None
-        for task, *_ in lacking if is_outage else ():
-            if _has_failed_check(task) and self._now - task.observed_at >= _MAX_OUTAGE:
-                # Any grace time would wait for the verdict of an open deployment.
-                cause, since = describe_start(view, task), task.created_at
-                return replace(base, cause=cause, since=since, grace=IMMEDIATE, task_id=task.id)
+        if is_outage:
+            for task, *_ in lacking:
+                if _has_failed_check(task) and self._now - task.observed_at >= _MAX_OUTAGE:
+                    # Any grace time would wait for the verdict of an open deployment.
+                    cause, since = describe_start(view, task), task.created_at
+                    return replace(base, cause=cause, since=since, grace=IMMEDIATE, task_id=task.id)
         for task, *before in lacking:
             if task.status.is_unready:
                 cause = f"{called(view, task)} {task.status.unreadiness}"

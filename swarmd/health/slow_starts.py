@@ -32,16 +32,17 @@ def _find_never_ready(view: View, service: Service, now: Timestamp) -> Task | No
     """A task of the current version that is overdue, even if an old task serves in its place."""
     spec = view.spec(service)
     patience = max(SLOW, progress_deadline(spec.labels) or 0)
-    for task in () if spec.runs_to_completion else current_tasks(view, service):
-        is_starting = task.node_id and not (task.running_at or task.is_terminal)
-        is_due = is_starting and task.desired_state is TaskState.RUNNING
-        # The first comparison spares most tasks the walk of the second.
-        if (
-            is_due
-            and now - (task.tried_since or task.created_at) >= patience
-            and now - _find_start(view, task) >= patience
-        ):
-            return task
+    if not spec.runs_to_completion:
+        for task in current_tasks(view, service):
+            is_starting = task.node_id and not (task.running_at or task.is_terminal)
+            is_due = is_starting and task.desired_state is TaskState.RUNNING
+            # The first comparison spares most tasks the walk of the second.
+            if (
+                is_due
+                and now - (task.tried_since or task.created_at) >= patience
+                and now - _find_start(view, task) >= patience
+            ):
+                return task
     return None
 
 

@@ -17,7 +17,9 @@ _IN_USE = _NOTICE + 31 * DAY
 
 def find_expiring_tokens(view: View, now: Timestamp) -> Iterator[Finding]:
     """A warning for each, in the last quarter of its life at the earliest."""
-    for token in view.cluster.tokens if view.cluster else ():
+    if not view.cluster:
+        return
+    for token in view.cluster.tokens:
         key, lifetime = f"token/{token.name}", token.expires_at - token.created_at
         since = token.expires_at - min(_NOTICE, lifetime // 4)
         is_in_use = token.used_at and token.expires_at - token.used_at <= _IN_USE

@@ -132,10 +132,11 @@ class Keeping:
 
         async def bring(node: Node) -> None:
             problem = "it does not answer"
-            for source in having[:COPIES] if node.id in held else ():
-                if not (problem := await self._copy(image, source, node)):
-                    having.append(node)
-                    return
+            if node.id in held:
+                for source in having[:COPIES]:
+                    if not (problem := await self._copy(image, source, node)):
+                        having.append(node)
+                        return
             problems.append(f"{node.hostname}: {problem}"[:_PROBLEM_CHARS])
 
         async with asyncio.TaskGroup() as group:

@@ -131,20 +131,21 @@ def _ask_one_task(stack: Stack, service: Field, pods: Pods) -> bool:
     labels, name = service["spec.selector"].pairs(), service["metadata.name"].text()
     owner, _, ordinal = labels.pop(_POD_NAME, "").rpartition("-")
     ordinal = labels.pop(_POD_INDEX, ordinal)
-    for pod in pods if ordinal else ():
-        kind, own = identity(pod.owner)
-        is_meant = owner in ("", own) and (pod.has_labels(labels) if labels else bool(owner))
-        if kind == "StatefulSet" and is_meant:
-            service.left_out("it selects one pod, and an alias stands for all tasks")
-            task = f"{slug(own)}-{ordinal}"
-            stack.steps.append(
-                f"Point clients of {inert(name)} at {inert(task)}, with the port of the container."
-            )
-            if service["spec.type"].text() in ("NodePort", "LoadBalancer"):
+    if ordinal:
+        for pod in pods:
+            kind, own = identity(pod.owner)
+            is_meant = owner in ("", own) and (pod.has_labels(labels) if labels else bool(owner))
+            if kind == "StatefulSet" and is_meant:
+                service.left_out("it selects one pod, and an alias stands for all tasks")
+                task = f"{slug(own)}-{ordinal}"
                 stack.steps.append(
-                    f"Publish a proxy to {inert(task)} for clients outside the swarm."
+                    f"Point clients of {inert(name)} at {inert(task)}, with the port of the container."
                 )
-            return True
+                if service["spec.type"].text() in ("NodePort", "LoadBalancer"):
+                    stack.steps.append(
+                        f"Publish a proxy to {inert(task)} for clients outside the swarm."
+                    )
+                return True
     return False
 
 

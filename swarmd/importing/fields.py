@@ -152,7 +152,8 @@ class Field:
             if self._line.outcome is not Outcome.LEFT_OUT:
                 yield from self._unread(reasons)
         elif self.is_marked:
-            for child in self.each() if isinstance(self.value, list) else self.entries().values():
+            children = self.each() if isinstance(self.value, list) else self.entries().values()
+            for child in children:
                 if child.value not in (None, [], {}) or child.is_marked:
                     yield from child.lines(reasons)
         else:
@@ -169,9 +170,10 @@ class Field:
                 yield line
             else:
                 yield from Field._unread(child, reasons)
-        for key, value in self.value.items() if isinstance(self.value, dict) else ():
-            if key not in self._children and value not in (None, [], {}):
-                yield from Field(value, self.origin, f"{self.path}.{key}").lines(reasons)
+        if isinstance(self.value, dict):
+            for key, value in self.value.items():
+                if key not in self._children and value not in (None, [], {}):
+                    yield from Field(value, self.origin, f"{self.path}.{key}").lines(reasons)
 
 
 #: Path in the input → path in the Compose service, and the reader of the value.

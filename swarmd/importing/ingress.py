@@ -88,7 +88,7 @@ class Ingresses:
         for label, value in options.labels.items():
             self._share(served, label, value)
         if stem(path):
-            self._share(served, routes.STRIP_PATH, "yes" * strips)
+            self._share(served, routes.STRIP_PATH, "yes" if strips else "")
         for source in (host, entry):
             source.to(f"the label {routes.ROUTE} of {pod.main.name}")
         return served

@@ -124,7 +124,9 @@ def _passwords(
         options.close(source, "its Secret is not in the input, in the same namespace")
         return
     entries = {key: one for key, one in data_of(secret).items() if is_map or key == "auth"}
-    data = b"\n".join(f"{key}:".encode() * is_map + one[1] for key, one in entries.items())
+    data = b"\n".join(
+        (f"{key}:".encode() if is_map else b"") + one[1] for key, one in entries.items()
+    )
     try:
         users_in(data.decode(errors="replace"), "its Secret")
     except InvalidArgumentError as error:

@@ -24,7 +24,9 @@ class Accounts:
         self._bound: set[tuple[str, str]] = set()
         for one in objects:
             is_binding = one["kind"].text() in ("RoleBinding", "ClusterRoleBinding")
-            for subject in one["subjects"].each() if is_binding else ():
+            if not is_binding:
+                continue
+            for subject in one["subjects"].each():
                 if subject["kind"].text() == "ServiceAccount":
                     space = subject["namespace"].text() or one["metadata.namespace"].text()
                     self._bound.add((space, subject["name"].text()))

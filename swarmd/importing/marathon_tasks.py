@@ -69,11 +69,8 @@ def app_ports(stack: Stack, app: Field, service: Section) -> list[int]:
         if not is_number:
             _virtual_ips(stack, service, one, found[-1], protocols.split(","))
         is_private = mappings and not (outer or one["hostPort"])
-        for protocol in () if is_private else protocols.split(","):
-            if host:
-                _host_port(service, found[-1], host, protocol)
-            if not host or outer not in (0, host):
-                service.publish(found[-1], outer, protocol)
+        if not is_private:
+            _publish(service, found[-1], host, outer, protocols)
     if found:
         service.at("environment")["PORTS"] = ",".join(map(str, found))
     return found
@@ -105,6 +102,14 @@ def _virtual_ips(
             )
 
 
+def _publish(service: Section, target: int, host: int, outer: int, protocols: str) -> None:
+    for protocol in protocols.split(","):
+        if host:
+            _host_port(service, target, host, protocol)
+        if not host or outer not in (0, host):
+            service.publish(target, outer, protocol)
+
+
 def _host_port(service: Section, target: int, published: int, protocol: str) -> None:
     service.publish(target, published, protocol, "host")
     service.put("deploy.update_config.order", "stop-first")
@@ -121,8 +126,9 @@ def endpoints(stack: Stack, container: Field, service: Section, main: Section) -
         listed = one["protocol"].to("ports").texts() or ["tcp"]
         protocols = ["udp" if protocol == "udp" else "tcp" for protocol in listed]
         _virtual_ips(stack, main, one, found[name], protocols)
-        for protocol in protocols if host else ():
-            _host_port(main, found[name], host.count(), protocol)
+        if host:
+            for protocol in protocols:
+                _host_port(main, found[name], host.count(), protocol)
     return found
 
 

@@ -161,7 +161,8 @@ class Section:
         self.put("network_mode", f"service:{main.name}")
         deploy = main.at("deploy")
         is_global = deploy.get("mode") == "global"
-        for key in ("mode", "placement") if is_global else ("replicas",):
+        keys = ("mode", "placement") if is_global else ("replicas",)
+        for key in keys:
             if key in deploy:
                 self.put(f"deploy.{key}", copy.deepcopy(deploy[key]))
 

@@ -125,7 +125,7 @@ def _nfs_options(storage: Field, part: str) -> dict[str, str]:
     ]
     return {
         "type": "nfs",
-        "o": ",".join(options) + ",ro" * nfs["readOnly"].flag(),
+        "o": ",".join(options) + (",ro" if nfs["readOnly"].flag() else ""),
         "device": ":" + posixpath.join(nfs["path"].required(), part),
     }
 

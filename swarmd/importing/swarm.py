@@ -249,7 +249,8 @@ class _Swarm:
         labels = service.at("deploy").get("labels", {})
         for port in spec["EndpointSpec.Ports"].each():
             body = Section().copy(port, _PORT).body | _assigned(port.value, record)
-            for bound in from_label([port.value], labels) if PUBLISH_ON in labels else [{}]:
+            bindings = from_label([port.value], labels) if PUBLISH_ON in labels else [{}]
+            for bound in bindings:
                 service.add(
                     "ports", body | ({"host_ip": bound[HOST_IP]} if HOST_IP in bound else {})
                 )
@@ -378,7 +379,7 @@ class _Swarm:
         commands = [
             shlex.join(
                 ["swarmd", "node", "update", *(f"--label-add={k}={v}" for k, v in pairs.items())]
-                + ["--"] * host.startswith("-")
+                + (["--"] if host.startswith("-") else [])
                 + [host]
             )
             for host, pairs in sorted(labels.items())

@@ -21,7 +21,8 @@ async def listed_tables(
         if not with_flows:
             return "\n".join(texts)
         # Without the elements: sockets come and go there all the time.
-        for family in (IPV4, IPV6) if pid and IPV6.keyword in families else (IPV4,):
+        listed_families = (IPV4, IPV6) if pid and IPV6.keyword in families else (IPV4,)
+        for family in listed_families:
             if flows := await list_table(kernel, flows_table(family), "--terse", pid=pid):
                 texts += flows, *sorted(await listed_backends(kernel, family, pid=pid) or ())
     except TimeoutError:

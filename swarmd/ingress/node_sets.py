@@ -73,7 +73,9 @@ def node_sets(plane: DataPlane) -> NodeSets:
 
 def _remote_bridges(plane: DataPlane) -> Iterator[tuple[str, int]]:
     """Yield the MAC address and connection mark of each other node's ingress bridge."""
-    for endpoint in plane.ingress.endpoints if plane.ingress else ():
+    if not plane.ingress:
+        return
+    for endpoint in plane.ingress.endpoints:
         if endpoint.task_id == NO_TASK and endpoint.node_id != plane.node_id:
             for address in ipv4(endpoint.addresses):
                 yield mac_of(endpoint.addresses), node_mark(address)

@@ -76,7 +76,8 @@ async def separate_unused_overlays(kernel: Kernel) -> None:
     """
     try:
         links = await kernel.list_links()
-        for family in (IPV4, IPV6) if kernel.has_ipv6() else (IPV4,):
+        families = (IPV4, IPV6) if kernel.has_ipv6() else (IPV4,)
+        for family in families:
             if list_bridges(links, family):
                 await OverlayRouter(kernel, family).write(links, None)
     except OSError as error:

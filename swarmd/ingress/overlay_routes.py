@@ -260,7 +260,8 @@ def _wanted_rules(bridges: Iterable[Bridge], family: Family) -> Iterator[tuple[R
     yield RoutingRule(first, ROUTED_MARK, 0xFFFF_FFFF, OVERLAY_TABLE), ""
     sources = [bridge.address for bridge in bridges]
     # NAT routes a packet for a published port again before it has a mark.
-    for source in (*sources, "127.0.0.0/8") if family is IPV4 else sources:
+    all_sources = (*sources, "127.0.0.0/8") if family is IPV4 else sources
+    for source in all_sources:
         yield RoutingRule(first + 1, 0, 0, OVERLAY_TABLE, source), "iif lo "
     if family is IPV4:
         to_tasks = f"uidrange {_NOBODY}-{_NOBODY} ipproto 6 suppress_prefixlength 31 "

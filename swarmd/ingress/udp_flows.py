@@ -287,8 +287,9 @@ async def _move_batch(kernel: Kernel, flows: Sequence[re.Match[str]], zone: int,
             raise
         # One of the flows has just sent a datagram, which moved it.
         half = len(flows) // 2
-        for batch in (flows[:half], flows[half:]) if half else ():
-            await _move_batch(kernel, batch, zone, pid)
+        if half:
+            for batch in (flows[:half], flows[half:]):
+                await _move_batch(kernel, batch, zone, pid)
 
 
 def into_zone(sockets: Sequence[re.Match[str]], zone: int) -> str:

@@ -121,7 +121,8 @@ def detach() -> None:
     os.chdir("/")
     nothing = os.open(os.devnull, os.O_RDWR)
     # Errors may go into the journal.  Whoever has given us a pipe instead waits for its end.
-    for number in (0, 1) if is_journal(2) else (0, 1, 2):
+    descriptors = (0, 1) if is_journal(2) else (0, 1, 2)
+    for number in descriptors:
         os.dup2(nothing, number)
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))

@@ -153,7 +153,8 @@ def _list_udp_flows(
     kernel: socket.socket, head: bytes, ports: Collection[int]
 ) -> Iterator[tuple[UdpFlow, bytes]]:
     """Yield at least the flows to `ports`, or all if there are none; each with its reply."""
-    for port in ports if 0 < len(ports) <= _MOST_FILTERED else (0,):
+    port_filters = ports if 0 < len(ports) <= _MOST_FILTERED else (0,)
+    for port in port_filters:
         is_filtered = True
         for body in dump(kernel, _GET, head + _udp_filter(port), _NEW, "the tracked connections"):
             entry = body[len(head) :]
@@ -210,7 +211,8 @@ def _list_entries(
 ) -> list[bytes]:
     """The TCP connections in these states that were translated to these addresses."""
     backends, found = {socket.inet_aton(address) for address in addresses}, []
-    for wanted in backends if len(backends) <= _MOST_FILTERED else (b"",):
+    backend_filters = backends if len(backends) <= _MOST_FILTERED else (b"",)
+    for wanted in backend_filters:
         is_filtered = True
         for body in dump(kernel, _GET, _query(wanted), _NEW, "the tracked connections"):
             entry = body[len(_HEAD) :]

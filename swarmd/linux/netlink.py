@@ -278,7 +278,8 @@ async def links_gone() -> AsyncGenerator[str, None]:
     Raises OSError.
     """
     async for data in _datagrams(socket.NETLINK_ROUTE, _GROUPS, only=(_DELLINK, _DELRULE)):
-        for name in deleted(data) if data else [""]:
+        names = deleted(data) if data else [""]
+        for name in names:
             yield name
 
 
@@ -289,7 +290,8 @@ async def rules_touched() -> AsyncGenerator[ChainName, None]:
     """
     gone: set[str] = set()
     async for data in _datagrams(_NETFILTER, _NFTABLES_GROUP):
-        for place in touched(data, gone) if data else [("", "")]:
+        places = touched(data, gone) if data else [("", "")]
+        for place in places:
             yield place
 
 

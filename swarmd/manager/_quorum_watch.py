@@ -126,13 +126,16 @@ class QuorumWatch:
     async def _send_all_clears(self) -> bool:
         """Returns False if a message has failed."""
         now, results = self._store.now(), []
-        for receiver_id, incidents in list(self._told.items()) if now - self._since >= CALM else ():
-            receiver = self._store.glance().receivers().get(receiver_id)
-            if receiver is None:
-                await self._note(receiver_id, {})
-            elif now >= receiver.muted_until:
-                ends = [messages.all_clear(*pair, self._since, "") for pair in incidents.items()]
-                results.append(await self._send(receiver, ends, {}))
+        if now - self._since >= CALM:
+            for receiver_id, incidents in list(self._told.items()):
+                receiver = self._store.glance().receivers().get(receiver_id)
+                if receiver is None:
+                    await self._note(receiver_id, {})
+                elif now >= receiver.muted_until:
+                    ends = [
+                        messages.all_clear(*pair, self._since, "") for pair in incidents.items()
+                    ]
+                    results.append(await self._send(receiver, ends, {}))
         return all(results)
 
     async def _ask_managers(self, view: View, raft_ids: Sequence[str]) -> list[_Standing]:

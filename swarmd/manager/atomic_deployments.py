@@ -50,7 +50,8 @@ class AtomicDeployments:
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
         changed = (stack_in(one.id) for one in touched or () if one.kind is Kind.STACK)
-        for stack in view.stacks() if touched is None else changed:
+        stacks = view.stacks() if touched is None else changed
+        for stack in stacks:
             if open_deployment(view, stack):
                 self._stacks[stack] = None
                 self._bell.ring()

@@ -54,7 +54,8 @@ class CanaryVerdicts:
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
         changed = (ServiceID(one.id) for one in touched or () if one.kind is Kind.SERVICE)
-        for service_id in view.services() if touched is None else changed:
+        service_ids = view.services() if touched is None else changed
+        for service_id in service_ids:
             if (service := view.service(service_id)) and is_on_trial(view, service):
                 self._services[service_id] = None
                 self._bell.ring()

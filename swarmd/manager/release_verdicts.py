@@ -55,7 +55,8 @@ class ReleaseVerdicts:
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
         changed = (ServiceID(item.id) for item in touched or () if item.kind is Kind.SERVICE)
-        for service_id in view.services() if touched is None else changed:
+        service_ids = view.services() if touched is None else changed
+        for service_id in service_ids:
             if (service := view.service(service_id)) and is_watched(view, service):
                 self._services.setdefault(service_id)
                 self._bell.ring()

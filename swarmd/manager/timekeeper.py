@@ -125,8 +125,9 @@ class Timekeeper:
             if reading := await self._read_clocks(address):
                 readings.append(reading)
                 self._readings = readings
-                for call in calls if until and until() else ():
-                    call.cancel()
+                if until and until():
+                    for call in calls:
+                        call.cancel()
 
         async with asyncio.TaskGroup() as group:
             calls = [group.create_task(ask(address)) for address in addresses]

@@ -21,9 +21,10 @@ _RETRY_S: Seconds = 60.0
 def choose_successor(view: View, status: Status) -> RaftID | None:
     """The most up-to-date other voter that is no witness; None if there is none, or no witness."""
     witnesses = _list_witnesses(view)
+    members = status.members if witnesses else ()
     others = (
         member
-        for member in (status.members if witnesses else ())
+        for member in members
         if member.is_voter and member.is_connected and member.id not in (status.id, *witnesses)
     )
     best = max(others, key=lambda member: member.match_index, default=None)

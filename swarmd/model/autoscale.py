@@ -198,9 +198,10 @@ def _target(name: str, text: str, spec: ServiceSpec) -> float:
     if not text.endswith("%"):
         return _cores(text) if name == "cpu" else size_bytes(text)
     resources = spec.task_template.resources
-    for part in (resources.reservations, resources.limits) if resources else ():
-        if part and (whole := part.nano_cpus / 1e9 if name == "cpu" else part.memory_bytes):
-            return whole * _number(text[:-1]) / 100
+    if resources:
+        for part in (resources.reservations, resources.limits):
+            if part and (whole := part.nano_cpus / 1e9 if name == "cpu" else part.memory_bytes):
+                return whole * _number(text[:-1]) / 100
     raise ValueError(
         f"{name}={text} needs a reservation or a limit to refer to: add --reserve-{name}, or write "
         f"an amount such as {'cpu=0.5' if name == 'cpu' else 'memory=200M'}"
@@ -272,12 +273,15 @@ def _timetable(text: str, zone: str) -> tuple[tuple[Schedule, int], ...]:
     if excess := timetable_excess(text):
         raise ValueError(excess)
     entries = []
-    for entry in text.removesuffix(";").split(";") if text else ():
-        expression, equals, count = entry.partition("=")
-        if not equals:
-            raise ValueError(f"write a cron time and replicas, as in `0 8 * * *=10`, not {entry!r}")
-        schedule = Schedule(read_schedule(expression.strip(), "").expression, zone or "UTC")
-        if is_known_zone(zone):
-            check_comes_due(schedule)  # or each decision would search fifty years
-        entries.append((schedule, _count(count.strip())))
+    if text:
+        for entry in text.removesuffix(";").split(";"):
+            expression, equals, count = entry.partition("=")
+            if not equals:
+                raise ValueError(
+                    f"write a cron time and replicas, as in `0 8 * * *=10`, not {entry!r}"
+                )
+            schedule = Schedule(read_schedule(expression.strip(), "").expression, zone or "UTC")
+            if is_known_zone(zone):
+                check_comes_due(schedule)  # or each decision would search fifty years
+            entries.append((schedule, _count(count.strip())))
     return tuple(entries)

@@ -235,15 +235,17 @@ class Cluster(Record, frozen=True, kw_only=True):
 
 def to_logical_time(cluster: Cluster | None, time: Timestamp) -> Timestamp:
     """Convert cluster time to the time that never goes back (`time_reset`)."""
-    for reset in reversed(cluster.time_resets) if cluster else ():
-        time = reset.to_logical(time)
+    if cluster:
+        for reset in reversed(cluster.time_resets):
+            time = reset.to_logical(time)
     return time
 
 
 def from_logical_time(cluster: Cluster | None, time: Timestamp) -> Timestamp:
     """The inverse of `to_logical_time`."""
-    for reset in cluster.time_resets if cluster else ():
-        time = reset.from_logical(time)
+    if cluster:
+        for reset in cluster.time_resets:
+            time = reset.from_logical(time)
     return time
 
 

@@ -28,14 +28,15 @@ def parse_dependencies(labels: Mapping[str, str]) -> dict[str, Condition]:
     """Service name → condition.  Raises InvalidArgumentError."""
     text = labels.get(DEPENDS_ON, "")
     found: dict[str, Condition] = {}
-    for entry in text.split(",") if text else ():
-        match = _ENTRY.fullmatch(entry.strip())
-        if match is None:
-            raise InvalidArgumentError(
-                f'label {DEPENDS_ON}: "{entry}" is invalid: write SERVICE, SERVICE:healthy or '
-                "SERVICE:completed"
-            )
-        found[match[1]] = Condition(match[2] or Condition.STARTED)
+    if text:
+        for entry in text.split(","):
+            match = _ENTRY.fullmatch(entry.strip())
+            if match is None:
+                raise InvalidArgumentError(
+                    f'label {DEPENDS_ON}: "{entry}" is invalid: write SERVICE, SERVICE:healthy or '
+                    "SERVICE:completed"
+                )
+            found[match[1]] = Condition(match[2] or Condition.STARTED)
     return found
 
 

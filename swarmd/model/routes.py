@@ -473,8 +473,9 @@ def preview_of(labels: Mapping[str, str]) -> str:
 def _preview_routes(own: tuple[Route, ...], host: str) -> tuple[Route, ...]:
     """Each path leads to the port of the first route that has it."""
     paths: dict[str, Route] = {}
-    for route in own if host else ():
-        paths.setdefault(route.path, route._replace(host=host))
+    if host:
+        for route in own:
+            paths.setdefault(route.path, route._replace(host=host))
     return tuple(paths.values())
 
 

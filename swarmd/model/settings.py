@@ -413,9 +413,12 @@ def check_settings(labels: Mapping[str, str], of: str = "service") -> None:
     for setting in _given(labels, of):
         setting.parse(labels[setting.label])
     needs_home = (MOVE_AFTER, BACKUP, volumes.MIRROR)
-    for label in needs_home if of == "service" and not is_sticky(labels) else ():
-        if labels.get(label):
-            raise InvalidArgumentError(f"label {label} needs {STICKY}=yes: add it, or omit both")
+    if of == "service" and not is_sticky(labels):
+        for label in needs_home:
+            if labels.get(label):
+                raise InvalidArgumentError(
+                    f"label {label} needs {STICKY}=yes: add it, or omit both"
+                )
 
 
 def turned_on(labels: Mapping[str, str]) -> Iterator[Setting]:

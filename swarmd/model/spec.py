@@ -423,6 +423,12 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
         return any(label.startswith("swarmd.") for label in labels)
 
     @property
+    def mounts(self) -> tuple[Mount, ...]:
+        """Those of its container."""
+        container = self.task_template.container_spec
+        return container.mounts if container else ()
+
+    @property
     def constraints(self) -> tuple[str, ...]:
         """The placement constraints, as written."""
         placement = self.task_template.placement

@@ -391,7 +391,8 @@ class Node:
 
     async def _announce(self, host: str, announcement: LeaderAnnouncement) -> AnnouncementReply:
         view = self._records()
-        there = (n for n in (view.nodes().values() if view else ()) if n.status.addr == host)
+        nodes = view.nodes().values() if view else ()
+        there = (n for n in nodes if n.status.addr == host)
         door = locate_port(self.identity, host, next(there, None))
         answer = await self.peers.call(door, methods.SUMMON, pack(announcement), timeout_s=TOLD_S)
         # An older swarmd says nothing.

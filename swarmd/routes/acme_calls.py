@@ -53,14 +53,15 @@ class _Network(ClientNetwork):
         self.last_response = response
 
     def post(self, *args: object, **kwargs: object) -> requests.Response:
-        for pause_s in _NOT_FOUND_PAUSES_S if self.account else ():
-            try:
-                return super().post(*args, **kwargs)
-            except messages.Error:
-                last = self.last_response
-                if last is None or last.status_code != HTTPStatus.NOT_FOUND:
-                    raise
-            time.sleep(pause_s)
+        if self.account:
+            for pause_s in _NOT_FOUND_PAUSES_S:
+                try:
+                    return super().post(*args, **kwargs)
+                except messages.Error:
+                    last = self.last_response
+                    if last is None or last.status_code != HTTPStatus.NOT_FOUND:
+                        raise
+                time.sleep(pause_s)
         return super().post(*args, **kwargs)
 
 

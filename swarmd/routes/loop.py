@@ -202,9 +202,10 @@ class ProxyLoop:
             detail = self._describe_taken(port)
             yield Fault(kind=FaultKind.PROXY_PORT, subject=str(port), detail=detail)
         hosts = {item.host for item in self._refused if isinstance(item, SiteCertificate)}
-        for route in self._routes if self._refused else ():
-            if route in self._refused or route.host in hosts:
-                yield Fault(kind=FaultKind.REFUSED_ROUTE, subject=route.service_id)
+        if self._refused:
+            for route in self._routes:
+                if route in self._refused or route.host in hosts:
+                    yield Fault(kind=FaultKind.REFUSED_ROUTE, subject=route.service_id)
 
     def _describe_taken(self, port: int) -> str:
         return (

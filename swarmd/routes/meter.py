@@ -84,8 +84,9 @@ class TrafficMeter:
         """Learn the addresses of the routed tasks in this plane."""
         current: dict[str, str] = {}
         for part in (part for service in plane.services for part in service.networks):
-            for backend in part.backends if part.routed_ports else ():
-                current |= dict.fromkeys(backend.addresses, backend.task_id)
+            if part.routed_ports:
+                for backend in part.backends:
+                    current |= dict.fromkeys(backend.addresses, backend.task_id)
         former = [item for item in self._task_ids.items() if item[0] not in current]
         self._task_ids = dict(former[-_MAX_FORMER_ADDRESSES:]) | current
 
@@ -206,7 +207,7 @@ def _count(request: LoggedRequest) -> Tally:
     )
     return Tally(
         requests=request.weight,
-        errors=request.weight * request.has_failed,
-        unreachable=request.weight * has_no_task,
-        client_errors=request.weight * is_refusal,
+        errors=request.weight if request.has_failed else 0,
+        unreachable=request.weight if has_no_task else 0,
+        client_errors=request.weight if is_refusal else 0,
     )

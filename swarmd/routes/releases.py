@@ -144,14 +144,15 @@ def _has_worked(stored: StoredSpec, good: StoredSpec | None) -> bool:
 def _is_neighbour_down(view: View, service: Service, now: Timestamp) -> bool:
     """Whether a server in one of its networks has lately lost all its tasks."""
     networks = {network.target for network in view.spec(service).task_template.networks}
-    for other in view.services().values() if networks else ():
-        spec = view.spec(other)
-        is_near = any(network.target in networks for network in spec.task_template.networks)
-        if other.id == service.id or spec.runs_to_completion or not is_near:
-            continue
-        tasks = view.tasks_of(other.id).values()
-        if tasks and not any(task.is_ready and is_up(view, task) for task in tasks):
-            last = max(tasks, key=lambda task: task.created_at)
-            if (last.tried_since or last.meta.updated_at) + _RECENT_OUTAGE > now:
-                return True
+    if networks:
+        for other in view.services().values():
+            spec = view.spec(other)
+            is_near = any(network.target in networks for network in spec.task_template.networks)
+            if other.id == service.id or spec.runs_to_completion or not is_near:
+                continue
+            tasks = view.tasks_of(other.id).values()
+            if tasks and not any(task.is_ready and is_up(view, task) for task in tasks):
+                last = max(tasks, key=lambda task: task.created_at)
+                if (last.tried_since or last.meta.updated_at) + _RECENT_OUTAGE > now:
+                    return True
     return False

@@ -261,10 +261,9 @@ def _has_traefik(view: View, spec: ServiceSpec) -> bool:
 def _middlewares(view: View) -> dict[str, Defined]:
     """Traefik's, by stack.  Another stack must not decide who gets in."""
     found: dict[str, list[Section]] = {}
-    for spec in (
-        map(view.spec, view.services().values()) if routes.reads_traefik(view.cluster) else ()
-    ):
-        found.setdefault(_stack(spec), []).append(traefik_labels(spec).middlewares)
+    if routes.reads_traefik(view.cluster):
+        for spec in map(view.spec, view.services().values()):
+            found.setdefault(_stack(spec), []).append(traefik_labels(spec).middlewares)
     return {stack: merged(sections) for stack, sections in found.items()}
 
 
@@ -298,10 +297,11 @@ def _for_any_host(
 
 
 def _in_shadow(entry: Entry, shadows: _Shadows) -> Entry:
-    for host in (entry.route.host, "") if entry.is_served and not entry.route.is_closed else ():
-        for _, shadow in shadows.get((entry.stack, host), ()):
-            if why := shadow.takes(entry.route.path, entry.router):
-                return _close(entry, why)
+    if entry.is_served and not entry.route.is_closed:
+        for host in (entry.route.host, ""):
+            for _, shadow in shadows.get((entry.stack, host), ()):
+                if why := shadow.takes(entry.route.path, entry.router):
+                    return _close(entry, why)
     return entry
 
 

@@ -102,7 +102,8 @@ def _redirects_to_https(rules: Rules, host: str) -> bool:
 
 def _build_redirect(bare: ProxyRoute, router: Router, rules: Rules) -> ProxyRoute | None:
     """The route, if it only leads to another host.  Raises InvalidArgumentError."""
-    for scheme in ("https",) if router.is_secure else ("https", "http"):
+    schemes = ("https",) if router.is_secure else ("https", "http")
+    for scheme in schemes:
         redirect = rules.find_redirect(scheme, bare.host)
         if redirect and (host := redirect.follow(scheme, bare.host)[1]) != bare.host:
             return ProxyRoute(

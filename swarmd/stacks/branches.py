@@ -17,9 +17,10 @@ from swarmd.store.view import View
 
 def list_followed(cluster: Cluster | None) -> Iterator[tuple[Token, FollowedBranch]]:
     """Yield each followed branch with its token."""
-    for token in cluster.tokens if cluster else ():
-        if token.follows:
-            yield token, token.follows
+    if cluster:
+        for token in cluster.tokens:
+            if token.follows:
+                yield token, token.follows
 
 
 def with_branch(cluster: Cluster, token: Token, branch: FollowedBranch) -> Cluster:

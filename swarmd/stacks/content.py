@@ -76,7 +76,8 @@ def everything(view: View) -> Iterator[tuple[Key, Live]]:
 
 def _objects(view: View, services: Iterable[Any]) -> Iterator[tuple[Key, Live]]:
     for kind in KINDS:
-        for record in services if kind is Kind.SERVICE else ROW_OF[kind].each(view):
+        records = services if kind is Kind.SERVICE else ROW_OF[kind].each(view)
+        for record in records:
             spec = view.spec(record) if kind is Kind.SERVICE else record.spec
             if view.id_by_name(kind, spec.name) == record.id:
                 yield (kind.value, spec.name), Live(record.id, spec)

@@ -59,9 +59,10 @@ def find_median_offset(offsets: Sequence[int], managers: int) -> int:
 
 def find_agreed_offset(offsets: Sequence[int], managers: int) -> int | None:
     """The offset that the clocks of a majority of the managers have, if there is one."""
-    for median in _find_medians(offsets) if offsets else ():
-        if 2 * sum(abs(offset - median) <= FAR_OFF_NS for offset in offsets) > managers:
-            return median
+    if offsets:
+        for median in _find_medians(offsets):
+            if 2 * sum(abs(offset - median) <= FAR_OFF_NS for offset in offsets) > managers:
+                return median
     return None
 
 

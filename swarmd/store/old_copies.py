@@ -82,5 +82,6 @@ def _expand_sources(view: View, spec: ServiceSpec, slot: int, node: Node) -> Ite
         tasks = view.tasks_of(service_id).values()
         slots = {1, *range(1, spec.replicas + 1), *(task.slot for task in tasks if task.is_wanted)}
     for source in _list_sources(spec):
-        for number in slots if ".Slot" in source else (slot,):
+        numbers = slots if ".Slot" in source else (slot,)
+        for number in numbers:
             yield expand_source(source, spec, service_id, number, node)

@@ -118,7 +118,8 @@ def _find_event_times(value: object) -> Iterator[Timestamp]:
         for name in (*_EVENTS.get(kind, "").split(), *_list_nested_fields(kind)):
             yield from _find_event_times(getattr(value, name))
     elif isinstance(value, tuple | Mapping):
-        for item in value.values() if isinstance(value, Mapping) else value:
+        items = value.values() if isinstance(value, Mapping) else value
+        for item in items:
             yield from _find_event_times(item)
 
 

@@ -369,8 +369,9 @@ class Tables(CopyOnWrite):
         """Delete a standalone container and free its addresses."""
         self._unshare("_containers")
         container = self._containers.pop(container_id, None)
-        for attachment in container.attachments if container else ():
-            self._free_ips(attachment.network_id, attachment.addresses, container_id)
+        if container:
+            for attachment in container.attachments:
+                self._free_ips(attachment.network_id, attachment.addresses, container_id)
 
     def remember(self, request_id: RequestID, index: Version) -> None:
         """Keep the answer of a request; forget the oldest beyond `RESULTS_KEPT`."""
@@ -403,8 +404,9 @@ class Tables(CopyOnWrite):
 
     def _free_virtual_ips(self, service_id: ServiceID) -> None:
         service = self._services.get(service_id)
-        for vip in service.virtual_ips if service else ():
-            self._free_ips(vip.network_id, (vip.address,), service_id)
+        if service:
+            for vip in service.virtual_ips:
+                self._free_ips(vip.network_id, (vip.address,), service_id)
 
     def _published_ports(self, service: Service) -> set[PortKey]:
         ports = (*service.ports, *self.spec(service).ports)

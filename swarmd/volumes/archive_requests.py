@@ -179,7 +179,8 @@ def check_node(view: View, operation: Operation) -> Node | None:
     elif home is None:
         service, slot = find_slot(view, subject)
         is_outdated = node in find_old_copies(view, view.spec(service), slot)
-        if reason := refusal(view, service, slot, node) or "may have an old copy" * is_outdated:
+        doubt = "may have an old copy" if is_outdated else ""
+        if reason := refusal(view, service, slot, node) or doubt:
             raise PreconditionError(
                 f"{subject} cannot run on {name}, which {reason}: name another one with --node"
             )

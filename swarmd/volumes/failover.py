@@ -393,11 +393,12 @@ def list_spec_obstacles(
 
 def _find_gap(view: View, service: Service, slot: int, home: Node, backup: Backup) -> str:
     """Why the backup is not of the data that the slot has now; empty if it is."""
-    for action in () if backup.is_mirror else (Action.RESTORE, Action.IMPORT):
-        change = view.operations().get(operation_id(service.name, slot, action))
-        is_later = change and change.phase is Phase.DONE and change.since > backup.at
-        if change and is_later and not (change.backup and change.backup.id == backup.id):
-            return f"its last backup is from before the {change.title}"
+    if not backup.is_mirror:
+        for action in (Action.RESTORE, Action.IMPORT):
+            change = view.operations().get(operation_id(service.name, slot, action))
+            is_later = change and change.phase is Phase.DONE and change.since > backup.at
+            if change and is_later and not (change.backup and change.backup.id == backup.id):
+                return f"its last backup is from before the {change.title}"
     try:
         volumes = slot_volumes(view, service, slot, home, writable_only=True, skip_binds=True)
     except PreconditionError:

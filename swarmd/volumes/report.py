@@ -167,7 +167,9 @@ class VolumeReports:
     async def _release_local_volume(self, name: str) -> None:
         """Remove the stopped task containers that mount the volume."""
         for volume in await self._engine.list_volumes():
-            for user in volume.stopped if volume.name == name else ():
+            if volume.name != name:
+                continue
+            for user in volume.stopped:
                 container = await self._engine.inspect_container(user)
                 if (
                     container is not None
@@ -204,7 +206,7 @@ class VolumeReports:
         if not is_gone:
             raise ConflictError(
                 f"a container on {node.hostname} has volume {name}: remove it first"
-                + ", or upgrade swarmd there" * (node.feature_level < RELEASE_VOLUME_LEVEL)
+                + (", or upgrade swarmd there" if node.feature_level < RELEASE_VOLUME_LEVEL else "")
             ).with_code(ErrorCode.VOLUME_IN_USE)
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:

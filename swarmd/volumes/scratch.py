@@ -101,8 +101,7 @@ def create_copy(
 
 def _build_mounts(view: View, operation: Operation, service: Service) -> Iterator[Mount]:
     spec, node = view.spec(service), view.nodes()[operation.node_id]
-    container = spec.task_template.container_spec
-    for mount in container.mounts if container else ():
+    for mount in spec.mounts:
         source = expanded(mount.source, spec, service, operation.slot, node)
         if mount.type == "volume" and any(volume.name == source for volume in operation.volumes):
             yield replace(mount, source=operation.incoming(source))

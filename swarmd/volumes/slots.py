@@ -118,11 +118,10 @@ def follows_schedule(view: View, service: Service, slot: int) -> bool:
 def slots_at_home(view: View, service: Service, slot: int) -> list[tuple[Service, int]]:
     """The slot, and the others with tasks that have its home."""
     slots = [(service, slot)]
-    for member in (
-        sharers(view, service, slot) if view.spec(service).labels.get(SHARED_HOME) else ()
-    ):
-        numbers = {task.slot for task in view.tasks_of(member.id).values()} | {1}
-        slots += [(member, n) for n in sorted(numbers) if (member.id, n) != (service.id, slot)]
+    if view.spec(service).labels.get(SHARED_HOME):
+        for member in sharers(view, service, slot):
+            numbers = {task.slot for task in view.tasks_of(member.id).values()} | {1}
+            slots += [(member, n) for n in sorted(numbers) if (member.id, n) != (service.id, slot)]
     return slots
 
 
@@ -158,8 +157,7 @@ def is_home_serving(view: View, service: Service, slot: int) -> bool:
 
 def volume_mounts(spec: ServiceSpec) -> Iterator[tuple[Mount, Volume]]:
     """The spec's mounts of volumes, each with what is known of its volume."""
-    container = spec.task_template.container_spec
-    mounts = (mount for mount in (container.mounts if container else ()) if mount.type == "volume")
+    mounts = (mount for mount in spec.mounts if mount.type == "volume")
     return zip(mounts, volumes_of(spec), strict=True)
 
 
@@ -342,9 +340,8 @@ def _make_placement_check(
             needs = Needs.of(view.spec(member))
             option = candidate(fork, fork.nodes()[node.id], needs, own=counts.get(node.id, 0))
             if (first := first_no(filters, option)) is not None:
-                return filters[first].tell(option).text + f" ({member.name})" * (
-                    member is not service
-                )
+                text = filters[first].tell(option).text
+                return text if member is service else f"{text} ({member.name})"
         return _find_name_conflict(view, service, slot, node)
 
     return find_refusal

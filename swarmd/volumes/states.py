@@ -203,9 +203,9 @@ def _has_lost_writes(view: View, node: Node, name: str) -> bool:
 
 def _find_last_tasks(view: View, volume: Volume) -> Iterator[tuple[str, TaskID]]:
     """Yield the name and id of each task of an anonymous volume that ran last in its slot."""
-    for container in (
-        (*volume.running, *volume.stopped) if _ANONYMOUS.fullmatch(volume.name) else ()
-    ):
+    if not _ANONYMOUS.fullmatch(volume.name):
+        return
+    for container in (*volume.running, *volume.stopped):
         if task := view.task(TaskID(container.rpartition(".")[2])):
             ran = (
                 other
@@ -318,9 +318,10 @@ class _VolumeIndex:
         """The services and slots whose tasks would mount this volume on this node."""
         for service in self._plain.get(volume.name, ()):
             yield self._make_service_reference(node, volume, service)
-        for template, service in () if _ANONYMOUS.fullmatch(volume.name) else self._templated:
-            if volume.name.startswith(template.partition("{{")[0]):
-                yield from self._match_template(node, volume, template, service)
+        if not _ANONYMOUS.fullmatch(volume.name):
+            for template, service in self._templated:
+                if volume.name.startswith(template.partition("{{")[0]):
+                    yield from self._match_template(node, volume, template, service)
 
     def _match_template(
         self, node: Node, volume: Volume, template: str, service: Service

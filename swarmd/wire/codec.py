@@ -124,12 +124,15 @@ def canonical(value: Any, kind: type[msgspec.Struct]) -> Any:
 def unknown_keys(value: Any, kind: type[msgspec.Struct], path: str = "") -> Iterator[str]:
     """The paths of the keys with a value that `decode` would ignore."""
     fields = _types_by_key(kind)
-    for key, part in value.items() if isinstance(value, dict) else ():
+    if not isinstance(value, dict):
+        return
+    for key, part in value.items():
         below = f"{path}.{key}".removeprefix(".")
         if key.lower() not in fields:
             yield from [below] if part else ()
         elif inner := fields[key.lower()]:
-            for item in part if isinstance(part, list) else [part]:
+            items = part if isinstance(part, list) else [part]
+            for item in items:
                 yield from unknown_keys(item, inner, below)
 
 
@@ -184,7 +187,9 @@ def at_path(value: Any, path: str) -> list[tuple[dict[str, Any], str]]:
         found, below = [], []
         for holder in holders:
             # Values of a wrong type are left for the record's decoder to refuse.
-            for key in holder if isinstance(holder, dict) else ():
+            if not isinstance(holder, dict):
+                continue
+            for key in holder:
                 if key.lower() == name and (part := holder[key]) is not None:
                     found.append((holder, key))
                     if name == step:

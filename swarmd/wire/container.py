@@ -465,7 +465,8 @@ def _port_bindings(spec: ServiceSpec, own: Sequence[str]) -> dict[str, tuple[Por
             key = f"{port.target_port}/{port.protocol or 'tcp'}"
             published = str(port.published_port) if port.published_port else ""
             addresses = limited.get(Key.of(port.protocol, port.published_port, port.target_port))
-            for address in on_host(addresses, own) if addresses else ("",):
+            bound = on_host(addresses, own) if addresses else [""]
+            for address in bound:
                 bindings[key] = (*bindings.get(key, ()), PortBinding(published, address))
     return bindings
 

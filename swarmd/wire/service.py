@@ -92,7 +92,9 @@ def _may_have_unknown(value: Any) -> bool:
     """Whether the spec has any of the parts that `_refuse_unknown` looks into."""
     for spec, spelling in at_path(value, "TaskTemplate"):
         template = spec[spelling]
-        for key, part in template.items() if isinstance(template, dict) else ():
+        if not isinstance(template, dict):
+            continue
+        for key, part in template.items():
             name = key.lower()
             if name in _OTHER_RUNTIME_KEYS or (name == "resources" and part):
                 return True

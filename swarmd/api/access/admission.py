@@ -305,7 +305,7 @@ def _mount(spec: ServiceSpec, mount: Mount, field: str) -> Iterator[Need]:
         is_read_only = mount.read_only and (given.non_recursive or given.read_only_force_recursive)
         # The text of a grant must not pass for a path.
         is_plain = "{{" not in mount.source and not mount.source.endswith(":ro")
-        yield Need(field, grants.bind(mount.source, is_read_only=is_read_only) * is_plain)
+        yield Need(field, grants.bind(mount.source, is_read_only=is_read_only) if is_plain else "")
         if given.propagation in ("shared", "rshared"):
             yield Need(f"{field}.BindOptions.Propagation", "privileged")
     elif mount.type == "volume":

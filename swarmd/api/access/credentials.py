@@ -40,9 +40,10 @@ class Credentials:
 
 def as_user(cluster: Cluster | None, name: str) -> Caller:
     """A user in whose name the owner of the socket asks.  Raises NotAuthenticatedError."""
-    for user in cluster.users if cluster else ():
-        if user.name == name:
-            return Caller(name=name, rights=user.rights)
+    if cluster:
+        for user in cluster.users:
+            if user.name == name:
+                return Caller(name=name, rights=user.rights)
     raise NotAuthenticatedError(f"there is no user {name}: see `swarmd user ls`")
 
 

@@ -63,7 +63,7 @@ def parse_grant(text: str) -> str:
 def bind(path: str, *, is_read_only: bool) -> str:
     """The grant for a bind mount.  A path with `..` stays as it is: a link may precede that."""
     clean = path if ".." in path.split("/") else posixpath.normpath(path)
-    return f"bind={clean}{_READ_ONLY * is_read_only}"
+    return f"bind={clean}{_READ_ONLY}" if is_read_only else f"bind={clean}"
 
 
 def covers(grants: Iterable[str], needed: str) -> bool:

@@ -63,7 +63,7 @@ def check_deployers(view: View, scope: str) -> None:
         if grant and rights.owns(stack) and not covers(rights.grants, grant)
     ]
     if lines:
-        more = f"\n  and {len(lines) - _MOST_NAMED} more" * (len(lines) > _MOST_NAMED)
+        more = f"\n  and {len(lines) - _MOST_NAMED} more" if len(lines) > _MOST_NAMED else ""
         raise ConflictError(
             f"services of limited callers would pull with a login for {scope}. Give them the images "
             f"that they may have, or log in for a path such as {scope}/TEAM:"

@@ -132,7 +132,7 @@ def lock_out_warnings(view: View, old: ServiceSpec, new: ServiceSpec) -> list[st
         f"{new.name} may now run on managers, so {', '.join(names)} can no longer deploy its stack: "
         f"give it the constraint {placement.ON_WORKERS} again"
     )
-    return [warning] * bool(names)
+    return [warning] if names else []
 
 
 def check_kept_login(view: View, spec: ServiceSpec, caller: Caller) -> None:
@@ -353,7 +353,9 @@ class _Check:
     def _gives_up(self, kind: Kind, spec: Spec) -> None:
         """Without the secret `shop_tls`, the routes of `shop` would get anybody's secret `tls`."""
         before, after, needs_of = self._before, self._after, admission.route_secret_needs
-        for service in after.services_in(stack_of(spec)) if kind is Kind.SECRET else ():
+        if kind is not Kind.SECRET:
+            return
+        for service in after.services_in(stack_of(spec)):
             for version, stored in after.specs_of(service.id).items():
                 had = set(needs_of(before, self._rights, stored.spec))
                 needs = [
@@ -452,8 +454,11 @@ class _Check:
         own = f"the stack {' or '.join(stacks)}" if stacks else "a stack"
         raise NotPermittedError(
             f"{self._name} may change only objects of {own}, and {kind} {spec.name} is not in it"
-            + f": a new one needs --label {NAMESPACE_LABEL}={(*stacks, 'STACK')[0]}"
-            * (not stack_of(spec))
+            + (
+                f": a new one needs --label {NAMESPACE_LABEL}={(*stacks, 'STACK')[0]}"
+                if not stack_of(spec)
+                else ""
+            )
         )
 
     def _refuse(self, what: str, role: UserRole) -> NoReturn:
@@ -472,7 +477,7 @@ class _Check:
             for field, grant, _ in dict.fromkeys(lacking)
         ]
         if lines:
-            more = f"\n  and {len(lines) - _MAX_GRANTS} more" * (len(lines) > _MAX_GRANTS)
+            more = f"\n  and {len(lines) - _MAX_GRANTS} more" if len(lines) > _MAX_GRANTS else ""
             error = NotPermittedError(
                 f"{self._name} lacks rights for {what}:{''.join(lines[:_MAX_GRANTS])}{more}\n"
                 f"{remedy} for the grant (`swarmd token update` or `swarmd user update`, with "

@@ -138,8 +138,9 @@ HANDLERS: Mapping[str, CallHandler] = {
 
 def _source(view: View, rights: Rights, query: Mapping[str, str]) -> _Source:
     named = [(key, query[key]) for key in ("service", "task", "stack") if query.get(key)]
-    for key, name in named if rights.stacks else ():
-        visible_id(view, rights, Scope(key), name)
+    if rights.stacks:
+        for key, name in named:
+            visible_id(view, rights, Scope(key), name)
     match named:
         case [("service", name)]:
             return _of_service(find_service(view, name))

@@ -76,9 +76,10 @@ async def list_operations(call: Call) -> Response:
         for service, slot, node in bound_slots(view)
         if is_seen(service.name)
     ]
+    unsaved_services = list_unsaved_services(view) if call.request.flag("unsaved") else ()
     unsaved = [
         {"Service": service.name, "Stack": stack_of(view.spec(service))}
-        for service in (list_unsaved_services(view) if call.request.flag("unsaved") else ())
+        for service in unsaved_services
         if is_seen(service.name) and stack_of(view.spec(service)) not in view.expiries()
     ]
     mirrors = [

@@ -131,8 +131,9 @@ class Planning:
             if size > MOST_ANSWER_BYTES and not call.rights.is_root:
                 raise BadRequestError("the answers of this plan exceed 16 MiB: plan less at once")
             await asyncio.sleep(0)  # the leader has a cluster to lead
-            for _ in forecast.decide() if is_whole else ():
-                await asyncio.sleep(0)
+            if is_whole:
+                for _ in forecast.decide():
+                    await asyncio.sleep(0)
         if not is_whole:
             return respond.json(Planned(answers=answers))
         needs = _list_needs(call, before, forecast)

@@ -105,11 +105,12 @@ def _lost_data(view: View, after: View, now: Timestamp) -> Iterator[str]:
         later = after.node(node.id)
         goes_down = later and node.status.state is not later.status.state is NodeState.DOWN
         waiting = []
-        for slot in list_stranded_slots(view, node) if goes_down else ():
-            if slot in failovers:
-                yield failovers[slot]
-            else:
-                waiting.append(slot)
+        if goes_down:
+            for slot in list_stranded_slots(view, node):
+                if slot in failovers:
+                    yield failovers[slot]
+                else:
+                    waiting.append(slot)
         if waiting and (advice := advise_restore(view, waiting, now)):
             yield f"If {node.hostname or node.id} were lost for good: {advice}."
 

@@ -172,7 +172,10 @@ def _plan_rollback(
             files=() if kept else target.files,
             retired_networks=tuple(decision.retired_networks),
         )
-        notes = [*["its secrets keep their new data"] * keeps_secrets, *decision.warnings]
+        notes = [
+            *(["its secrets keep their new data"] if keeps_secrets else []),
+            *decision.warnings,
+        ]
         return _Rollback(changes, author, notes)
 
     # The former data of a secret that no service used is destroyed.  That must not stop the rest.

@@ -255,7 +255,9 @@ def _check_hosts(view: View, subnets: Sequence[_IPNetwork], now: Timestamp) -> N
                     "interface, a route or a name server: choose another subnet, or give none"
                 )
     for node in view.nodes().values():
-        for address in node.host_addresses() if node.status.state is NodeState.DOWN else ():
+        if node.status.state is not NodeState.DOWN:
+            continue
+        for address in node.host_addresses():
             for subnet in subnets:
                 if ipaddress.ip_address(address) in subnet:
                     slots = list_stranded_slots(view, node)

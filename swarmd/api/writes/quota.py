@@ -179,7 +179,9 @@ def _check_room(quota: Quota, before: View, after: View, services: Sequence[Serv
             booking(after, one)[resource] > _at_rest(after, one)[resource]
             for one in list_scope_services(after, stack)
         )
-        hint = " That includes old tasks, until their update or run has ended." * is_changing
+        hint = (
+            " That includes old tasks, until their update or run has ended." if is_changing else ""
+        )
         raise ConflictError(
             f"stack {stack} would need {needs.text(resource)}, and its quota is "
             f"{Amount.allowed_by(quota).text(resource)}.{hint} Service {name} would take "

@@ -148,7 +148,8 @@ def _read_swarm(host: str) -> Lists:
 def _write(file: Path, content: str, stack: Stack) -> None:
     """Write all files or none, and overwrite nothing."""
     folder = file.parent / stack.folder
-    for target in (file, folder) if stack.files else (file,):
+    targets = (file, folder) if stack.files else (file,)
+    for target in targets:
         if target.exists():
             raise PreconditionError(f"{target} exists: remove it, or choose another --output")
     with contextlib.ExitStack() as undo:

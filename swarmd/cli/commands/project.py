@@ -336,7 +336,7 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         raise InvalidArgumentError("--hand-back gives the data to Compose: leave out --volumes")
     project, client = _open_project(session, flags, needs_files=False)
     try:
-        loaded = project.load(["*"] * flags["volumes"])[0] if project.texts else None
+        loaded = project.load(["*"] if flags["volumes"] else [])[0] if project.texts else None
     except InvalidArgumentError as error:
         other = f"`swarmd stack rm {project.name}` reads no files, and keeps all volumes."
         raise SeveralError([str(error), other]) from error
@@ -384,7 +384,8 @@ def _remove_with_volumes(
         problems.append(
             f"the volumes on {name} stay, because {node['Error']}: run this again later"
         )
-    names = [name_in(project.name, name) for name in (loaded.model["services"] if loaded else ())]
+    declared = loaded.model["services"] if loaded else ()
+    names = [name_in(project.name, name) for name in declared]
     forget_homes(client, swarm, names, volumes, kept)
     if not kept:
         remove_app_record(client, project.name, PRINTED)

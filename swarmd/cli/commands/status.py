@@ -78,7 +78,8 @@ def _describe_old_copies(volumes: Sequence[Json], *, is_whole: bool) -> Iterator
         return
     copies.sort(key=lambda copy: (-(copy["SizeBytes"] or 0), copy["Name"]))
     yield f"\nOld copies on {one_line(copies[0]['Hostname'])}:"
-    for copy in copies if is_whole else copies[:_MAX_OLD_COPIES]:
+    shown_copies = copies if is_whole else copies[:_MAX_OLD_COPIES]
+    for copy in shown_copies:
         size = "not measured" if copy["SizeBytes"] is None else size_text(copy["SizeBytes"])
         since = f", left {age(copy['OldSince'], utc_now()).lower()}" if copy.get("OldSince") else ""
         yield f"{'':10}{one_line(copy['Name'])}: {size}{since}"

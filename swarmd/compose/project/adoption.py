@@ -39,7 +39,9 @@ class Adoption(NamedTuple):
 
 def list_task_volumes(swarm: Swarm) -> Iterator[TaskVolume]:
     """Those of the stack's services, unless a spec names them by their hex digits."""
-    for volume in swarm.volumes()["Volumes"] if swarm.services else ():
+    if not swarm.services:
+        return
+    for volume in swarm.volumes()["Volumes"]:
         if not volume.get("IsAnonymous") or any(swarm.users(volume["Name"])):
             continue
         # A manager before 0.4 names only running tasks.
@@ -124,7 +126,7 @@ def describe_empty_volumes(
                 if _is_missing(swarm, name, homes.get(service, ""))
             ]:
                 short = service.removeprefix(f"{specs.stack}_")
-                more = f" and {len(new) - 1} more" * (len(new) > 1)
+                more = f" and {len(new) - 1} more" if len(new) > 1 else ""
                 if gone := swarm.names(_find_removed(swarm, new[0])):
                     yield f"{short} will wait for its data: volume {new[0]} was removed from {gone}"
                 else:

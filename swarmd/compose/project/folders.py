@@ -76,8 +76,8 @@ class FolderChooser:
             folder = Folder(
                 path=path,
                 shown=show_path(loaded, path),
-                volume=volume + FILE_SUFFIX * is_file,
-                file_name=posixpath.basename(path) * is_file,
+                volume=volume + (FILE_SUFFIX if is_file else ""),
+                file_name=posixpath.basename(path) if is_file else "",
                 is_written=is_written,
                 covered=find_covered(uses),
             )
@@ -141,11 +141,12 @@ class FolderChooser:
                 return f"{use.name} cannot stay with a volume: remove its {what}"
         if not self._swarm.takes_folders():
             return "a node has an older swarmd: upgrade all nodes"
-        for key, node in self._swarm.nodes.items() if folder.file_name else ():
-            version = node.get("Description", {}).get("Engine", {}).get("EngineVersion", "")
-            if (major := version.partition(".")[0]).isdecimal() and int(major) < SUBPATH_ENGINE:
-                name = self._swarm.names({key})
-                return f"the engine of {name} is older than {SUBPATH_ENGINE}: mount its folder"
+        if folder.file_name:
+            for key, node in self._swarm.nodes.items():
+                version = node.get("Description", {}).get("Engine", {}).get("EngineVersion", "")
+                if (major := version.partition(".")[0]).isdecimal() and int(major) < SUBPATH_ENGINE:
+                    name = self._swarm.names({key})
+                    return f"the engine of {name} is older than {SUBPATH_ENGINE}: mount its folder"
         return ""
 
     def _find_deployed(self, use: Use) -> api.ServiceSpec | None:
@@ -235,7 +236,8 @@ def mount_versions(
                     "volume": {"nocopy": True},
                 }
                 loaded.model["volumes"][store["source"]] = {}
-                service["volumes"] += [store] * (store not in service["volumes"])
+                if store not in service["volumes"]:
+                    service["volumes"].append(store)
     return loaded
 
 

@@ -36,7 +36,7 @@ def make_source(stack: str, spec: api.ServiceSpec, path: str) -> str:
     """The source of the mount that keeps this path."""
     name = name_anonymous_volume(spec["Name"].removeprefix(f"{stack}_"), path)
     # Also for one replica: `service scale` must not start a second server on its files.
-    return f"{stack}_{name}" + REPLICA_SUFFIX * ("Replicated" in spec["Mode"])
+    return f"{stack}_{name}" + (REPLICA_SUFFIX if "Replicated" in spec["Mode"] else "")
 
 
 def find_kept(stack: str, spec: api.ServiceSpec) -> dict[str, str]:

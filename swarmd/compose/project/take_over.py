@@ -254,14 +254,13 @@ class Origin:
         homes = {}
         here = {"node.id": self.node_id, "node.hostname": self.host.lower()}
         for use, spec, _ in self._pair_mounts(services):
-            for (key, value), text in (
-                pins(spec).items() if use.has_data and use.mount.content != "other" else ()
-            ):
-                if here.get(key, value) != value:
-                    raise self.refuse(
-                        f"{text} would part {use.container.service} from its data: leave that out, "
-                        "and move the service afterwards"
-                    )
+            if use.has_data and use.mount.content != "other":
+                for (key, value), text in pins(spec).items():
+                    if here.get(key, value) != value:
+                        raise self.refuse(
+                            f"{text} would part {use.container.service} from its data: leave that out, "
+                            "and move the service afterwards"
+                        )
             if is_sticky(spec["Labels"]):
                 homes[home_slot(spec["Labels"], spec["Name"], use.slot)] = self.node_id
         return homes

@@ -193,7 +193,9 @@ def check_fixed_addresses(loaded: Loaded, names: Collection[str]) -> None:
 
 def warn_of_sockets(services: Mapping[str, api.ServiceSpec], swarm: Swarm) -> Iterator[str]:
     """A warning for each service that may watch another engine than the project's."""
-    for name, spec in services.items() if len(swarm.nodes) > 1 else ():
+    if not (len(swarm.nodes) > 1):
+        return
+    for name, spec in services.items():
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
         has_socket = any(is_engine_socket(mount.get("Source", "")) for mount in mounts)
         if has_socket and "Replicated" in spec["Mode"] and not pins(spec):

@@ -157,7 +157,8 @@ def _search(zone: Zone, source: str, name: str) -> Iterator[tuple[NetworkNames, 
     asker = zone.askers.get(source)
     if asker is None:
         return
-    for stack in (asker.stack, "") if asker.stack else ("",):
+    stacks = (asker.stack, "") if asker.stack else ("",)
+    for stack in stacks:
         for names in map(zone.networks.__getitem__, asker.networks):
             for candidate in _candidates(name, names.network.name.lower()):
                 if not stack or names.is_short_name(candidate, stack):
@@ -168,10 +169,11 @@ def reverse(zone: Zone, source: str, name: str) -> Found:
     """The answer to a PTR query, such as `5.0.1.10.in-addr.arpa`."""
     asker = zone.askers.get(source)
     address = _reversed_address(name)
-    for network_id in asker.networks if asker else ():
-        pointer = zone.networks[network_id].pointer(address)
-        if pointer is not None:
-            return Found(NOERROR, Answer(pointer=pointer))
+    if asker:
+        for network_id in asker.networks:
+            pointer = zone.networks[network_id].pointer(address)
+            if pointer is not None:
+                return Found(NOERROR, Answer(pointer=pointer))
     return Found(REFUSED)
 
 

@@ -211,10 +211,9 @@ class RouteLoop:
         """Set all running containers of this node that are in cluster networks."""
         self._tasks = tasks
         is_needed = any(network.segments or network.has_ipv6 for network in self._plane.networks)
+        routed_tasks = tasks if is_needed else ()
         self._wanted = {
-            task.task_id: routes
-            for task in (tasks if is_needed else ())
-            if (routes := _routes(self._plane, task))
+            task.task_id: routes for task in routed_tasks if (routes := _routes(self._plane, task))
         }
         if self._wanted != self._tried:
             self._bell.ring()

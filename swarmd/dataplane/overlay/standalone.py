@@ -50,7 +50,9 @@ def _told(plane: DataPlane, container: Container) -> StandaloneContainer | None:
 
 def _ends(plane: DataPlane, container: Container) -> Iterator[tuple[NetworkID, ContainerEnd]]:
     for network in plane.networks:
-        for name in engine_names(network) if network.is_attachable else ():
+        if not network.is_attachable:
+            continue
+        for name in engine_names(network):
             end = container.ends.get(name)
             if end is not None and end.address:
                 yield network.id, end

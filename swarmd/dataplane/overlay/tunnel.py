@@ -95,7 +95,9 @@ class Tunnel:
 
     async def _replace_shared_key(self, plane: DataPlane) -> None:
         """WireGuard has one peer for each key, and the leader cannot tell whose a key is."""
-        for node in plane.nodes if self.public_key else ():
+        if not self.public_key:
+            return
+        for node in plane.nodes:
             if node.tunnel_key == self.public_key and node.id != plane.node_id:
                 log.warning(
                     "another node has announced this node's WireGuard key: generating a new one",

@@ -163,9 +163,8 @@ class _Reading:
         build = self._build
         for key, flag in _FLAGS.items():
             values = build.get(key, [])
-            yield from (
-                f"{flag}={one}" for one in (values if isinstance(values, list) else [values])
-            )
+            items = values if isinstance(values, list) else [values]
+            yield from (f"{flag}={one}" for one in items)
         yield from (f"--{key.replace('_', '-')}" for key in ("no_cache", "pull") if key in build)
         yield from (f"--label={name}={text}" for name, text in build.get("labels", {}).items())
         for name, given in build.get("args", {}).items():

@@ -23,11 +23,12 @@ class Dependents:
     def take(self, view: View, changed: Iterable[ServiceID]) -> dict[ServiceID, None]:
         """End the subscriptions to the changed services, and return the subscribers."""
         subscribers: dict[ServiceID, None] = {}
-        for service_id in changed if self._by_name else ():
-            service = view.service(service_id)
-            if service is None:  # removed, so its name is unknown
-                return subscribers | self.take_all()
-            subscribers |= self._by_name.pop(service.name.lower(), {})
+        if self._by_name:
+            for service_id in changed:
+                service = view.service(service_id)
+                if service is None:  # removed, so its name is unknown
+                    return subscribers | self.take_all()
+                subscribers |= self._by_name.pop(service.name.lower(), {})
         return subscribers
 
     def take_all(self) -> dict[ServiceID, None]:

@@ -108,9 +108,9 @@ def placed_again(view: View, now: Timestamp) -> Iterator[Change]:
     """
     reason = Reason(Cause.HOME_DOUBTED)
     for service in view.services().values():
-        for task in (
-            view.tasks_of(service.id).values() if is_sticky(view.spec(service).labels) else ()
-        ):
+        if not is_sticky(view.spec(service).labels):
+            continue
+        for task in view.tasks_of(service.id).values():
             if task.is_active and task.node_id and task.state is not TaskState.RUNNING:
                 yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason)
                 yield PutTask(record=successor(view, service, task, now), reason=reason)
@@ -120,7 +120,9 @@ def evict_slots(
     view: View, node: Node, labels: Collection[str], now: Timestamp
 ) -> Iterator[Change]:
     """Replace the node's tasks of the slots with these home labels, which a user gave another node."""
-    for service in view.services().values() if labels else ():
+    if not labels:
+        return
+    for service in view.services().values():
         wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
         for task in wanted:
             is_here = task.is_active and task.node_id == node.id
@@ -208,7 +210,9 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
     wake: Wake = None
     restored_at = view.cluster.restored_at if view.cluster else 0
     for task in view.tasks_of(service.id).values():
-        for node in homes(view, task) if task.is_wanted and not task.node_id else ():
+        if not (task.is_wanted and not task.node_id):
+            continue
+        for node in homes(view, task):
             if node.status.state is not NodeState.DOWN or _awaits_restore(
                 view, service, task, node
             ):

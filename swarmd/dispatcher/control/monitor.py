@@ -93,7 +93,9 @@ class Monitor:
             and not self._counts_as_failure(task)
             and task.ended_within(_LATE_CRASH_WINDOW)
         }
-        for task in current_tasks(self._view, self._service) if late_crashes else ():
+        if not late_crashes:
+            return
+        for task in current_tasks(self._view, self._service):
             first = late_crashes.get(task.slot_key)
             if first and task.created_at > first.created_at:
                 yield task, first.observed_at - first.running_at + self._period
@@ -226,9 +228,10 @@ def has_run(task: Task) -> bool:
 def _exclude_lost(ended: Sequence[Task], watched: Sequence[Task]) -> list[Task]:
     """The ended tasks, except those replaced before their end because their node was down."""
     created: dict[str, list[Timestamp]] = {task.slot_key: [] for task in ended}
-    for task in watched if ended else ():
-        if task.slot_key in created:
-            created[task.slot_key].append(task.created_at)
+    if ended:
+        for task in watched:
+            if task.slot_key in created:
+                created[task.slot_key].append(task.created_at)
     return [
         task
         for task in ended

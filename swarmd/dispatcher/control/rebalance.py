@@ -96,9 +96,10 @@ def _other_move_deadlines(view: View, service: Service, now: Timestamp) -> Itera
 def _explain_immovable(spec: ServiceSpec) -> str:
     """Why tasks of this spec are never moved; empty if they may be."""
     container = spec.task_template.container_spec
-    for mount in container.mounts if container else ():
-        if mount.type != "tmpfs" and not (mount.type == "bind" and mount.read_only):
-            return f"it may hold data in {mount.target}"
+    if container:
+        for mount in container.mounts:
+            if mount.type != "tmpfs" and not (mount.type == "bind" and mount.read_only):
+                return f"it may hold data in {mount.target}"
     if is_sticky(spec.labels):
         return "its slots stay on their nodes"
     reasons = {

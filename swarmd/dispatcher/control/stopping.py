@@ -40,10 +40,11 @@ def stop_tasks(view: View, service: Service, _now: Timestamp) -> Step:
 def start_tasks(view: View, service: Service, now: Timestamp) -> Step:
     """Give each idle slot a task, whatever the restart policy says.  A job's own passes do that."""
     portion = Portion()
-    for slot in slots_of(view, service).values() if service.job is None else ():
-        changes = _start_slot(view, service, slot, now)
-        if changes and not portion.takes(changes, _STARTED):
-            return portion.step()
+    if service.job is None:
+        for slot in slots_of(view, service).values():
+            changes = _start_slot(view, service, slot, now)
+            if changes and not portion.takes(changes, _STARTED):
+                return portion.step()
     status = service.update_status
     if status and status.state.is_under_way:  # the stop does not count towards its deadline
         status = replace(status, resumed_at=now)

@@ -125,8 +125,9 @@ class WorkQueue:
     def _mark_payload_users(self, view: View, change: Touched) -> None:
         """Mark the services dirty that use any revision of the changed secret or config."""
         payload = ROW_OF[change.kind].find(view, change.id)
-        for revision in view.revisions(payload) if payload else ():
-            self._dirty.update(dict.fromkeys(service for service, _ in view.users(revision)))
+        if payload:
+            for revision in view.revisions(payload):
+                self._dirty.update(dict.fromkeys(service for service, _ in view.users(revision)))
 
     def _on_node_change(self, view: View, change: Touched) -> None:
         """A new home concerns the node's other tasks only through constraints on its label."""

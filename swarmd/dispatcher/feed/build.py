@@ -85,8 +85,10 @@ def parts_of(view: View, network_id: NetworkID) -> Iterator[Part]:
             if part.network_id == network_id:
                 yield part
                 yield from _backend_parts(view, service, network_id)
-        for task in view.tasks_of(service.id).values() if has_early_names(view, service.id) else ():
-            yield from (p for p in early_parts(view, task) if p.network_id == network_id)
+        if has_early_names(view, service.id):
+            tasks = view.tasks_of(service.id).values()
+            early = (part for task in tasks for part in early_parts(view, task))
+            yield from (part for part in early if part.network_id == network_id)
     for container in view.containers().values():
         yield from (p for p in standalone_parts(view, container) if p.network_id == network_id)
 
@@ -116,9 +118,10 @@ def _task_parts(view: View, service_id: ServiceID) -> Iterator[Part]:
             networks = [attachment.network_id for attachment in task.attachments]
             for network_id in networks:
                 yield endpoint_part(view, task.id, network_id, task)
-            for network_id in networks if is_serving(view, task) else ():
-                if network_id in parts:
-                    yield backend_part(view, task, network_id)
+            if is_serving(view, task):
+                for network_id in networks:
+                    if network_id in parts:
+                        yield backend_part(view, task, network_id)
             yield from early_parts(view, task)
 
 
@@ -443,9 +446,10 @@ def _container_names(view: View, task: Task, network_id: NetworkID) -> Iterator[
     if container is not None and node is not None:
         yield (hostname := hostname_of(task, spec, node))
         # `db-0.db`, as with a StatefulSet.
-        for network in spec.task_template.networks if hostname and is_stateful(spec.labels) else ():
-            if network.target == network_id:
-                yield from (f"{hostname}.{alias}" for alias in network.aliases)
+        if hostname and is_stateful(spec.labels):
+            for network in spec.task_template.networks:
+                if network.target == network_id:
+                    yield from (f"{hostname}.{alias}" for alias in network.aliases)
     yield container_name(spec, task.slot)
     if task.status.container is not None:
         yield task.status.container.container_id[:_SHORT_ID_CHARS]

@@ -58,10 +58,11 @@ def advise_restore(
             parts.append(f"`{command}` restores {format_slots(saved)} from {source} of {when}")
     if unsaved := [slot for slot in slots if slot not in times]:
         parts.append(f"{format_slots(unsaved)} {'has' if len(unsaved) == 1 else 'have'} no backup")
-    for slot in () if hides_names else unsaved:
-        if nodes := find_left_copies(view, slot):
-            hosts = " and ".join(sorted(node.hostname for node in nodes))
-            parts.append(f"an old copy of {format_slots([slot])} was left on {hosts}")
+    if not hides_names:
+        for slot in unsaved:
+            if nodes := find_left_copies(view, slot):
+                hosts = " and ".join(sorted(node.hostname for node in nodes))
+                parts.append(f"an old copy of {format_slots([slot])} was left on {hosts}")
     return "; ".join(parts)
 
 
@@ -91,7 +92,8 @@ def choose_restore_command(view: View, slot: Slot) -> str:
     if is_wanted and not has_resumed:
         return RESTORE_LOST
     copy = find_newest_copy(view, slot)
-    return f"swarmd volume restore {'--mirror ' * bool(copy and copy.is_mirror)}{slot[0]}.{slot[1]}"
+    flag = "--mirror " if copy and copy.is_mirror else ""
+    return f"swarmd volume restore {flag}{slot[0]}.{slot[1]}"
 
 
 def is_lost(view: View, slot: Slot) -> bool:

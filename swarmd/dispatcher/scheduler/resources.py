@@ -20,8 +20,9 @@ Free = dict[str, int | list[str]]
 def unclaimed(node: Node, tasks: Iterable[Task]) -> Free:
     """What the node declared, without what tasks that may still run have claimed."""
     free: Free = {}
-    for declared in node.description.resources.generic_resources if node.description else ():
-        _add(free, declared)
+    if node.description:
+        for declared in node.description.resources.generic_resources:
+            _add(free, declared)
     for task in tasks:
         if task.holds_resources:
             for claimed in task.generic_resources:

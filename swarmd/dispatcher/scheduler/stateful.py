@@ -154,7 +154,8 @@ def _explain_writer_waits(view: View, pending: Sequence[Task]) -> Iterator[tuple
     for task in pending:
         nodes = homes(view, task)
         at_home = (other for node in nodes for other in view.tasks_on(node.id).values())
-        for other in at_home if nodes else removed:
+        candidates = at_home if nodes else removed
+        for other in candidates:
             if source := _find_handed_over_data(view, other, task):
                 name, data = view.spec_of(other).name, describe_source(source)
                 yield task.id, f"waiting for a task of {name} to stop, which writes to {data}"

@@ -162,7 +162,8 @@ async def _is_flushed(kernel: Kernel) -> bool:
     """Whether the engine's rules are missing from one of its tables."""
     # An engine may bring its own iptables, of the older kind.  Listing a table there would create it.
     has_legacy = "nat" in _text(Path("/proc/net/ip_tables_names")).split()
-    for program in ("iptables", "iptables-legacy") if has_legacy else ("iptables",):
+    programs = ("iptables", "iptables-legacy") if has_legacy else ("iptables",)
+    for program in programs:
         listed = [await _said(kernel, program, "-t", table, "-S") for table in ("filter", "nat")]
         if all(has_engine_rules(table) for table in listed if table):
             return False
@@ -234,7 +235,8 @@ async def missing_features(kernel: Kernel) -> tuple[str, ...]:
 
 async def _taken(kernel: Kernel, overlay_port: int | None) -> tuple[Taken, ...]:
     found = []
-    for port in ports() if overlay_port is None else (f"{overlay_port}/udp",):
+    wanted_ports = ports() if overlay_port is None else (f"{overlay_port}/udp",)
+    for port in wanted_ports:
         number, _, protocol = port.partition("/")
         users = await kernel.port_users(protocol, int(number))
         # The kernel's own VXLAN port is nobody's program.

@@ -81,7 +81,9 @@ def closed(listing: str, wanted: Sequence[str]) -> list[str]:
     @functools.cache  # many rules may lead to one chain
     def passes(chain: str, protocol: str, port: int, depth: int = 0) -> bool | None:
         """None: the chain says nothing of it."""
-        for rule in chains.get(chain, ()) if depth < _DEEPEST else ():
+        if depth >= _DEEPEST:
+            return policies.get(chain)
+        for rule in chains.get(chain, ()):
             if not rule.matches(protocol, port):
                 continue
             target = rule.given.get("-j", rule.given.get("-g", ""))
@@ -96,12 +98,11 @@ def closed(listing: str, wanted: Sequence[str]) -> list[str]:
                 return verdict
         return policies.get(chain)
 
-    found = []
-    for each in wanted:
-        number, _, protocol = each.partition("/")
-        if passes("INPUT", protocol, int(number)) is False:
-            found.append(each)
-    return found
+    def is_closed(port: str) -> bool:
+        number, _, protocol = port.partition("/")
+        return passes("INPUT", protocol, int(number)) is False
+
+    return list(filter(is_closed, wanted))
 
 
 def has_engine_rules(listing: str) -> bool:

@@ -85,20 +85,21 @@ class Tables:
 
     def _verdict(self, place: _Place, packet: Packet, depth: int = 0) -> bool | None:
         """None: the chain says nothing of it."""
-        for statements in self._rules.get(place, ()) if depth < _DEEPEST else ():
-            fit, action = self._read(place, statements, packet)
-            if fit is _Fit.NO or not action:
-                continue
-            ((kind, value),) = action.items()
-            if kind == "return":
-                if fit is _Fit.YES:
-                    return None
-                continue
-            verdict = _ENDS.get(kind)
-            if kind in ("jump", "goto"):
-                verdict = self._verdict((*place[:2], value["target"]), packet, depth + 1)
-            if verdict is not None and fit <= (_Fit.SOME if verdict else _Fit.YES):
-                return verdict
+        if depth < _DEEPEST:
+            for statements in self._rules.get(place, ()):
+                fit, action = self._read(place, statements, packet)
+                if fit is _Fit.NO or not action:
+                    continue
+                ((kind, value),) = action.items()
+                if kind == "return":
+                    if fit is _Fit.YES:
+                        return None
+                    continue
+                verdict = _ENDS.get(kind)
+                if kind in ("jump", "goto"):
+                    verdict = self._verdict((*place[:2], value["target"]), packet, depth + 1)
+                if verdict is not None and fit <= (_Fit.SOME if verdict else _Fit.YES):
+                    return verdict
         return None
 
     def _read(

@@ -127,7 +127,8 @@ def _of_pairs(nodes: Sequence[Answered]) -> Iterator[Finding]:
     missing = {
         (node.hostname, names.get(reach.node_id, reach.hostname or reach.node_id)): text
         for node in nodes
-        for reach in (node.examined.reaches if node.examined else ())
+        if node.examined
+        for reach in node.examined.reaches
         if (text := _missing(node, reach, broken))
     }
     for (one, other), text in missing.items():

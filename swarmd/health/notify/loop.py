@@ -160,4 +160,5 @@ class Notifications:
 def _after(sent: Sequence[Notice], problem: str, receiver: Receiver) -> Receiver:
     """The receiver after an attempt to reach it."""
     is_still_there = receiver.outbox[: len(sent)] == tuple(sent)
-    return replace(receiver, outbox=receiver.outbox[len(sent) * is_still_there :], problem=problem)
+    outbox = receiver.outbox[len(sent) :] if is_still_there else receiver.outbox
+    return replace(receiver, outbox=outbox, problem=problem)

@@ -69,7 +69,7 @@ def message(
     logged = sum(bool(logs.get(notice.task_id)) for notice in notices)
     room = (_MESSAGE_BYTES - sum(map(_size, notices))) // max(1, logged)
     for notice in notices:
-        lines = list(map(_plain, [notice.title] * (len(notices) > 1) + list(notice.lines)))
+        lines = list(map(_plain, ([notice.title] if len(notices) > 1 else []) + list(notice.lines)))
         last = [f"  {_plain(line)[:_LOG_LINE_CHARS]}" for line in logs.get(notice.task_id, ())]
         if count := _fitting((len(line.encode()) + 1 for line in reversed(last)), room):
             lines += ["Last log lines:", *last[-count:]]

@@ -195,7 +195,9 @@ class VipLoop:
         if self._ipv6_nat.problem and await self._ipv6_nat.check():
             self._bell.ring()
         known = {written.pid: task_id for task_id, written in self._written.items()}
-        for pid in await self._kernel.touched(tuple(known)) if known else ():
+        if not known:
+            return
+        for pid in await self._kernel.touched(tuple(known)):
             task_id = known[pid]
             written = self._written[task_id]
             if written.is_stale:

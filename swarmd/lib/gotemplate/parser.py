@@ -288,8 +288,9 @@ class Parser:
         if self._peek().kind not in (":=", "="):
             return (), True, first
         declares = self._next().kind == ":="
-        for name in () if declares else names:
-            self._check_variable(name, first)
+        if not declares:
+            for name in names:
+                self._check_variable(name, first)
         return tuple(names), declares, None
 
     def _check_variable(self, name: str, token: Token) -> None:

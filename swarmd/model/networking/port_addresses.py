@@ -155,7 +155,7 @@ def _entries(ports: Iterable[tuple[str, Key]]) -> Iterator[str]:
                 last += 1
             numbers = f"{key.number}-{last}" if last > key.number else last
             protocol = "" if key.protocol == "tcp" else f"/{key.protocol}"
-            yield f"{bracketed(address)}:{':' * key.is_target}{numbers}{protocol}"
+            yield f"{bracketed(address)}:{':' if key.is_target else ''}{numbers}{protocol}"
 
 
 # ---- for clients

@@ -39,13 +39,14 @@ def clear_text_problem(encrypted: Sequence[str], drivers: Mapping[str, str]) -> 
     name.  Until its routes are written, packets to another segment take its default route.  Only
     a bridge leads them through the host's rules.
     """
-    for name, driver in drivers.items() if encrypted else ():
-        if driver not in ("overlay", "bridge"):
-            return (
-                f"network {encrypted[0]} is encrypted and has disjoint subnets, so it cannot be "
-                f"combined with the {driver} network {name}: a starting container could send its "
-                "packets there unencrypted. Use an encrypted network with one subnet"
-            )
+    if encrypted:
+        for name, driver in drivers.items():
+            if driver not in ("overlay", "bridge"):
+                return (
+                    f"network {encrypted[0]} is encrypted and has disjoint subnets, so it cannot be "
+                    f"combined with the {driver} network {name}: a starting container could send its "
+                    "packets there unencrypted. Use an encrypted network with one subnet"
+                )
     return ""
 
 

@@ -15,10 +15,9 @@ COVERS_NONE = "none"
 
 def list_data_mounts(spec: ServiceSpec) -> list[Mount]:
     """The volumes and host paths that a task may write to."""
-    container = spec.task_template.container_spec
     return [
         mount
-        for mount in (container.mounts if container else ())
+        for mount in spec.mounts
         if mount.type in ("bind", "volume")
         and not (mount.read_only or mount.source.endswith(".sock"))
     ]

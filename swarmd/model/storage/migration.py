@@ -44,9 +44,8 @@ def find_written_data(writer: ServiceSpec, reader: ServiceSpec) -> str:
 
 
 def _list_sources(spec: ServiceSpec) -> list[tuple[str, bool]]:
-    container = spec.task_template.container_spec
     return [
         (mount.source.replace("{{.Service.Name}}", spec.name), not mount.read_only)
-        for mount in (container.mounts if container else ())
+        for mount in spec.mounts
         if mount.source
     ]

@@ -57,7 +57,7 @@ def old_copy_label(volume: str) -> str:
 
 def expand_slot(source: str, slot: int) -> str:
     """A mount's source with the number of the slot.  Other templates stay."""
-    source = source.replace(REPLICA_SUFFIX, f"..{slot}" * (slot != 1))
+    source = source.replace(REPLICA_SUFFIX, f"..{slot}" if slot != 1 else "")
     return re.sub(r"\{\{\s*\.Task\.Slot\s*\}\}", str(slot), source)
 
 

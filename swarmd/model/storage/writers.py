@@ -76,10 +76,8 @@ def excludes(labels: Mapping[str, str], project: str) -> bool:
 
 def needs_guard(spec: ServiceSpec) -> bool:
     """Whether the spec's tasks can have a conflict at all."""
-    container = spec.task_template.container_spec
     return excludes(spec.labels, spec.labels.get(NAMESPACE_LABEL, "")) and any(
-        mount.source and not mount.read_only and _holds_data(mount.source)
-        for mount in (container.mounts if container else ())
+        mount.source and not mount.read_only and _holds_data(mount.source) for mount in spec.mounts
     )
 
 

@@ -148,7 +148,8 @@ def _make_ways(
     conditions = list(_find_conditions(prefix, rule))
     is_partial = bool(_CONDITION.search(rule) or _UNREAD_PATH.search(rule))
     # Without a rule, a router has the default one of Traefik's configuration.
-    for target in targets_of(rule) if rule else (Target(),):
+    targets = targets_of(rule) if rule else (Target(),)
+    for target in targets:
         yield _Way(
             target=target,
             port=port,
@@ -171,7 +172,8 @@ def _find_middlewares(router: Router, middlewares: Section, prefix: str) -> Iter
         types = {option.partition(".")[0] for option in options}
         replacements = [label for kind, label in _REPLACEMENTS.items() if kind in types]
         waiver = f"take {outermost:.80} out of the label {prefix}middlewares"
-        for replacement in replacements if options else [""]:
+        variants = replacements if options else [""]
+        for replacement in variants:
             yield RouterGuard(f"middleware {name:.80}", replacement, waiver)
 
 

@@ -191,7 +191,7 @@ def _with_service(router: Router, name: str, services: Section) -> Router:
         is_h2c=options.get("loadbalancer.server.scheme", "").lower() == "h2c",
         is_tls=options.get("loadbalancer.server.scheme", "").lower() == "https",
         uses_least_connections=options.get("loadbalancer.strategy", "").lower() == "p2c",
-        cookie=options.get("loadbalancer.sticky.cookie.name", f"_task{port}") * is_sticky,
+        cookie=options.get("loadbalancer.sticky.cookie.name", f"_task{port}") if is_sticky else "",
         problem=router.problem or problem,
     )
 

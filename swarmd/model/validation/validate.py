@@ -355,8 +355,7 @@ def _check_words(spec: ServiceSpec) -> None:
             raise BadRequestError(f'invalid port protocol: "{port.protocol}"')
         if port.publish_mode not in _PUBLISH_MODES:
             raise BadRequestError(f'invalid port publish mode: "{port.publish_mode}"')
-    container = spec.task_template.container_spec
-    for mount in container.mounts if container else ():
+    for mount in spec.mounts:
         if mount.type in ("cluster", "npipe"):
             raise UnsupportedError(f"mounts of type {mount.type} are not supported")
         if mount.type not in _MOUNT_TYPES:
@@ -378,11 +377,10 @@ def _check_task(template: TaskSpec) -> None:
             raise InvalidArgumentError("TaskSpec: restart-delay cannot be negative")
         if (policy.window or 0) < 0:
             raise InvalidArgumentError("TaskSpec: restart-window cannot be negative")
-    for preference in template.placement.preferences if template.placement else ():
-        if preference.spread is None:
-            raise InvalidArgumentError(
-                "TaskSpec: placement preferences support only one strategy: spread"
-            )
+    if template.placement and any(item.spread is None for item in template.placement.preferences):
+        raise InvalidArgumentError(
+            "TaskSpec: placement preferences support only one strategy: spread"
+        )
     assert template.container_spec is not None
     _check_container(template.container_spec)
 
@@ -395,7 +393,9 @@ def _check_resources(amounts: Limits | Reservations) -> None:
         raise InvalidArgumentError(
             f"invalid memory value {amounts.memory_bytes}: Must be at least 4MiB"
         )
-    for resource in amounts.generic_resources if isinstance(amounts, Reservations) else ():
+    if not isinstance(amounts, Reservations):
+        return
+    for resource in amounts.generic_resources:
         count = resource.discrete_resource_spec
         if not kind_of(resource) or (count is not None and count.value < 0):
             raise InvalidArgumentError(

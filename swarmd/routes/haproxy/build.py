@@ -33,11 +33,12 @@ WARNINGS = {
 
 def describe_unsupported(routes: Iterable[ProxyRoute], lua: Lua) -> str:
     """Why the build cannot serve one of these routes; empty if it can serve all."""
-    for route in routes if lua is Lua.NONE else ():
-        # A request has three counters, and without Lua the passwords take that of the rate.
-        if route.forward_auth or (route.rate and route.users):
-            option = "forward auth" if route.forward_auth else "a rate limit beside passwords"
-            return f"{option} needs Lua: install HAProxy 2.6 or later with Lua"
+    if lua is Lua.NONE:
+        for route in routes:
+            # A request has three counters, and without Lua the passwords take that of the rate.
+            if route.forward_auth or (route.rate and route.users):
+                option = "forward auth" if route.forward_auth else "a rate limit beside passwords"
+                return f"{option} needs Lua: install HAProxy 2.6 or later with Lua"
     return ""
 
 

@@ -359,7 +359,9 @@ def _build_auth_backend(route: ProxyRoute, tasks: Tasks) -> Iterator[str]:
 def _build_response_rules(route: ProxyRoute) -> Iterator[str]:
     for name, value in route.response_headers:
         # RFC 6797 forbids it without TLS.
-        condition = " if { var(txn.scheme) -m str https }" * (name == "strict-transport-security")
+        condition = (
+            " if { var(txn.scheme) -m str https }" if name == "strict-transport-security" else ""
+        )
         action = f"set-header {name} {_quote(value)}{condition}" if value else f"del-header {name}"
         yield f"http-after-response {action}"
     if route.compressed_types:

@@ -250,13 +250,16 @@ class HAProxy:
         }
         asked = ["-1"] if len(routes) > BATCH else names
         async with self._counting:
-            for one in list((self._known or {}).values()) if names else ():
-                with contextlib.suppress(ConnectionError):
-                    read = counts_in(await one.ask([f"show stat {name} 2 -1" for name in asked]))
-                    for name, now in read.items():
-                        grown = now.plus(one.counts.get(name, Counts()), -1)
-                        self._totals[name] = self._totals.get(name, Counts()).plus(grown)
-                    one.counts |= read
+            if names:
+                for one in list((self._known or {}).values()):
+                    with contextlib.suppress(ConnectionError):
+                        read = counts_in(
+                            await one.ask([f"show stat {name} 2 -1" for name in asked])
+                        )
+                        for name, now in read.items():
+                            grown = now.plus(one.counts.get(name, Counts()), -1)
+                            self._totals[name] = self._totals.get(name, Counts()).plus(grown)
+                        one.counts |= read
         totals = dict.fromkeys(names.values(), Counts())
         for name, key in names.items():
             totals[key] = totals[key].plus(self._totals.get(name, Counts()))

@@ -83,9 +83,10 @@ def _splitting(route: ProxyRoute, file: str, folder: str) -> Iterator[str]:
     yield "acl drawn var(txn.drawn) -m found"
     yield "http-request set-var(txn.lot) var(txn.drawn) if drawn"
     yield f"http-request set-var(txn.share) str(share),{number} if tried"
-    for word, share in (("always", _PERCENT), ("never", 0)) if route.canary_header else ():
-        says = f"{{ req.hdr({route.canary_header}) -m str -i {word} }}"
-        yield f"http-request set-var(txn.share) int({share}) if tried {says}"
+    if route.canary_header:
+        for word, share in (("always", _PERCENT), ("never", 0)):
+            says = f"{{ req.hdr({route.canary_header}) -m str -i {word} }}"
+            yield f"http-request set-var(txn.share) int({share}) if tried {says}"
     yield from _timing(folder, " if tried")
     yield (
         f"use-server %[var(txn.lot),div({_PERCENT}),mod(txn.canaries),map_str({file})] "

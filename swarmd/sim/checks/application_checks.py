@@ -73,7 +73,9 @@ class ApplicationChecks:
     def _newer(self, before: View | None, view: View, _touched: object) -> None:
         self._newest = view
         has_lost_database = self._has_lost_database()
-        for service in view.services().values() if before else ():
+        if not before:
+            return
+        for service in view.services().values():
             assert before is not None
             self._note_idle_slots(before, view, service)
             problems = [
@@ -124,9 +126,10 @@ class ApplicationChecks:
             last = _predecessor(view, task)
             if last and last.status.is_interrupted and len(task.restarts) > len(last.restarts):
                 yield f"the interruption of task {last.id} used an attempt"
-        for task_id in service.update_status.failed_tasks if service.update_status else ():
-            if task_id in tasks and tasks[task_id].status.is_interrupted:
-                yield f"the interruption of task {task_id} failed the update"
+        if service.update_status:
+            for task_id in service.update_status.failed_tasks:
+                if task_id in tasks and tasks[task_id].status.is_interrupted:
+                    yield f"the interruption of task {task_id} failed the update"
 
     def unsettled(self, view: View) -> str:
         """The first problem in the final state; empty if there is none."""
@@ -166,7 +169,9 @@ def _starts_first(before: View, view: View, service: Service) -> Iterator[str]:
     config, placement = spec.update_config, spec.task_template.placement
     if not (_is_sick(spec) and config and config.order is UpdateOrder.START_FIRST):
         return
-    for task in () if placement and placement.max_replicas else view.tasks_of(service.id).values():
+    if placement and placement.max_replicas:
+        return
+    for task in view.tasks_of(service.id).values():
         old, nodes = before.task(task.id), (one.node(task.node_id) for one in (before, view))
         is_stopped = old and old.is_wanted and task.desired_state is TaskState.SHUTDOWN
         is_moved = any(
@@ -215,9 +220,10 @@ def _ends(view: View, now: int) -> Iterator[str]:
     if newest.atomic and newest.atomic.state is AtomicState.STUCK:
         yield f"revision {newest.number} was not taken back: {newest.outcome}"
     for service in services:
-        for task in view.tasks_of(service.id).values() if service.name == DUMP else ():
-            if task.is_wanted and 0 < task.running_at < now - (DUMP_LIMIT_S + 1) * SECOND:
-                yield f"{DUMP}: task {task.id} outlasts its time limit"
+        if service.name == DUMP:
+            for task in view.tasks_of(service.id).values():
+                if task.is_wanted and 0 < task.running_at < now - (DUMP_LIMIT_S + 1) * SECOND:
+                    yield f"{DUMP}: task {task.id} outlasts its time limit"
 
 
 def _serves(view: View, idle: Set[tuple[str, int]]) -> Iterator[str]:

@@ -37,7 +37,8 @@ def fits(view: View, node: Node, task: Task) -> bool:
 def may_be_on(spec: ServiceSpec, node: Node) -> bool:
     """Whether the node satisfies the constraints.  Supports only those that the workload uses."""
     placement = spec.task_template.placement
-    return all(_holds(one, node) for one in (placement.constraints if placement else ()))
+    constraints = placement.constraints if placement else ()
+    return all(_holds(constraint, node) for constraint in constraints)
 
 
 def value_on(key: str, node: Node) -> str:

@@ -95,7 +95,7 @@ class Registry:
 
     def push(self, tag: str, *, is_broken: bool = False) -> str:
         """Point one tag to a new image, and return its digest."""
-        digest, prefix = digest_of(self.digest(tag).encode()), BROKEN_DIGEST * is_broken
+        digest, prefix = digest_of(self.digest(tag).encode()), BROKEN_DIGEST if is_broken else ""
         self.tags[tag] = prefix + digest[len(prefix) :]
         return self.tags[tag]
 
@@ -427,8 +427,9 @@ class EngineState:
         """Stop the engine and end its event streams.  Many programs exit with 0 when told to stop."""
         self.is_up = False
         self.stops += 1
-        for container_id in list(self.containers) if containers_die else ():
-            self.exited(container_id, self.chance.choice((0, 137)), "cut off")
+        if containers_die:
+            for container_id in list(self.containers):
+                self.exited(container_id, self.chance.choice((0, 137)), "cut off")
         for queue in self._queues:
             queue.put_nowait(None)
 

@@ -181,11 +181,12 @@ def applied(known: str, text: str) -> str:
         verb, kind, place = line.split(" ", 2)
         if verb == "create" and f"add table {place}" in lines:
             raise OSError("nft: File exists")
-        for one in _one_by_one(place) if kind == "element" else [place]:
+        elements = _one_by_one(place) if kind == "element" else [place]
+        for element in elements:
             if verb in ("add", "create"):
-                lines[f"add {kind} {one}"] = None
+                lines[f"add {kind} {element}"] = None
             else:
-                gone = tuple(f"add {part} {one} " for part in _REMOVED[verb, kind])
+                gone = tuple(f"add {part} {element} " for part in _REMOVED[verb, kind])
                 lines = {old: None for old in lines if not f"{old} ".startswith(gone)}
     return "".join(f"{line}\n" for line in lines)
 
@@ -270,11 +271,12 @@ class SimKernel:
     def _batch(self, lines: Sequence[str]) -> None:
         """All lines are tried; then the first refusal is raised."""
         refused: list[OSError] = []
-        for line in lines if self._is_alive() else ():
-            try:
-                self._state.change(line)
-            except OSError as error:
-                refused.append(error)
+        if self._is_alive():
+            for line in lines:
+                try:
+                    self._state.change(line)
+                except OSError as error:
+                    refused.append(error)
         if refused:
             raise refused[0]
 

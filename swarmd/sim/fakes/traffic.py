@@ -19,14 +19,14 @@ class TrafficLog:
     def record(self, key: RouteKey, request: LoggedRequest, *, is_retried: bool = False) -> None:
         """Count `request.weight` requests.  A cancelled one stands for one that is never answered."""
         count = request.weight
-        ended = count * (request.ending not in (Ending.CANCELLED, Ending.RATE_LIMITED))
+        ended = count if request.ending not in (Ending.CANCELLED, Ending.RATE_LIMITED) else 0
         tally = Tally(
-            started=count * bool(request.address),
+            started=count if request.address else 0,
             requests=ended,
-            errors=ended * request.has_failed,
-            dropped=count * (request.ending in STATUSES),
-            unreachable=count * (request.ending in CONNECT_FAILURES),
-            client_errors=count * (request.status // 100 == 4),
+            errors=ended if request.has_failed else 0,
+            dropped=count if request.ending in STATUSES else 0,
+            unreachable=count if request.ending in CONNECT_FAILURES else 0,
+            client_errors=count if request.status // 100 == 4 else 0,
         )
         tasks = {request.address: tally} if request.address else {}
         if count and is_retried:

@@ -47,7 +47,9 @@ class Router:
         """Add or remove the address."""
         if self.config:
             link, own = self.host.kernel.links[self.config.interface], f"{self.config.address}/32"
-            subnets = [subnet for subnet in link.subnets if subnet != own] + [own] * is_holder
+            subnets = [subnet for subnet in link.subnets if subnet != own]
+            if is_holder:
+                subnets.append(own)
             self.host.kernel.links[link.name] = replace(link, subnets=tuple(subnets))
 
     def end(self) -> None:

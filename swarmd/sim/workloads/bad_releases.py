@@ -58,8 +58,8 @@ class BadReleases:
                     service.id,
                     address,
                     count=_REQUESTS,
-                    errors=_REQUESTS * (statuses[address] == 500),
-                    client_errors=_REQUESTS * (statuses[address] == 404),
+                    errors=_REQUESTS if statuses[address] == 500 else 0,
+                    client_errors=_REQUESTS if statuses[address] == 404 else 0,
                     speed=0,
                 )
 
@@ -85,7 +85,9 @@ class BadReleases:
     def _build_spec(self) -> bytes:
         container = {
             "Image": f"busybox:{self._release}-{self._status}",
-            "Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}] * self._has_data,
+            "Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}]
+            if self._has_data
+            else [],
         }
         spec = {
             "Name": _NAME,

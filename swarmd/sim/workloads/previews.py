@@ -65,7 +65,7 @@ class Previews:
                 await self._keep(stack, by_mount=roll < 0.26)
             elif roll < 0.5:
                 safe_until = await self._set_ttl(stack, _TTL_S)
-                stack.safe_until = max(stack.safe_until, safe_until * (not stack.has_expired))
+                stack.safe_until = max(stack.safe_until, safe_until if not stack.has_expired else 0)
         except UnansweredError:
             pass
         except SwarmError as error:

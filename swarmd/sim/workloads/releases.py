@@ -239,8 +239,11 @@ class Canaries:
                 for task in view.tasks_of(ServiceID(service_id)).values():
                     held = (one for part in task.attachments for one in part.addresses)
                     errors = _REQUESTS * _is_bad(view.spec_of(task))
-                    for address in filter(addresses.__contains__, held) if task.is_wanted else ():
-                        proxy.serve(service_id, address, count=_REQUESTS, errors=errors, speed=0)
+                    if task.is_wanted:
+                        for address in filter(addresses.__contains__, held):
+                            proxy.serve(
+                                service_id, address, count=_REQUESTS, errors=errors, speed=0
+                            )
 
     async def once(self) -> None:
         """Send one request, or let the swarm work."""
@@ -267,7 +270,10 @@ class Canaries:
             return
         if roll < 0.2:
             self._release += roll < 0.1
-            query = {"version": str(found.version["Index"]), "rollback": "previous" * (roll > 0.18)}
+            query = {
+                "version": str(found.version["Index"]),
+                "rollback": "previous" if roll > 0.18 else "",
+            }
             await write("service_update", "POST", found.id, self._spec(), **query)
         elif roll < 0.3:
             await write(f"service_{self._chance.choice(_VERBS)}", "POST", found.id)

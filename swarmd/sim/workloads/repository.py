@@ -49,7 +49,9 @@ class Repository:
         caller = Credentials().find(leader.view().cluster, digest, leader.now())[1]
         old, write = leader.view().service_named(SERVICE), self._client.write_as
         self._deployments += 1
-        terms = f"{self._deployments}; message={describe_commit(commit)}" + "; atomic" * bool(old)
+        terms = f"{self._deployments}; message={describe_commit(commit)}" + (
+            "; atomic" if old else ""
+        )
         task = {"ContainerSpec": {"Image": self._images[commit]}}
         spec = {"Name": SERVICE, "Labels": {NAMESPACE_LABEL: STACK}, "TaskTemplate": task}
         for handler, name, body in (

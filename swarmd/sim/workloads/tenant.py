@@ -136,7 +136,10 @@ class Tenant:
         if roll < 0.15:
             await write("service_remove", "DELETE", found.id)
             return
-        query = {"version": str(found.version["Index"]), "rollback": "previous" * (roll < 0.3)}
+        query = {
+            "version": str(found.version["Index"]),
+            "rollback": "previous" if roll < 0.3 else "",
+        }
         await write("service_update", "POST", found.id, body, **query)
 
     def _spec(self, name: str) -> dict[str, Any]:

@@ -81,7 +81,8 @@ class Workload:
         """Send one request about an object that has no request in progress."""
         chance = self._chance
         every = (*NAMES, *NAMES, *NETWORKS, *PAYLOADS, *JOBS, RELEASED)
-        every += (TRAEFIK_LABELS,) * 2 * self._has_routes
+        if self._has_routes:
+            every += (TRAEFIK_LABELS,) * 2
         idle = [name for name in every if name not in self._busy]
         if not idle:
             return

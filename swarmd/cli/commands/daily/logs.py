@@ -95,7 +95,9 @@ class _Printer:
         data = as_text(text) if self._is_terminal else text
         if self._unfinished != task_id:
             data = (
-                b"\n" * bool(self._unfinished) + self._prefixes[task_id] + b" ".join((*stamp, data))
+                (b"\n" if self._unfinished else b"")
+                + self._prefixes[task_id]
+                + b" ".join((*stamp, data))
             )
         self._unfinished = "" if text.endswith(b"\n") else task_id
         sys.stdout.buffer.write(data)

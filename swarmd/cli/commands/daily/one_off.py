@@ -38,8 +38,9 @@ def derive_spec(
     kept = (*_KEPT_LABELS, settings.PUBLISH_ON) if has_ports else _KEPT_LABELS
     labels = {key: value for key, value in spec["Labels"].items() if key in kept}
     template = copy.deepcopy(spec["TaskTemplate"]) | {"RestartPolicy": {"Condition": "none"}}
-    for network in () if flags["use_aliases"] else template.get("Networks", ()):
-        network.pop("Aliases", None)
+    if not flags["use_aliases"]:
+        for network in template.get("Networks", ()):
+            network.pop("Aliases", None)
     for mount in template["ContainerSpec"].get("Mounts", ()):
         source = mount.pop("Source", "").replace("{{.Service.Name}}", spec["Name"])
         # In Compose, a volume without a name is one container's own.

@@ -53,10 +53,11 @@ def ps(session: Session, names: list[str], /, **flags: Any) -> None:
     if not (names or flags["orphans"]) and (loaded := target.load()):
         names = list(loaded.model["services"])
     services = target.select(names)
-    for service in target.services.values() if flags["all"] else ():
-        origin = service["Spec"]["Labels"].get(ONE_OFF_OF_LABEL)
-        if origin and (origin in names or not names):
-            services.append(service)
+    if flags["all"]:
+        for service in target.services.values():
+            origin = service["Spec"]["Labels"].get(ONE_OFF_OF_LABEL)
+            if origin and (origin in names or not names):
+                services.append(service)
     found = _build_rows(target, services, is_whole=flags["no_trunc"] or flags["quiet"])
     rows = [row for row in found if row["State"] in states]
     rows.sort(key=lambda row: tables.natural_key(row["Name"]))
@@ -129,7 +130,10 @@ def _describe_state(task: Json, earlier: Sequence[Json]) -> tuple[str, str]:
     if task["DesiredState"] in ("shutdown", "remove"):
         return "removing", "Stopping, or its node is down"
     if is_running(task):
-        return "running", f"Up {elapsed}{' (starting)' * (status['State'] == 'starting')}{error}"
+        return (
+            "running",
+            f"Up {elapsed}{' (starting)' if status['State'] == 'starting' else ''}{error}",
+        )
     if earlier and earlier[-1]["Status"]["State"] in ("failed", "complete"):
         return "restarting", f"Restarting ({_exit_code(earlier[-1])}){error}"
     return "created", tables.capitalized(status["State"]) + error

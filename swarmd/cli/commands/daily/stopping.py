@@ -158,13 +158,16 @@ def _get_grace_s(service: Json) -> float:
 
 def _check_stop(target: Target, services: Sequence[Json], flags: Mapping[str, Any]) -> None:
     """Refuse what would kill a task earlier than asked, or lose a volume."""
-    for service in services if flags["timeout"] is not None else ():
-        grace_s = _get_grace_s(service)
-        text = f"{target.shorten(service)} gets {grace_s:g} s to stop, whatever --timeout says"
-        if not 0 <= flags["timeout"] <= grace_s:
-            raise InvalidArgumentError(f"{text}: set its stop_grace_period, or leave out the flag")
-        if flags["timeout"] < grace_s:
-            warn(text)
+    if flags["timeout"] is not None:
+        for service in services:
+            grace_s = _get_grace_s(service)
+            text = f"{target.shorten(service)} gets {grace_s:g} s to stop, whatever --timeout says"
+            if not 0 <= flags["timeout"] <= grace_s:
+                raise InvalidArgumentError(
+                    f"{text}: set its stop_grace_period, or leave out the flag"
+                )
+            if flags["timeout"] < grace_s:
+                warn(text)
     if services and not flags["renew_anon_volumes"]:
         _check_volumes(target, services)
     if services:

@@ -82,9 +82,10 @@ class Target:
         if match and self.find(match[1]):
             return match[1], int(match[2])
         loaded = self.load()
-        for name, service in loaded.written["services"].items() if loaded else ():
-            if service.get("container_name") == container_name:
-                return name, 0
+        if loaded:
+            for name, service in loaded.written["services"].items():
+                if service.get("container_name") == container_name:
+                    return name, 0
         return None
 
     def select(self, names: Sequence[str]) -> list[Json]:

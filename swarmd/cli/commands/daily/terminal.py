@@ -60,7 +60,8 @@ def relay(duplex: Duplex, output: Iterator[bytes], *, has_tty: bool, has_input: 
     """Send the input and print the output, until the output ends."""
     if has_input:
         threading.Thread(target=_send_input, args=(duplex,), daemon=True).start()
-    for stream, data in ((_STDOUT, chunk) for chunk in output) if has_tty else frames(output):
+    chunks = ((_STDOUT, chunk) for chunk in output) if has_tty else frames(output)
+    for stream, data in chunks:
         file = sys.stdout if stream == _STDOUT else sys.stderr
         file.buffer.write(data)
         file.flush()

@@ -194,9 +194,10 @@ def ps(session: Session, args: list[str], *, filter_: Sequence[str], **shape: bo
         is_quiet=bool(shape["quiet"]),
         is_truncating=not (shape["no_trunc"] or shape["quiet"]),
     )
-    for service in () if shape["quiet"] or shape["format_"] else found:
-        if (status := service.get("UpdateStatus") or {}).get("Awaits"):
-            click.echo(one_line(f"{service['Spec']['Name']}: {status['Message']}"), err=True)
+    if not (shape["quiet"] or shape["format_"]):
+        for service in found:
+            if (status := service.get("UpdateStatus") or {}).get("Awaits"):
+                click.echo(one_line(f"{service['Spec']['Name']}: {status['Message']}"), err=True)
     if missing:
         raise SeveralError(missing)
 
@@ -272,7 +273,7 @@ def scale(session: Session, args: list[str], *, detach: bool) -> None:
     for arg in args:
         _check_scale(arg)
     problems: list[str] = []
-    scaled: list[str] = []
+    awaited: list[str] = []
     for arg in args:
         reference, _, text = arg.partition("=")
         try:
@@ -288,9 +289,9 @@ def scale(session: Session, args: list[str], *, detach: bool) -> None:
         click.echo(f"{reference} scaled to {replicas}")
         if _update_note(retry(partial(session.client.get, path("services", reference)))):
             click.echo(f"its update stays paused: swarmd service explain {reference}", err=True)
-        elif not is_scheduled(spec):
-            scaled.append(reference)
-    for reference in () if detach else scaled:
+        elif not (detach or is_scheduled(spec)):
+            awaited.append(reference)
+    for reference in awaited:
         try:
             wait_on_service(session.client, reference, is_quiet=False)
         except SwarmError as error:

@@ -68,7 +68,7 @@ def wait_for(
 
 
 def _describe_rest(stack: str, *, is_watched: bool = False) -> str:
-    watch = ", and the leader takes it back if it fails" * is_watched
+    watch = ", and the leader takes it back if it fails" if is_watched else ""
     return f"The deployment goes on{watch}. To see how far it is: swarmd stack ps {stack}"
 
 
@@ -343,7 +343,7 @@ class _Wait:
 
     def _summary(self, *sentences: str) -> str:
         count = sum(one["ID"] not in self._shown for one in self._services)
-        unchanged = f"{count} service{'s' * (count != 1)} unchanged." if count else ""
+        unchanged = f"{count} service{'' if count == 1 else 's'} unchanged." if count else ""
         return one_line("  ".join(filter(None, (unchanged, *sentences))))
 
     def _next_command(self) -> str:

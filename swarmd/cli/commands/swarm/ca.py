@@ -153,8 +153,9 @@ def _wait(client: Client, *, is_quiet: bool) -> None:
             advice="The rotation goes on without this command.",
         ):
             down = {node["ID"] for node in nodes if node.get("Status", {}).get("State") == "down"}
-            for text in _describe_outages(client, down - reported) if down - reported else ():
-                display.message(text)
+            if down - reported:
+                for text in _describe_outages(client, down - reported):
+                    display.message(text)
             reported = down
             lines, is_done = rotation_lines(swarm, nodes)
             display.show(lines)

@@ -270,10 +270,11 @@ def show_join_command(client: Client, node_id: str, roles: Sequence[str]) -> str
     tokens = client.get("/swarm")["JoinTokens"]  # refused outside of a swarm, in words
     node = client.get(path("nodes", node_id))
     address = (node.get("ManagerStatus") or {}).get("Addr")
-    for role in roles if address else ():
-        token = tokens[role.capitalize()]
-        click.echo(
-            f"To add a {role} to this swarm, run the following command:\n\n"
-            f"    swarmd swarm join --token {token} {address}\n"
-        )
+    if address:
+        for role in roles:
+            token = tokens[role.capitalize()]
+            click.echo(
+                f"To add a {role} to this swarm, run the following command:\n\n"
+                f"    swarmd swarm join --token {token} {address}\n"
+            )
     return address or ""

@@ -26,7 +26,7 @@ def deploy_in_order(
     names, status = [session.swarm for session in sessions], 0
     for index, session in enumerate(sessions):
         address_advice(session.swarm)
-        click.echo("\n" * bool(index) + f"Swarm {session.swarm} ({index + 1} of {len(names)})")
+        click.echo(("\n" if index else "") + f"Swarm {session.swarm} ({index + 1} of {len(names)})")
         stop = _describe_stop(names, index, is_dry_run=flags["dry_run"])
         try:
             status = max(status, deploy(session))

@@ -105,15 +105,16 @@ def restore(session: Session, args: list[str], /, *, at: str, node: str, **how: 
 def _choose_backup(client: Client, backups: Sequence[Json], at: str, slot: str) -> Json:
     """Choose by `--at`, and warn if the swarm has made a later backup than the newest in the list."""
     chosen = chosen_backup(backups, at, slot)
-    for operation in () if at else client.get(OPERATIONS)["Operations"]:
-        is_own = (operation["Action"], operation["Slot"]) == ("backup", chosen["Slot"])
-        last = operation.get("Backup") if is_own else None
-        if last and last["Time"] > chosen["Time"] and last["ID"] != chosen["ID"]:
-            warning = (
-                f"WARNING: the last backup of {chosen['Slot']}, of {local_time(last['Time'])} "
-                f"({last['ID'][:8]}), is damaged or missing in the repository. An older one is taken."
-            )
-            click.echo(one_line(warning), err=True)
+    if not at:
+        for operation in client.get(OPERATIONS)["Operations"]:
+            is_own = (operation["Action"], operation["Slot"]) == ("backup", chosen["Slot"])
+            last = operation.get("Backup") if is_own else None
+            if last and last["Time"] > chosen["Time"] and last["ID"] != chosen["ID"]:
+                warning = (
+                    f"WARNING: the last backup of {chosen['Slot']}, of {local_time(last['Time'])} "
+                    f"({last['ID'][:8]}), is damaged or missing in the repository. An older one is taken."
+                )
+                click.echo(one_line(warning), err=True)
     return chosen
 
 
@@ -331,11 +332,14 @@ def _plan_moves(client: Client, slots: Sequence[str]) -> list[Json]:
     """Requests that name each slot's node, chosen as if the slots before it had moved."""
     moves: list[Json] = [{"Action": "move", "Slot": slot} for slot in slots]
     targets: dict[str, str] = {}
-    for request in moves if len(moves) > 1 else ():
-        plan = _post(client, request | ({"After": targets} if targets else {}), {"dry-run": "1"})
-        if not plan.get("NodeID"):
-            break  # before 0.4, the leader chooses only when a move begins
-        request["Node"] = targets[request["Slot"]] = plan["NodeID"]
+    if len(moves) > 1:
+        for request in moves:
+            plan = _post(
+                client, request | ({"After": targets} if targets else {}), {"dry-run": "1"}
+            )
+            if not plan.get("NodeID"):
+                break  # before 0.4, the leader chooses only when a move begins
+            request["Node"] = targets[request["Slot"]] = plan["NodeID"]
     return moves
 
 

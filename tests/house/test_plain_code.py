@@ -1,0 +1,30 @@
+"""A condition is written as an `if`, and not hidden in a loop's head or in a product."""
+
+import ast
+import re
+
+from tests.house.tree import files, name_of, parsed
+
+_BOOLEAN = re.compile(r"not .*|bool\([^+]*\)|([\w.]+\.)?_?(is|has)_\w+")
+
+
+def hides_condition(node: ast.AST) -> bool:
+    match node:
+        case ast.For() | ast.AsyncFor() | ast.comprehension():
+            return isinstance(node.iter, ast.IfExp)
+        case ast.BinOp(op=ast.Mult()):
+            return any(
+                isinstance(factor, ast.Compare) or _BOOLEAN.fullmatch(ast.unparse(factor))
+                for factor in (node.left, node.right)
+            )
+    return False
+
+
+def test_no_loop_runs_over_a_conditional_and_nothing_is_multiplied_by_a_boolean() -> None:
+    found = [
+        f"{name_of(file)}: {ast.unparse(node).splitlines()[0]}"
+        for file in files()
+        for node in ast.walk(parsed(file))
+        if hides_condition(node)
+    ]
+    assert found == []
