@@ -15,7 +15,7 @@ from swarmd.model.storage.coverage import (
     describe_unsaved_mounts,
     list_data_mounts,
 )
-from swarmd.model.storage.volumes import DUMP_COVERS, two_writers
+from swarmd.model.storage.volumes import DUMP_COVERS, FAILOVER_MAX_LOSS, two_writers
 
 _PREFIX = "swarmd."
 _KNOWN = sorted(label.removeprefix(_PREFIX) for label in settings.SETTINGS)
@@ -70,6 +70,11 @@ def _backups(spec: ServiceSpec) -> Iterator[str]:
             f"swarmd cannot tell whether the dump covers all of {', '.join(targets)}, so backups "
             f"also copy the volumes' files: set {DUMP_COVERS} to the paths that hold nothing else, "
             f"or to {COVERS_NONE}"
+        )
+    if labels.get(settings.BACKUP) and settings.move_after(labels):
+        yield (
+            f"label {settings.MOVE_AFTER} starts the service empty on another node, although it has "
+            f"backups: add {FAILOVER_MAX_LOSS} to restore the last one instead"
         )
     yield from describe_unsaved_mounts(spec)
 

@@ -71,3 +71,7 @@ def test_a_cancelled_move_ends_the_drain(site: Site, monkeypatch: pytest.MonkeyP
     site.user.wait(60)
     assert not is_drained(site)
     assert list_hosts(site) == ["h2", "h3"]
+
+
+def test_a_drain_without_the_data_names_what_will_wait(site: Site) -> None:
+    assert "will wait for this node: add --move-data" in run(site, "swarmd node drain h2")
