@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.real.cluster.test_way_back import SECRET, furnish, known
-from tests.real.runbook import PAGE, Runbook, headings
+from tests.real.runbook import ROOT, Runbook, headings
 from tests.real.swarm import SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real
@@ -60,7 +60,7 @@ def test_each_procedure_of_the_page_is_tested() -> None:
     assert sorted(headings()) == sorted(TESTED)
     for place in TESTED.values():
         file, _, name = place.partition("::")
-        paths = (PAGE.parents[1] / "tests").rglob(file)
+        paths = (ROOT / "tests").rglob(file)
         assert any(f"def {name}(" in path.read_text() for path in paths), place
 
 
