@@ -38,9 +38,14 @@ html_copy_source = False
 html_show_copyright = False
 html_use_index = False
 
+_PAGE_LINK = r"\]\(([\w./-]+\.md)\)"
+
 
 def _add_sidebar(_app: Sphinx, page: str, source: list[str]) -> None:
-    """Build the sidebar from the README's section "The manual", with a group for each bold title."""
+    """Build the sidebar from the README's section "The manual", and from the index that it links."""
+    if page == "docs/README":
+        pages = "\n".join(re.findall(_PAGE_LINK, source[0]))
+        source[0] += f"\n```{{toctree}}\n:hidden:\n\n{pages}\n```\n"
     if page != root_doc:
         return
     manual = source[0].partition("\n## The manual\n")[2].partition("\n## ")[0]
@@ -48,7 +53,7 @@ def _add_sidebar(_app: Sphinx, page: str, source: list[str]) -> None:
     if not groups:
         raise ValueError('README.md needs the section "The manual", with links under bold titles')
     for title, text in groups:
-        pages = "\n".join(dict.fromkeys(re.findall(r"\]\(([\w./-]+\.md)\)", text)))
+        pages = "\n".join(dict.fromkeys(re.findall(_PAGE_LINK, text)))
         source[0] += f"\n```{{toctree}}\n:hidden:\n:caption: {title}\n\n{pages}\n```\n"
 
 

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
+from tests import guide
 from tests.real import pages
 from tests.real.registry import PASSWORD, USER, outside_registry
 from tests.real.routed import OUTSIDE
@@ -25,7 +26,7 @@ from tests.real.swarm import COMMAND_S, RealSwarm
 from tools.images import oci
 from tools.images.blog import mariadb, wordpress
 
-PAGE = Path(__file__).parents[2] / "docs/guide/move-in.md"
+PAGE = "move-in"
 SITE = "blog.test"
 
 
@@ -34,11 +35,6 @@ class Post(NamedTuple):
     title: str
     upload_path: str
     upload_text: str
-
-
-def read_sections() -> dict[str, str]:
-    """The page's text by heading."""
-    return dict(section.split("\n", 1) for section in PAGE.read_text().split("\n## ")[1:])
 
 
 @contextlib.contextmanager
@@ -113,15 +109,15 @@ class Blog:
 
     def write_file(self, name: str, heading: str) -> None:
         """Save the file that a section of the page shows."""
-        text = pages.find_yaml(read_sections()[heading])
+        text = guide.find_yaml(guide.read_sections(PAGE)[heading])
         (self.project / name).write_text(text.replace("image: ", f"image: {self.registry}/"))
 
     def follow(self, heading: str) -> None:
         """Type the commands of a section.  Each must print what the page shows."""
-        for host, command, shown in pages.find_steps(read_sections()[heading]):
-            status = 1 if command.endswith("# fails") else 2 if "--dry-run" in command else 0
-            printed = self.run(command, host=host, status=status)
-            assert pages.list_missing_lines(shown, printed) == [], command
+        for host, command, shown in guide.find_steps(guide.read_sections(PAGE)[heading]):
+            typed = command.replace("swarmd protect", "swarmd protect --yes --pool-size 2G")
+            printed = self.run(typed, host=host, status=guide.expect_status(command))
+            assert guide.list_missing_lines(shown, printed) == [], command
         self.followed.append(heading)
 
     def run(self, command: str, *, host: int = 1, status: int | None = 0) -> str:

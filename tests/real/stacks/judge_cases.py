@@ -228,7 +228,7 @@ CASES = {
         {"write": shell("store", "touch /anonymous/row /db/data/row")},
         difference=Difference("store", {"up after down": "2"}),
     ),
-    "the image's `VOLUME` in a job, or with `start-first` or a canary": Case(
+    "the image's `VOLUME` in a job, or with `start-first` or `swarmd.canary`": Case(
         """
         rolling:
           build: rolling
@@ -289,7 +289,7 @@ CASES = {
         {"crash": shell("patient", "touch /tmp/ill")},
         difference=Difference("patient", {"crash": ""}),
     ),
-    "a completed one-shot": Case(
+    "a service that has done its work": Case(
         """
         seed: {command: sh -c 'echo run >> /data/seeds', restart: null, volumes: ["queue:/data"]}
         """,

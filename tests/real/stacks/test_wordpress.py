@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.blog import Blog, open_blog, read_sections
+from tests.guide import find_steps, read_sections
+from tests.real.blog import PAGE, Blog, open_blog
 from tests.real.pools import await_copies, boot, cleaning_pools
 from tests.real.swarm import RealSwarm
 
@@ -63,9 +64,8 @@ def drain(blog: Blog) -> None:
     assert read_versions(blog) == ("2", "Apache")
 
 
-def mirror(blog: Blog) -> None:
-    blog.write_file("compose.override.yaml", "Mirror it")
-    blog.follow("Mirror it")
+def protect(blog: Blog) -> None:
+    blog.follow("Protect it")
     blog.address = blog.floating_address
     await_fences(blog, 1)
 
@@ -93,7 +93,7 @@ def lose_each_host(blog: Blog) -> None:
 
 CHAPTERS = (
     *(form_swarm, take_over, serve_by_https, update_badly, update_well, drain),
-    *(mirror, lose_each_host),
+    *(protect, lose_each_host),
 )
 
 
@@ -105,4 +105,6 @@ def test_wordpress_keeps_its_posts_and_uploads(hosts: RealSwarm, tmp_path: Path)
             chapter(blog)
             blog.publish(f"After {chapter.__name__}")
             blog.check_content()
-        assert blog.followed == [name for name, text in read_sections().items() if "host1#" in text]
+        assert blog.followed == [
+            name for name, text in read_sections(PAGE).items() if find_steps(text)
+        ]
