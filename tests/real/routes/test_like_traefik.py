@@ -124,7 +124,9 @@ CASES = {
     "auth of POST": ("/auth/a?b", "-HVerdict: ann", "-HCookie: a=1", "-dx"),
     "wrong auth path": ("/auth", "-HVerdict: not-found"),
     "auth without a named header": ("/auth", "-HVerdict: ann", "-HAuthorization: own"),
-    "refused POST": ("/auth", "-HVerdict: login", "-dx"),
+    # Over HTTP/2, curl may miss a refusal that overtakes its body, also Traefik's.
+    "refused POST": ("/auth", "-HVerdict: login", "-dx", "--http1.1"),
+    "refused POST without a body": ("/auth", "-HVerdict: login", "-XPOST"),
     "forged identity": ("/auth", "-HVerdict: ann", "-HRemote-User: x", "-HRemote-Groups: x"),
     **{f"auth: {name}": ("/auth", f"-HVerdict: {name}") for name in VERDICTS},
     **{f"task: {name}": ("/", "-dx", f"-HAnswer: {name}") for name in TASK_ANSWERS},
@@ -168,11 +170,8 @@ IGNORED_HEADERS |= {"date", "x-forwarded-server", "accept-encoding"}
 def observe(case: tuple, version: str, received: list[loopback.Received]) -> dict[str, object]:
     url, *options = case
     upload = b"x" * options.pop() if options and isinstance(options[-1], int) else b""
-    for _ in range(30):  # curl may miss a refusal that overtakes its body, also Traefik's
-        received.clear()
-        answer = curl(url, version, *options, upload=upload)
-        if answer.status or "-dx" not in options or any(r.port != AUTH_PORT for r in received):
-            break
+    received.clear()
+    answer = curl(url, version, *options, upload=upload)
     facts, headers = {"status": answer.status}, {"client": answer.headers}
     if "answered-by" in answer.headers:
         facts["body"] = answer.body

@@ -75,10 +75,18 @@ def test_the_watchdog_is_short_unless_the_host_is_thrashing(
     assert re.findall(r"WATCHDOG_USEC=(\d+)", "".join(told)) == timeouts
 
 
-async def test_without_a_watchdog_nothing_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_without_a_watchdog_nothing_is_said(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
     monkeypatch.setenv("WATCHDOG_USEC", "3000")
     monkeypatch.setenv("WATCHDOG_PID", "1")  # of the process that started this one
-    await systemd.feed_watchdog()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
+        listener.bind(str(tmp_path / "notify"))
+        async with asyncio.timeout(5):
+            await systemd.feed_watchdog()
+        with pytest.raises(BlockingIOError):
+            listener.recv(99, socket.MSG_DONTWAIT)
 
 
 _UPGRADE = """

@@ -99,7 +99,7 @@ def test_a_port_that_is_taken_ends_the_daemon_at_its_start(scene: Scene) -> None
             await scene.up()
         )  # has the ports; the second life is what an operator starts by hand
         assert other.node is not None
-        await scene.world.until(lambda: other.standing().state == "active", 10)
+        assert await scene.world.until(lambda: other.standing().state == "active", 10)
         with pytest.raises(StateError, match="2377"):
             await scene.daemon().start()
         assert scene.files().keys() == before.keys()
