@@ -28,6 +28,7 @@ _COMPOSE_ONLY = re.compile(r"[ \t]*(?:export[ \t]|[\w.-]+(?:[ \t]+[=:]|:[ \t]))"
 _NO_NAME = "no variable name: write NAME=value"
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t"}
 _COMPOSE_ESCAPES = _ESCAPES | {"a": "\a", "b": "\b", "f": "\f", "v": "\v", "$": "$$"}
+_ESCAPED = str.maketrans({"\\": r"\\", '"': r"\"", "$": r"\$", "\n": r"\n", "\r": r"\r"})
 _COMPOSE_SINGLE = re.compile(r"'((?:[^'\\]|\\.)*)'", re.DOTALL)
 _COMPOSE_COMMENT = re.compile(r" #.*$")
 EMPTIED_NOTE = (
@@ -103,6 +104,16 @@ def parse_as_compose(
         if unset:
             warn(f"{name}:{line}: {key} {EMPTIED_NOTE}")
     return found
+
+
+def format_variables(variables: Mapping[str, str]) -> str:
+    """The text of a `.env` with exactly these values."""
+    return "".join(
+        f"{name}={value}\n"
+        if re.fullmatch(r"[\w./:@,+=%-]*", value)
+        else f'{name}="{value.translate(_ESCAPED)}"\n'
+        for name, value in variables.items()
+    )
 
 
 def _make_budget(text: str, name: str) -> Budget:

@@ -19,6 +19,8 @@ For a user who is limited to stacks or has the role deploy, it asks with that us
     stacks     deploys uploaded Compose files, and rolls stacks back
     planner    plans an upload with `swarmd.deploy`, in a process with limits
     projects   plans and deploys one there as `swarmd up` does, if that has made the stack
+    applications  what the page of a stack loads and asks for
+    chores     stops, starts, edits, protects and removes a stack, in the planner's process
     apps       offers the templates of the operator's catalogue
     installer  plans and installs one of them with `swarmd.apps`, in the planner's process
     logs terminal    the two streams from containers

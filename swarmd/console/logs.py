@@ -1,4 +1,4 @@
-"""Follows the logs of all tasks of a service, as JSON lines for the page."""
+"""Follows the logs of all tasks of a service or stack, as JSON lines for the page."""
 
 import json
 from collections.abc import AsyncGenerator, Iterator
@@ -6,11 +6,14 @@ from collections.abc import AsyncGenerator, Iterator
 import msgspec
 
 from swarmd.console.client import Client, Json
-from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.labels import SERVICE_ID_LABEL, TASK_ID_LABEL
+from swarmd.model.names import NAMESPACE_LABEL
 
 _QUERY = dict.fromkeys(("follow", "stdout", "stderr", "timestamps", "details"), "1")
 #: Earlier lines, of all replicas together.
 _BACKLOG = 1000
+#: The lines beside a problem.
+_TAIL = 8
 _HEADER_BYTES = 8
 _LAST_STREAM = 3
 _MAX_LINE_BYTES = 16 * 1024
@@ -50,22 +53,54 @@ class Decoder:
 def _line(data: bytearray) -> Json:
     whole = data[:_MAX_LINE_BYTES].decode(errors="replace").rstrip("\r\n")
     time, details, text = [*whole.split(" ", 2), "", ""][:3]
-    task = details.partition(f"{TASK_ID_LABEL}=")[2].partition(",")[0]
+    task, service = (
+        details.partition(f"{label}=")[2].partition(",")[0]
+        for label in (TASK_ID_LABEL, SERVICE_ID_LABEL)
+    )
     # The daemon's own errors have no prefix.
-    return {"time": time, "task": task, "text": text} if task else {"text": whole}
+    return (
+        {"time": time, "task": task, "service": service, "text": text} if task else {"text": whole}
+    )
 
 
-async def messages(client: Client, service: str) -> AsyncGenerator[str, None]:
+def messages(client: Client, service: str) -> AsyncGenerator[str, None]:
     """Recent lines, then new ones as they are written."""
-    query = {"status": "1", "filters": json.dumps({"id": [service]})}
-    listed = await client.get("/services", query)
-    replicas = sum(one["ServiceStatus"]["DesiredTasks"] for one in listed)
-    tail = max(5, _BACKLOG // (replicas or 10))
-    async with client.stream(
-        f"/services/{service}/logs", {**_QUERY, "tail": str(tail)}
-    ) as response:
+    return _follow(client, {"id": [service]}, f"/services/{service}/logs", {})
+
+
+def stack_messages(client: Client, stack: str) -> AsyncGenerator[str, None]:
+    """The same for all services of a stack."""
+    members = {"label": [f"{NAMESPACE_LABEL}={stack}"]}
+    return _follow(client, members, "/swarmd/logs", {"stack": stack})
+
+
+async def _follow(
+    client: Client, services: Json, path: str, query: Json
+) -> AsyncGenerator[str, None]:
+    listed = await client.get("/services", {"status": "1", "filters": json.dumps(services)})
+    replicas = sum(service["ServiceStatus"]["DesiredTasks"] for service in listed)
+    count = max(5, _BACKLOG // (replicas or 10))
+    async with client.stream(path, {**_QUERY, **query, "tail": str(count)}) as response:
         yield '{"reset":true}'
         decoder = Decoder()
         async for data in response.content.iter_any():
             if lines := decoder.feed(data):
                 yield msgspec.json.encode({"lines": lines}).decode()
+
+
+async def tail(kind: str, client: Client, name: str) -> list[str]:
+    """The last lines of a service or task."""
+    query, decoder = {**_QUERY, kind: name, "follow": "0", "tail": str(_TAIL)}, Decoder()
+    lines: list[Json] = []
+    async with client.stream("/swarmd/logs", query) as response:
+        async for data in response.content.iter_any():
+            lines = sorted(lines + decoder.feed(data), key=lambda line: line.get("time", ""))[
+                -_TAIL:
+            ]
+    return [line["text"] for line in lines]
+
+
+async def tail_node(client: Client, node: str) -> list[str]:
+    """The last lines of a node's daemon."""
+    found = await client.get(f"/swarmd/nodes/{node}/logs", {"tail": str(_TAIL)})
+    return [entry["Text"] for entry in found["Entries"]]

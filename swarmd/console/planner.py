@@ -26,7 +26,7 @@ from swarmd.model.project import Source
 def main() -> None:
     """Read `memory_bytes`, `host`, `headers` and a job; write the outcome.  As JSON.
 
-    The job is an `app` for `installer`, or the options for the upload in the current
+    The job is an `app` for `installer`, a `chore`, or the options for the upload in the current
     directory.  After an error the plan is null, and the last note says why.
     """
     asked = json.load(sys.stdin)
@@ -43,6 +43,10 @@ def main() -> None:
             from swarmd.console import installer  # noqa: PLC0415 - slow to import
 
             plan = installer.run(Client(host), asked["app"], notes.append)
+        elif "chore" in asked:
+            from swarmd.console import chores  # noqa: PLC0415 - slow to import
+
+            plan = chores.run(Client(host), asked["chore"])
         else:
             plan = _handle_upload(Client(host), notes.append, asked)
     except SwarmError as error:

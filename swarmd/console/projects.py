@@ -17,6 +17,7 @@ from swarmd.compose.interpolate import UNSET_NOTE
 from swarmd.compose.project.mounts import find_uses, show_path
 from swarmd.compose.relations import name_in
 from swarmd.console.stacks import PROJECT_VERSION
+from swarmd.deploy.inputs import describe_undone_edits
 from swarmd.deploy.messages import SILENT
 from swarmd.deploy.pipeline import ProjectPlan, plan_project
 from swarmd.deploy.project import Asked, NoProjectError, Project, find
@@ -42,10 +43,12 @@ def run(client: Client, job: Json, deployed: DeployedProject, warn: Callable[[st
     plan = plan_project(client, _find_project(stack, file, warn), request, warn)
     if problems := list(_list_gaps(plan)):
         raise PreconditionError("\n".join(problems))
+    if undone := describe_undone_edits(plan):
+        warn(f"{undone[0].upper()}{undone[1:]}")
     for warning in plan.list_warnings():
         warn(warning)
     differences = plan.preview(warn).outcome()["Differences"]
-    version = _compute_version(differences)
+    version = compute_version(differences)
     if not job["version"]:
         lines = list(plan.describe())
         return {"ID": version, "Differences": differences, "Lines": lines}
@@ -65,7 +68,7 @@ def _find_project(stack: str, file: Path, warn: Callable[[str], None]) -> Projec
     return find(Asked(files=[str(file)], name=stack), {}, warn, root=root)
 
 
-def _compute_version(differences: list[Json]) -> str:
+def compute_version(differences: list[Json]) -> str:
     """Hash the changes.  The nodes of tasks are only a forecast, and a folder's version has times."""
     changes = sorted(
         [difference[key] for key in ("Kind", "Name", "Action")]

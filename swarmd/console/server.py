@@ -5,6 +5,7 @@ import contextlib
 import re
 from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from functools import partial
 from typing import Any, TypeAlias
 
 import msgspec
@@ -12,7 +13,17 @@ from aiohttp import WSMsgType, web
 from aiohttp.typedefs import Handler
 
 from swarmd.client.polling import is_outage
-from swarmd.console import actions, assets, details, logs, operations, stacks, terminal, tokens
+from swarmd.console import (
+    actions,
+    applications,
+    assets,
+    details,
+    logs,
+    operations,
+    stacks,
+    terminal,
+    tokens,
+)
 from swarmd.console.access import Authenticator
 from swarmd.console.apps import Apps, Form, Step
 from swarmd.console.client import ID, Client, HttpError
@@ -126,12 +137,26 @@ class Console:
             ("POST", "/revert/apply", deploy, self._change(stacks.roll_back, stacks.StackRollback)),
         ]
 
+    def _list_stack_calls(self) -> list[tuple[str, str, UserRole, _Call]]:
+        read, operate, deploy = UserRole.READ, UserRole.OPERATE, UserRole.DEPLOY
+        return [
+            ("GET", "/protections", read, self._list(applications.list_protections)),
+            ("GET", f"/stacks/{_ID}/source", deploy, self._detail(applications.describe_source)),
+            ("GET", f"/stacks/{_ID}/files", deploy, self._detail(applications.load_files)),
+            ("POST", "/chores/plan", operate, self._chore(is_applied=False)),
+            ("POST", "/chores/apply", operate, self._chore(is_applied=True)),
+            ("GET", f"/services/{_ID}/tail", read, self._detail(partial(logs.tail, "service"))),
+            ("GET", f"/tasks/{_ID}/tail", read, self._detail(partial(logs.tail, "task"))),
+            ("GET", f"/nodes/{_ID}/tail", UserRole.ADMINISTER, self._detail(logs.tail_node)),
+        ]
+
     def application(self) -> web.Application:
         """All routes behind the guards."""
         read, deploy = UserRole.READ, UserRole.DEPLOY
         streams: list[tuple[str, UserRole, _Stream]] = [
             ("/state", read, self._state),
-            (f"/services/{_ID}/logs", read, self._logs),
+            (f"/services/{_ID}/logs", read, partial(self._logs, logs.messages)),
+            (f"/stacks/{_ID}/logs", read, partial(self._logs, logs.stack_messages)),
             (f"/tasks/{_ID}/terminal", deploy, self._terminal),
         ]
         app = web.Application(middlewares=[self._guard], client_max_size=_MAX_BODY_BYTES)
@@ -139,7 +164,7 @@ class Console:
         for path, asset in assets.load().items():
             app.router.add_get(path, asset.serve)
         app.router.add_post("/login", self._log_in)
-        for method, path, role, call in self._list_calls():
+        for method, path, role, call in (*self._list_calls(), *self._list_stack_calls()):
             app.router.add_route(method, f"/api{path}", self._authorized(role, call))
         for path, role, stream in streams:
             app.router.add_route("GET", f"/stream{path}", self._upgraded(role, stream))
@@ -267,13 +292,18 @@ class Console:
 
         return self._change(run, Form)
 
+    def _chore(self, *, is_applied: bool) -> _Call:
+        async def run(client: Client, user: User, chore: applications.Chore) -> object:
+            with self._reserve_planner(user):
+                return await applications.run(client, user, chore, is_applied=is_applied)
+
+        return self._change(run, applications.Chore)
+
     @contextlib.contextmanager
     def _reserve_planner(self, user: User) -> Iterator[None]:
         """Each plan may take much of the manager's memory, so only root gets several at once."""
         if user.name in self._planning and not user.rights.is_root:
-            raise HttpError(
-                429, "Another upload or app of yours is in progress. Try again after it."
-            )
+            raise HttpError(429, "Another change of yours is in progress. Try again after it.")
         self._planning.add(user.name)
         try:
             yield
@@ -297,12 +327,18 @@ class Console:
     async def _state(self, _request: web.Request, user: User, page: web.WebSocketResponse) -> None:
         await _send_all(self._feed.messages(user.rights), page)
 
-    async def _logs(self, request: web.Request, user: User, page: web.WebSocketResponse) -> None:
+    async def _logs(
+        self,
+        follow: Callable[[Client, str], AsyncGenerator[str, None]],
+        request: web.Request,
+        user: User,
+        page: web.WebSocketResponse,
+    ) -> None:
         if self._log_streams[user.name] >= MAX_LOG_STREAMS:
             raise HttpError(429, f"You already follow {MAX_LOG_STREAMS} logs. Close one first.")
         self._log_streams[user.name] += 1
         try:
-            await _send_all(logs.messages(self._client.of(user), request.match_info["id"]), page)
+            await _send_all(follow(self._client.of(user), request.match_info["id"]), page)
         finally:
             self._log_streams -= Counter([user.name])
 

@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 _MEMORY = "/dev/shm"  # noqa: S108 - only as the parent of a private directory
 PLANNER_TIMEOUT_S = 300
 #: A project's deployment pulls images.
-_DEPLOY_TIMEOUT_S = 1800
+DEPLOY_TIMEOUT_S = 1800
 #: How the version of a project's plan begins.
 PROJECT_VERSION = "project-"
 #: What planning may allocate: it runs on a manager.
@@ -86,7 +86,7 @@ async def _run_upload(
         "version": version,
     }
     with _unpacked(upload) as folder:
-        timeout_s = _DEPLOY_TIMEOUT_S if version else PLANNER_TIMEOUT_S
+        timeout_s = DEPLOY_TIMEOUT_S if version else PLANNER_TIMEOUT_S
         found = await run_planner(client, job, folder, timeout_s)
     notes = "\n".join(found["notes"]).replace(f"{folder}/", "").strip()
     if found["plan"] is None:

@@ -11,9 +11,11 @@ import msgspec
 
 from swarmd.console.client import Json
 from swarmd.legacy.hook import keep_old_names
+from swarmd.errors import InvalidArgumentError
 from swarmd.model import settings
 from swarmd.model.names import NAMESPACE_LABEL, match_stack, short_image, shorten_built_images
 from swarmd.model.networking.port_addresses import bracketed
+from swarmd.model.routes import ROUTE, option
 from swarmd.model.storage.volumes import home_slot
 from swarmd.model.task import NOT_READY, TaskState
 
@@ -208,6 +210,7 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
             for port in endpoint.get("Ports", ())
             for address in port.get("HostIPs") or ("",)
         ],
+        **_describe_reach(spec, endpoint, tasks),
         "reservedCpus": reserved.get("NanoCPUs", 0) / 1e9,
         "reservedMemory": reserved.get("MemoryBytes", 0),
         "limitCpus": limits.get("NanoCPUs", 0) / 1e9,
@@ -217,6 +220,20 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
         "configs": [one["ConfigName"] for one in container.get("Configs", ())],
         # Tells the service's page when to reload its details.
         "stamp": [service["Version"]["Index"], sum(task.version.index for task in tasks)],
+    }
+
+
+def _describe_reach(spec: Json, endpoint: Json, tasks: Sequence[ListedTask]) -> Json:
+    """Where visitors find a service, and whether it has ended by itself, as a migration does."""
+    newest = max(tasks, key=lambda task: task.created_at, default=None)
+    try:
+        routes = option(spec.get("Labels") or {}, ROUTE) or ()
+    except InvalidArgumentError:  # the label is older than its meaning
+        routes = ()
+    return {
+        "routes": [route.address for route in routes],
+        "published": [port for port in endpoint.get("Ports", ()) if port.get("PublishedPort")],
+        "hasCompleted": newest is not None and newest.status.state is TaskState.COMPLETE,
     }
 
 

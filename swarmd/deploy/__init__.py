@@ -8,6 +8,8 @@
     protect   carries out the plan of `swarmd protect`
     project   finds the files, variables and name of a project, and reads what it mounts
     sources   what the swarm knows of a deployed project
+    inputs    the variables and mounts that a revision keeps of it
+    stored    plans it from those, without its folder
     request   what a caller asks for
     planner   decides all that such a request will do
     facts     answers its queries through the API

@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Self, cast
 
+import msgspec
+
 from swarmd import compose
 from swarmd.client.http import Client, Json, path
 from swarmd.client.planned import PlannedClient
@@ -22,6 +24,7 @@ from swarmd.deploy._volumes import FolderUploader, adopt_volumes, forecast_of
 from swarmd.deploy.commit import Commit
 from swarmd.deploy.facts import ClientFacts
 from swarmd.deploy.grants import find_missing_grants, name_missing_grants
+from swarmd.deploy.inputs import list_files
 from swarmd.deploy.messages import SILENT, Messages, record_warnings
 from swarmd.deploy.planner import plan as planner
 from swarmd.deploy.planner.data import DataPlan
@@ -228,7 +231,7 @@ class ProjectPlan(planner.Plan):
             commit = replace(
                 commit,
                 terms=[*terms, *self.rollout.terms, f"source={self.request.source}"],
-                files=self.files,
+                files=msgspec.to_builtins(list_files(self)),
                 warnings=[*self.list_warnings(), *self.warnings],
             )
         commit = replace(commit, mask=self.project.mask, premises=self.deployed.premises)

@@ -7,7 +7,7 @@ import stat
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from swarmd import compose
 from swarmd.client.files import STDIN, explained, payload_data, text
@@ -15,10 +15,13 @@ from swarmd.compose.document import Place, parse
 from swarmd.compose.envfile import parse_as_compose
 from swarmd.compose.interpolate import interpolate
 from swarmd.compose.pin import PIN_KEY, Pin, read_pin
-from swarmd.compose.project.mounts import LocalFile
+from swarmd.compose.project.mounts import Folder, LocalFile
 from swarmd.deploy.files import load_files
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.storage.folders import FINDER_FILE
+
+if TYPE_CHECKING:
+    from swarmd.compose.project.versions import Scan
 
 _DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDE_FILES = (
@@ -27,7 +30,7 @@ _OVERRIDE_FILES = (
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 )
-_NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
+NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
 #: Upload limits per bind-mounted directory.
 MOST_FILES, MOST_BYTES = 100, 2 << 20
 _LFS_POINTER = b"version https://git-lfs.github.com/spec/"
@@ -71,6 +74,10 @@ class Project:
     variables: Mapping[str, str] = field(repr=False)
     #: the repository or upload outside of which it may read no file; None for the user's own project
     root: Path | None = None
+    #: see `ProjectInputs.edited`
+    edited: Sequence[str] = ()
+    #: absolute path → text of the other files that `load` has read
+    read: dict[str, str] = field(default_factory=dict, repr=False, compare=False)
 
     @property
     def pin(self) -> Pin | None:
@@ -85,6 +92,34 @@ class Project:
         """Remove from a message what only the holder of the project's variables may read."""
         return message
 
+    def read_text(self, path: str) -> str:
+        """A file that the Compose files name.  The planner reads the disk only by these methods."""
+        return text(confine(self.root, path))
+
+    def read_payload(self, path: str, kind: str, /) -> bytes:
+        """The data of a secret or config."""
+        return read_payload(self.root, path, kind)
+
+    def read_mount(self, path: str, covered: Collection[str], /) -> list[LocalFile] | None:
+        """See `local_files`."""
+        return local_files(self.folder, path, covered)
+
+    def is_file(self, path: str) -> bool:
+        """Whether a mounted path is a single file."""
+        return os.path.isfile(path)  # noqa: PTH113 - a Path raises if it may not look
+
+    def scan(self, folder: Folder, owner: tuple[int, int] | None, /) -> "Scan | None":
+        """See `scan_folder`; None keeps the version that is deployed."""
+        from swarmd.deploy.folder_scans import scan_folder  # noqa: PLC0415 - slow to import
+
+        return scan_folder(self.folder, folder, owner)
+
+    def _read_and_record(self, name: str) -> str:
+        if name in self.texts:
+            return self.texts[name]
+        self.read[name] = self.read_text(name)
+        return self.read[name]
+
     def load(
         self, profiles: Sequence[str] = (), named: Sequence[str] = ()
     ) -> tuple[compose.Loaded, list[dict[str, str]]]:
@@ -95,9 +130,7 @@ class Project:
             variables=self.variables,
             folder=self.folder,
             named=named,
-            read_text=lambda name: (
-                self.texts[name] if name in self.texts else text(confine(self.root, name))
-            ),
+            read_text=self._read_and_record,
             is_compose=True,
         )
 
@@ -142,7 +175,7 @@ def find(
     start = _project_directory(asked, asked.files)
     variables = _load_variables(asked, start, own, warn, root)
     named = _list_named_files(variables)
-    name = asked.name or variables.get(_NAME_VARIABLE, "")
+    name = asked.name or variables.get(NAME_VARIABLE, "")
     files = list(asked.files) or named or _find_compose_files(start)
     if not files and (needs_files or not name):
         raise NoProjectError(
@@ -152,14 +185,14 @@ def find(
     if folder != start and not asked.env_files:
         variables = _load_variables(asked, folder, variables, warn, root)
     texts = {file: text(confine(root, file)) for file in files}
-    name = _validate_name(asked.name or variables.get(_NAME_VARIABLE, "")) or _default_name(
+    name = _validate_name(asked.name or variables.get(NAME_VARIABLE, "")) or _default_name(
         texts, variables, folder
     )
     return Project(
         name=name,
         folder=folder,
         texts=texts,
-        variables={**variables, _NAME_VARIABLE: name},
+        variables={**variables, NAME_VARIABLE: name},
         root=root,
     )
 

@@ -8,6 +8,7 @@ import msgspec
 
 from swarmd.model.branch import BranchSpec
 from swarmd.model.project import Source
+from swarmd.model.stack import ProjectInputs, StackFile
 from swarmd.model.storage.handover import Report
 from swarmd.model.storage.protection import Protection
 
@@ -28,6 +29,13 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     premises: Mapping[str, str] | None = None
     handover: Report | None = None
     protection: Protection = {}
+    #: only on request, or if they were edited in the console
+    files: tuple[StackFile, ...] = ()
+
+    @property
+    def inputs(self) -> ProjectInputs | None:
+        """Those of its `files`."""
+        return self.files[0].inputs if self.files else None
 
     def describe_source(self) -> str:
         """Continues a sentence that begins with the project's name."""

@@ -13,6 +13,7 @@ answers      routes whose clients get errors, and ejected tasks
 guards       pages that clients reach without their guard
 losses       slots that have lost their data, or may have old data
 failovers    slots that could not fail over, or have left writes behind
+protection   how well each service's data is protected
 floating     a floating address without a holder, or with several
 mirrors      mirrors without a recent copy, and pools that fill
 deployments  failed updates and deployments

@@ -10,6 +10,7 @@ stopped    tells a server that has stopped from a one-shot
 outcome    what came of a revision
 branches   the git branches that stacks follow, and what suspends that
 sources    where a stack comes from: files, a branch or an app
+files      which revision has the files that it runs now
 manual_settings  which settings a deployment keeps although its files lack them
 protection  finds a project's protection, and keeps it in a rollback
 commits    what came of a followed commit

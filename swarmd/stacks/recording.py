@@ -188,7 +188,7 @@ def _start_revision(
         principals=(author.principal,),
         deployment=author.deployment,
         action=author.action,
-        files=author.files,
+        files=limit_files(view, author.files),
         retired_networks=author.retired_networks,
         message=author.message,
         atomic=atomic,
@@ -209,6 +209,12 @@ def add_remarks(view: View, changes: Sequence[Change], remarks: Remarks) -> Sequ
         return replace(change, record=replace(revision, source=remarks.source, warnings=warnings))
 
     return list(map(annotate, changes))
+
+
+def limit_files(view: View, files: Iterable[StackFile]) -> tuple[StackFile, ...]:
+    """What a revision keeps of a client's files."""
+    has_inputs = level_of(view.cluster) >= PROJECTS_LEVEL
+    return tuple(file if has_inputs else replace(file, inputs=None) for file in files)
 
 
 def limit_warnings(view: View, warnings: Iterable[str]) -> tuple[str, ...]:

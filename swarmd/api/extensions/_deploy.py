@@ -13,8 +13,10 @@ from swarmd.api.read import read_json
 from swarmd.errors import BadRequestError, ConflictError, ErrorCode
 from swarmd.model.stack import AtomicState, StackFile
 from swarmd.ports import Timestamp
+from swarmd.stacks.files import refresh_files
 from swarmd.stacks.premises import describe_changes, list_premises
-from swarmd.store.entry import Change
+from swarmd.stacks.recording import recorded
+from swarmd.store.entry import Change, PutStackRevision
 from swarmd.store.store import EntryTooLargeError
 from swarmd.store.view import View
 
@@ -68,6 +70,10 @@ async def deploy(planning: Planning, call: Call) -> Response:
         if body.premises is not None:
             _check_premises(view, stack, body.premises)
         changes = write(view, now)
+        if refreshed := refresh_files(view, stack, files):
+            made = recorded(view, changes, now, call.author)
+            if not any(isinstance(change, PutStackRevision) for change in made):
+                return [*changes, *refreshed]
         return [*changes, *list_upload_removals(view, changes, now, stack, call.author)]
 
     try:

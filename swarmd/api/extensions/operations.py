@@ -32,6 +32,7 @@ from swarmd.errors import (
     PreconditionError,
     SwarmError,
 )
+from swarmd.health.protection import list_protections
 from swarmd.model.features import ARCHIVES_LEVEL, DRAINS_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.settings import home_label
@@ -65,6 +66,9 @@ async def list_operations(call: Call) -> Response:
     """Respond with each slot's latest operations, the homes, and what is wrong with the backups."""
     now, view = await call.time(), call.view
     is_seen = partial(sees_named, view, call.rights, Kind.SERVICE)
+    if call.request.flag("protection"):
+        protections = [found for found in list_protections(view, now) if is_seen(found.service)]
+        return respond.json({"Protections": protections})
     operations = sorted(view.operations().values(), key=lambda one: (one.queued_at, one.id))
     homes = [
         {

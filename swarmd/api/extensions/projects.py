@@ -6,6 +6,7 @@ from swarmd.api import respond
 from swarmd.api.cluster import Call
 from swarmd.api.extensions._handovers import report_handover
 from swarmd.api.message import Response
+from swarmd.stacks.files import find_files
 from swarmd.stacks.manual_settings import list_manual_settings
 from swarmd.stacks.premises import list_premises
 from swarmd.stacks.protection import find_protection
@@ -20,6 +21,8 @@ async def inspect_project(call: Call) -> Response:
     handover = report_handover(view, stack)
     if handover and not call.rights.is_root:  # errors may name anybody's containers
         handover = replace(handover, kept=(), error="", revert_error="")
+    files = find_files(view, stack)
+    is_edited = any(file.inputs and file.inputs.edited for file in files)
     return respond.json(
         {
             "IsCompose": is_project(view, stack),
@@ -30,5 +33,6 @@ async def inspect_project(call: Call) -> Response:
             "Protection": find_protection(view, stack),
             "Handover": handover,
             "Premises": list_premises(view, stack),
+            **({"Files": files} if is_edited or call.request.flag("files") else {}),
         }
     )

@@ -38,7 +38,7 @@ from swarmd.stacks.content import (
 )
 from swarmd.stacks.outcome import find_bystanders, list_superseded, outcome
 from swarmd.stacks.progress import judged
-from swarmd.stacks.recording import Author, catch_up, limit_warnings, purged, recorded
+from swarmd.stacks.recording import Author, catch_up, limit_files, limit_warnings, purged, recorded
 from swarmd.stacks.surplus import list_stopping_services
 from swarmd.stacks.uploads import find_unneeded, is_upload
 from swarmd.store.entry import Change, Kind, PutStackRevision
@@ -107,8 +107,9 @@ async def inspect(call: Call) -> Response:
         stored = member.service if call.request.flag("specs") else None
         spec = {"Spec": to_docker(stored.spec)} if stored else {}
         objects.append({"Kind": member.kind, "Name": member.name, **spec})
+    files = [replace(file, inputs=None) for file in revision.files]
     return respond.json(
-        {**_summary(view, revision, call.rights), "Files": revision.files, "Objects": objects}
+        {**_summary(view, revision, call.rights), "Files": files, "Objects": objects}
     )
 
 
@@ -215,8 +216,8 @@ async def report(call: Call) -> Response:
         revision = _made_by(view, call.request.params["id"], call.author.deployment)
         if revision is None:
             return ()
-        warnings = limit_warnings(view, told.warnings)
-        revision, atomic = replace(revision, files=told.files, warnings=warnings), revision.atomic
+        files, warnings = limit_files(view, told.files), limit_warnings(view, told.warnings)
+        revision, atomic = replace(revision, files=files, warnings=warnings), revision.atomic
         is_sending = atomic is not None and atomic.state is AtomicState.SENDING
         if told.error and (atomic is None or is_sending):
             return [

@@ -11,7 +11,8 @@ from swarmd.lib.printable import one_line
 from swarmd.model.project import Source
 
 replace_flag = switch(
-    "--replace", text="Replace a followed branch or an app; with --take-over, the swarm's data too"
+    "--replace",
+    text="Replace a followed branch, an app or the console's edits; with --take-over, the swarm's data too",
 )
 
 

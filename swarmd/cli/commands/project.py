@@ -35,6 +35,7 @@ from swarmd.deploy.down import (
 )
 from swarmd.deploy.facts import fetch_project, look_at
 from swarmd.deploy.generated import list_generated, may_leave_data, remove_generated
+from swarmd.deploy.inputs import describe_undone_edits
 from swarmd.deploy.messages import SILENT
 from swarmd.deploy.pipeline import ProjectPlan, plan_project, plan_pull
 from swarmd.deploy.project import Asked, Project, find
@@ -145,6 +146,7 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
     ttl = TtlPlan(client, project.name, flags["ttl"], is_deployed=bool(plan.data.swarm.services))
     ttl.check(is_take_over=request.take_over)
     _settle_conflict(plan, flags)
+    _settle_edits(plan, flags)
     if flags["dry_run"]:
         return _show_preview(plan, changes_ttl=ttl.is_change)
     timeout = flags["timeout"] or flags["wait_timeout"] * nanoseconds("1s")
@@ -194,6 +196,15 @@ def _settle_conflict(plan: ProjectPlan, flags: Mapping[str, Any]) -> None:
             "go on with Compose's data",
             "--replace",
         )
+
+
+def _settle_edits(plan: ProjectPlan, flags: Mapping[str, Any]) -> None:
+    if not (problem := one_line(describe_undone_edits(plan))):
+        return
+    if flags["dry_run"] or flags["replace"]:
+        _warn(f"{problem[0].upper()}{problem[1:]}")
+    else:
+        confirm(problem, "deploy your files as they are", "--replace to `swarmd up`")
 
 
 def _add_source(

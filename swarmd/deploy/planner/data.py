@@ -1,7 +1,6 @@
 """Plans what becomes of a project's mounts, and which services stay with which data."""
 
 import functools
-import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -17,7 +16,7 @@ from swarmd.compose.project.private_files import convert_private_configs
 from swarmd.compose.project.protection import keep_protection
 from swarmd.compose.relations import awaited, name_in
 from swarmd.compose.selection import only
-from swarmd.deploy.project import Project, confine, local_files, read_payload
+from swarmd.deploy.project import Project, confine, read_payload
 from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import recipes
 from swarmd.deploy.ship.steps import with_images
@@ -45,6 +44,10 @@ class DataPlan:
     adopted: Paths = field(default_factory=dict)
     #: see `Project.root`
     root: Path | None = None
+    #: what reads the files; None for this machine's disk
+    project: Project | None = None
+    #: each mounted path of the whole project → its files, unless it is a volume
+    mounted: Mapping[str, Sequence[LocalFile]] = field(default_factory=dict, repr=False)
 
     @property
     def has_builds(self) -> bool:
@@ -55,7 +58,12 @@ class DataPlan:
         """The specs of `files.loaded`, or of that with other images.  Raises ComposeError."""
 
         def read(file: str, kind: str) -> bytes:
-            return self.files.data.get(file) or read_payload(self.root, file, kind)
+            own = (
+                self.project.read_payload
+                if self.project
+                else functools.partial(read_payload, self.root)
+            )
+            return self.files.data.get(file) or own(file, kind)
 
         specs = add_mounts(compose.specs(loaded, self.stack, read_data=read), self.kept)
         specs = tied(label_adopted(specs, self.adopted), self.groups)
@@ -130,11 +138,11 @@ def plan_data(
 
     @functools.cache
     def read_mount(mounted: str) -> list[LocalFile] | None:
-        return local_files(project.folder, mounted, find_covered(uses[mounted]))
+        return project.read_mount(mounted, find_covered(uses[mounted]))
 
     has_volume = functools.partial(_has_data_directory, project.name, swarm)
     chooser = FolderChooser(
-        project.name, swarm, read_mount, has_volume, os.path.isfile, project.is_private
+        project.name, swarm, read_mount, has_volume, project.is_file, project.is_private
     )
     folders = list(chooser.choose(loaded))
 
@@ -142,7 +150,9 @@ def plan_data(
         files = carried(source, project.name, read_mount, has_volume, folders, project.is_private)
         kept = keep_finder_files(files.loaded, project.name, swarm.services)
         kept = convert_private_configs(kept, project.is_private)
-        return DataPlan(project.name, swarm, replace(files, loaded=kept), root=project.root)
+        return DataPlan(
+            project.name, swarm, replace(files, loaded=kept), root=project.root, project=project
+        )
 
     plan, chosen = (
         make_plan(selected),
@@ -150,6 +160,10 @@ def plan_data(
     )
     whole = plan if selected.left_out == loaded.left_out else make_plan(loaded)
     specs = whole.specs(whole.files.loaded)
+    volumes = {folder.path for folder in whole.files.folders}
+    plan = replace(
+        plan, mounted={path: () if path in volumes else read_mount(path) or () for path in uses}
+    )
     return replace(plan, groups=groups(specs, swarm, chosen), whole=specs)
 
 

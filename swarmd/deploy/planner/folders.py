@@ -3,6 +3,7 @@
 import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -99,18 +100,21 @@ class FolderPlanner:
 
     def _plan_folder(self, folder: Folder, plan: DataPlan) -> FolderPlan:
         owner = find_owner(plan.files.loaded, plan.stack, folder) if plan.root else None
-        swarm, scan = self._swarm, scan_folder(self._project, folder, owner)
+        read = plan.project.scan if plan.project else partial(scan_folder, self._project)
+        swarm, scan = self._swarm, read(folder, owner)
         group = find_group(plan.groups, folder)
         deployed = self._list_deployed_versions(folder.volume)
         item = FolderPlan(
             folder=folder,
-            scan=scan,
+            scan=scan or Scan(),
             owner=owner,
             is_new=not (folder.volume in self._adopted or swarm.has_volume(folder.volume)),
             node_id=group.node_id if group else "",
             version=max(deployed.values(), default=""),
             obstacle=self._explain_obstacle(group),
         )
+        if scan is None:
+            return item
         if item.is_new:
             check_complete(item)
             item.is_seeded = not item.obstacle and _needs_seed(scan)

@@ -75,6 +75,8 @@ class Plan:
     #: those that the steps have given so far
     warnings: list[str] = field(default_factory=list)
     binds: Binds = field(default_factory=Binds)
+    #: the files as they were read
+    loaded: compose.Loaded | None = None
 
     @property
     def needs_build(self) -> bool:
@@ -186,15 +188,15 @@ def plan_project(
     """
     warnings: list[str] = []
     warn = record_warnings(SILENT._replace(warn=warn), warnings.append).warn
-    loaded, files = project.load(request.profiles, request.names)
-    wanted = chosen(loaded, request.names, with_dependencies=request.with_dependencies)
+    read, files = project.load(request.profiles, request.names)
+    wanted = chosen(read, request.names, with_dependencies=request.with_dependencies)
     deployed = request.deployed or facts.fetch_project(project.name)  # before all other facts
     swarm = replace(
         facts.look_at(project.name, request.ignored_nodes), protection=deployed.protection
     )
     if request.is_one_off:
-        _drop_waits(loaded, wanted)
-    loaded, binds, take_over = _plan_take_over(facts, project.name, loaded, swarm, request, warn)
+        _drop_waits(read, wanted)
+    loaded, binds, take_over = _plan_take_over(facts, project.name, read, swarm, request, warn)
     if take_over:
         loaded, swarm = take_over.loaded, take_over.swarm
     if request.no_build:
@@ -252,6 +254,7 @@ def plan_project(
         shared=shared,
         warnings=warnings,
         binds=binds,
+        loaded=read,
     )
 
 

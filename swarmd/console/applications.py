@@ -1,0 +1,111 @@
+"""What the page of a stack loads and asks for.  `chores` makes its plans, in the planner's process."""
+
+import hashlib
+import logging
+import re
+import tempfile
+from typing import Literal
+
+import msgspec
+
+from swarmd.compose.envfile import format_variables
+from swarmd.console.access import require
+from swarmd.console.client import Client, HttpError, Json
+from swarmd.console.stacks import DEPLOY_TIMEOUT_S, PLANNER_TIMEOUT_S, StackChange, run_planner
+from swarmd.deploy.sources import DeployedProject
+from swarmd.model.project import Source
+from swarmd.model.user import User, UserRole
+
+log = logging.getLogger(__name__)
+
+_REPOSITORY = re.compile(
+    r"(?:(\w+)://)?(?:[^/@]*@)?([\w.-]+)(:\d+(?=/))?[:/]([\w./~-]+?)(?:\.git)?/?"
+)
+
+
+class Chore(StackChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A change of a whole stack."""
+
+    action: Literal["stop", "start", "remove", "pull", "edit"]
+    #: see `stored.Edit`
+    texts: dict[str, str] = {}
+    variables: str | None = None
+    #: identifies the files from which the edit began
+    base: str = ""
+
+
+def identify_files(deployed: DeployedProject) -> str:
+    """The `base` of an edit."""
+    return hashlib.sha256(msgspec.json.encode(deployed.files, order="sorted")).hexdigest()
+
+
+def _link_repository(url: str) -> str:
+    """The address at which forges show a repository; empty for a path."""
+    if not (match := _REPOSITORY.fullmatch(url)):
+        return ""
+    scheme, host, port, path = match.groups("")
+    return (
+        f"{scheme}://{host}{port}/{path}"
+        if scheme in ("http", "https")
+        else f"https://{host}/{path}"
+    )
+
+
+async def _fetch(client: Client, stack: str) -> DeployedProject:
+    try:
+        found = await client.get(f"/swarmd/stacks/{stack}/project", {"files": "1"})
+    except HttpError as error:
+        if error.status != 404:
+            raise
+        found = {}  # the daemon is older than 0.5
+    return msgspec.convert(found, DeployedProject)
+
+
+async def describe_source(client: Client, stack: str) -> Json:
+    """Where the stack comes from, and whether the console can deploy it."""
+    deployed = await _fetch(client, stack)
+    branch = deployed.branch if deployed.source is Source.BRANCH else None
+    return {
+        "source": deployed.source,
+        "isCompose": deployed.is_compose,
+        "isEditable": deployed.source is Source.FILES and deployed.inputs is not None,
+        "branch": branch and {"name": branch.branch, "link": _link_repository(branch.url)},
+    }
+
+
+async def load_files(client: Client, stack: str) -> Json:
+    """The stack's Compose files and variables."""
+    deployed = await _fetch(client, stack)
+    files = {"base": identify_files(deployed), "texts": {f.name: f.text for f in deployed.files}}
+    if (inputs := deployed.inputs) is None:
+        return files
+    return {
+        **files,
+        "envFiles": inputs.env_files,
+        "variables": format_variables(inputs.variables),
+        "withheld": inputs.withheld,
+        "edited": inputs.edited,
+    }
+
+
+async def list_protections(client: Client) -> list[Json]:
+    """How well the data of each service is protected."""
+    found = await client.get("/swarmd/operations", {"protection": "1"})
+    if "Protections" not in found:
+        raise HttpError(404, "The leader's swarmd is too old. Upgrade it on all managers.")
+    return list(found["Protections"])
+
+
+async def run(client: Client, user: User, chore: Chore, *, is_applied: bool) -> Json:
+    """Plan the change, or apply the plan that the user has seen."""
+    require(user, UserRole.OPERATE if chore.action in ("stop", "start") else UserRole.DEPLOY)
+    if is_applied != bool(chore.version):
+        raise HttpError(400, "Plan the change first, and send the plan's version to apply it.")
+    with tempfile.TemporaryDirectory(prefix="swarmd-chore-") as folder:
+        timeout_s = DEPLOY_TIMEOUT_S if is_applied else PLANNER_TIMEOUT_S
+        output = await run_planner(client, {"chore": chore}, folder, timeout_s)
+    if output["plan"] is None:
+        raise HttpError(400, output["notes"][-1])
+    if is_applied:
+        log.info("%s applied %s to the stack %s", user.name, chore.action, chore.stack)
+    return dict(output["plan"])

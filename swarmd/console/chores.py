@@ -1,0 +1,204 @@
+"""Plans and applies the changes of a whole stack, in the process of `planner`.
+
+Applying plans again, and goes on only if it arrives at the plan that the user has seen.
+"""
+
+import graphlib
+import hashlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+import msgspec
+
+from swarmd.client.http import Client, Json, filters, path
+from swarmd.client.planned import PlannedClient
+from swarmd.client.polling import poll
+from swarmd.console.applications import Chore, identify_files
+from swarmd.console.projects import compute_version
+from swarmd.defaults import STOP_GRACE
+from swarmd.deploy.down import external_objects
+from swarmd.deploy.messages import SILENT
+from swarmd.deploy.remove import name_of, remove_all
+from swarmd.deploy.request import Request
+from swarmd.deploy.revision import DeploymentClient, terms_of
+from swarmd.deploy.sources import DeployedProject
+from swarmd.deploy.stored import Edit, load_stored, plan_stored
+from swarmd.errors import PreconditionError
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.project import Source
+from swarmd.model.rollout import PullPolicy
+from swarmd.model.settings import BACKUP, BACKUP_COMMAND, DEPENDS_ON, is_one_off
+from swarmd.model.spec import SECOND
+
+#: In the order of their removal.
+_KINDS = ("service", "secret", "config", "network")
+_POLL_INTERVAL_S = 0.3
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Plan:
+    apply: Callable[[], object]
+    risks: Sequence[str] = ()
+    lines: Sequence[str] = ()
+    differences: Sequence[Json] = ()
+    #: what the user agrees to
+    terms: object
+
+
+def run(client: Client, job: Json) -> Json:
+    """Return the plan of a `Chore`; with its `version`, apply it.  Raises SwarmError."""
+    chore = msgspec.convert(job, Chore)
+    plan = _PLANNERS[chore.action](client, chore)
+    version = hashlib.sha256(msgspec.json.encode([chore.action, plan.terms])).hexdigest()
+    if not chore.version:
+        shown = {"lines": plan.lines, "differences": plan.differences}
+        return {**shown, "risks": list(dict.fromkeys(plan.risks)), "version": version}
+    if chore.version != version:
+        raise PreconditionError("The stack has changed since this plan. Show the plan again.")
+    plan.apply()
+    return {}
+
+
+def _fetch_project(client: Client, stack: str) -> DeployedProject:
+    found = client.get(path("swarmd", "stacks", stack, "project"), {"files": "1"})
+    return msgspec.convert(found, DeployedProject)
+
+
+def _list_members(client: Client, stack: str, kind: str) -> list[Json]:
+    return client.list(f"/{kind}s", filters({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
+
+
+def _plan_deployment(client: Client, chore: Chore) -> _Plan:
+    deployed, is_edit = _fetch_project(client, chore.stack), chore.action == "edit"
+    if is_edit and chore.base != identify_files(deployed):
+        raise PreconditionError(
+            "Other files were deployed since you began. Copy your changes, and press Discard to see them."
+        )
+    edit = Edit(texts=chore.texts, variables=chore.variables) if is_edit else Edit()
+    pull, warnings = "" if is_edit else PullPolicy.ALWAYS, list[str]()
+    request = Request(deployed=deployed, pull=pull, remove_orphans=is_edit)
+    plan = plan_stored(client, chore.stack, edit, request, warnings.append)
+    differences = plan.preview(warnings.append).outcome()["Differences"]
+    message = "edited in the console" if is_edit else "pulled in the console"
+    return _Plan(
+        risks=[*plan.list_warnings(), *warnings],
+        lines=list(plan.describe()),
+        differences=differences,
+        terms=compute_version(differences),
+        apply=lambda: plan.apply(terms_of(message, is_atomic=False, timeout=0), SILENT),
+    )
+
+
+def _list_in_start_order(client: Client, stack: str) -> list[Json]:
+    members = _list_members(client, stack, "service")
+    services = {name_of(s): s for s in members if not is_one_off(s["Spec"]["Labels"])}
+    if not services:
+        raise PreconditionError(f"{stack} has no services.")
+    needs = {
+        name: [
+            need.partition(":")[0]
+            for need in service["Spec"]["Labels"].get(DEPENDS_ON, "").split(",")
+        ]
+        for name, service in sorted(services.items())
+    }
+    try:
+        order = list(graphlib.TopologicalSorter(needs).static_order())
+    except graphlib.CycleError:
+        order = list(needs)
+    return [services[name] for name in order if name in services]
+
+
+def _describe_anonymous(client: Client, services: Sequence[Json], state: str = "") -> list[str]:
+    listed = client.get("/swarmd/volumes")
+    volumes = (v for v in listed["Volumes"] if v["IsAnonymous"] and state in ("", v["State"]))
+    users = {task.partition(".")[0] for volume in volumes for task in volume["UsedBy"]}
+    risks = [
+        f"{name} loses the data of a volume without a name, because its next task gets an empty one."
+        for name in map(name_of, services)
+        if name in users
+    ]
+    return risks + [
+        f"{node['Hostname']} does not answer. Volumes without a name would be lost there."
+        for node in listed["Missing"]
+    ]
+
+
+def _await_stop(client: Client, service: Json) -> None:
+    """So that it can finish with what it depends on.  A silent node must not keep the rest running."""
+    grace = service["Spec"]["TaskTemplate"]["ContainerSpec"].get("StopGracePeriod", STOP_GRACE)
+    for tasks in poll(
+        lambda: client.list("/tasks", filters({"service": [service["ID"]]})),
+        interval_s=_POLL_INTERVAL_S,
+        timeout_s=(2 * grace + STOP_GRACE) / SECOND,
+    ):
+        if not any(task["Status"]["State"] in ("starting", "running") for task in tasks):
+            return
+
+
+def _plan_order(client: Client, chore: Chore) -> _Plan:
+    services, is_stop = _list_in_start_order(client, chore.stack), chore.action == "stop"
+    risks = _describe_anonymous(client, services, "" if is_stop else "idle")
+    if is_stop:
+        services.reverse()
+        risks += [
+            f"{name_of(service)} gets no backups until it starts: a dump needs its task."
+            for service in services
+            if all(map(service["Spec"]["Labels"].get, (BACKUP, BACKUP_COMMAND)))
+        ]
+    planned = PlannedClient(client.host)
+    targets = [path("swarmd", "services", service["ID"], chore.action) for service in services]
+    for target in targets:
+        planned.post(target)
+
+    def apply() -> None:
+        for service, target in zip(services, targets, strict=True):
+            client.post(target)
+            if is_stop and DEPENDS_ON in service["Spec"]["Labels"]:
+                _await_stop(client, service)
+
+    differences = planned.outcome()["Differences"]
+    return _Plan(risks=risks, differences=differences, terms=[targets, risks], apply=apply)
+
+
+def _plan_removal(client: Client, chore: Chore) -> _Plan:
+    deployed = _fetch_project(client, chore.stack)
+    external = external_objects(load_stored(chore.stack, deployed))
+    members = {
+        kind: [
+            m
+            for m in _list_members(client, chore.stack, kind)
+            if (kind, name_of(m)) not in external
+        ]
+        for kind in _KINDS
+    }
+
+    def remove(writer: Client, kinds: Sequence[str]) -> None:
+        failures: list[str] = []
+        for kind in kinds:
+            if remove_all(writer, kind, members[kind], SILENT._replace(warn=failures.append)):
+                raise PreconditionError("\n".join(failures))
+
+    remove(
+        planned := PlannedClient(client.host), _KINDS[:-1]
+    )  # the leader cannot plan that of a network
+    differences = [{**found, "Fields": []} for found in planned.outcome()["Differences"]]
+    risks = _describe_anonymous(client, members["service"])
+    if secrets := [found["Name"] for found in differences if found["Kind"] == "secret"]:
+        risks.append(f"No rollback brings these secrets back: {', '.join(secrets)}.")
+    if deployed.source is Source.BRANCH:
+        risks.append("New commits of its branch are no longer deployed.")
+    return _Plan(
+        risks=risks,
+        differences=differences,
+        terms=[compute_version(differences), risks],
+        apply=lambda: remove(DeploymentClient(client.host), _KINDS),
+    )
+
+
+_PLANNERS: Mapping[str, Callable[[Client, Chore], _Plan]] = {
+    "stop": _plan_order,
+    "start": _plan_order,
+    "remove": _plan_removal,
+    "pull": _plan_deployment,
+    "edit": _plan_deployment,
+}

@@ -1,0 +1,149 @@
+"""Decides what a revision keeps of a project besides its Compose files, for `stored`.
+
+It keeps no data of a secret, and no variable that only a secret or a build uses, or nothing at all.
+"""
+
+import os
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+
+from swarmd import compose
+from swarmd.compose import profiles
+from swarmd.compose.document import Json
+from swarmd.compose.envfile import format_variables, parse_as_compose
+from swarmd.deploy.planner.plan import Plan
+from swarmd.deploy.project import NAME_VARIABLE
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.project import Source
+from swarmd.model.stack import MountedFile, ProjectInputs, StackFile
+
+_VARIABLE = re.compile(r"\$\$|\$\{?([A-Za-z_]\w*)")
+_COMMENT = re.compile(r"^[ \t]*#.*\n?", re.MULTILINE)
+_SURROGATE = re.compile("[\ud800-\udfff]")
+
+
+def _parse(text: str, known: Mapping[str, str]) -> dict[str, str]:
+    try:
+        return parse_as_compose(text, known, name="", warn=lambda _: None)
+    except InvalidArgumentError:  # it has the format raw
+        return dict(re.findall(r"^[ \t]*([^#=\s]+)=(.*)", text, re.MULTILINE))
+
+
+def _list_mentioned(value: Json) -> Iterator[str]:
+    if isinstance(value, str):
+        yield from filter(None, _VARIABLE.findall(value))
+        if value.startswith("~"):
+            yield "HOME"
+    elif isinstance(value, dict):
+        yield from _list_mentioned(list(value.values()))
+    elif isinstance(value, list):
+        for item in value:
+            yield from _list_mentioned(item)
+
+
+def _list_deployed_parts(loaded: compose.Loaded) -> Iterator[Json]:
+    """The files as written, without builds.  An anchor counts where it is used."""
+    for document in loaded.documents:
+        for key, section in document.values.items():
+            if key == "services" and isinstance(section, dict):
+                for service in section.values():
+                    yield {**service, "build": None} if isinstance(service, dict) else None
+            elif key.startswith("x-swarmd") or not key.startswith("x-"):
+                yield section
+
+
+def find_used_variables(loaded: compose.Loaded, env_files: Iterable[str] = ()) -> set[str]:
+    """The names of the variables that go into the files' services, networks, volumes and configs."""
+    names = {profiles.VARIABLE, *_list_mentioned([*_list_deployed_parts(loaded), *env_files])}
+    for service in loaded.written["services"].values():
+        own = service.get("environment", {})
+        names.update(name for name in own if own[name] == loaded.environment.get(name))
+    return names | {config.get("environment", "") for config in loaded.written["configs"].values()}
+
+
+def _trim(text: str, wanted: Collection[str], variables: Mapping[str, str]) -> str:
+    """A file of variables without unused ones and comments, where old passwords tend to stay."""
+    values, bare = _parse(text, variables), _COMMENT.sub("", text)
+    used = {name: value for name, value in values.items() if name in wanted}
+    return bare if _parse(bare, variables) == used else format_variables(used)
+
+
+def _collect_inputs(plan: Plan, loaded: compose.Loaded) -> ProjectInputs:
+    project, used = plan.project, find_used_variables(loaded)
+    variables, parsed = project.variables, {file["Text"] for file in plan.files}
+    wanted = used.union(
+        *(
+            {*service.get("environment", ()), *service.get("labels", ())}
+            for service in loaded.written["services"].values()
+        )
+    )
+    read = {os.path.relpath(path, project.folder): text for path, text in project.read.items()}
+    env_files = {
+        name: _trim(text, wanted, variables) for name, text in read.items() if text not in parsed
+    }
+    used = find_used_variables(loaded, env_files.values())
+    mentioned = {*_list_mentioned([dict(document.values) for document in loaded.documents])}
+    mentioned |= {secret.get("environment", "") for secret in loaded.written["secrets"].values()}
+    implied = {**_parse(env_files.get(".env", ""), variables), NAME_VARIABLE: project.name}
+    kept = sorted(name for name in used & variables.keys() if implied.get(name) != variables[name])
+    return ProjectInputs(
+        folder=str(project.folder),
+        main_files=tuple(project.texts),
+        profiles=tuple(plan.request.profiles),
+        variables={name: variables[name] for name in kept},
+        withheld=tuple(sorted(mentioned & variables.keys() - used - implied.keys())),
+        env_files=env_files,
+        mounts={
+            path: tuple(
+                MountedFile(name=name, mode=mode, uid=uid, gid=gid, is_empty=not data)
+                for name, data, mode, uid, gid in files
+            )
+            for path, files in plan.data.mounted.items()
+        },
+        edited=tuple(project.edited),
+    )
+
+
+def list_files(plan: Plan) -> list[StackFile]:
+    """The plan's Compose files.  The first has the inputs, unless a branch or an app keeps those."""
+    first, *others = (StackFile(name=file["Name"], text=file["Text"]) for file in plan.files)
+    if plan.loaded and plan.request.source is Source.FILES and not plan.project.is_private(".env"):
+        inputs = _collect_inputs(plan, plan.loaded)
+        if not _SURROGATE.search("".join(_list_texts(inputs))):  # JSON cannot carry such bytes
+            first = StackFile(name=first.name, text=first.text, inputs=inputs)
+    return [first, *others]
+
+
+def _list_texts(inputs: ProjectInputs) -> Iterator[str]:
+    yield from (inputs.folder, *inputs.variables.values(), *inputs.env_files.values())
+    yield from (file.name for files in inputs.mounts.values() for file in files)
+
+
+def index_values(files: Sequence[StackFile]) -> dict[str, set[str]]:
+    """The text of each Compose file and the values of each variable, by the names of `edited`."""
+    found: dict[str, set[str]] = {}
+    for file in files:
+        found.setdefault(Path(file.name).name, set()).add("\n".join(file.text.strip().splitlines()))
+    if inputs := files[0].inputs:
+        of_files = (_parse(text, inputs.variables) for text in inputs.env_files.values())
+        for variables in (inputs.variables, *of_files):
+            for name, value in variables.items():
+                found.setdefault(name, set()).add(value)
+    return found
+
+
+def describe_undone_edits(plan: Plan) -> str:
+    """A clause on the edits in the console that the plan's files lack; empty if there are none."""
+    if (inputs := plan.deployed.inputs) is None:
+        return ""
+    old, new = index_values(plan.deployed.files), index_values(list_files(plan))
+    names = [
+        name for name in inputs.edited if name in inputs.withheld or old.get(name) != new.get(name)
+    ]
+    if not names:
+        return ""
+    return (
+        f"this replaces the console's edits of {', '.join(names)}. To keep them, first copy them "
+        f"from the console's page of {plan.project.name} into your files"
+    )

@@ -1,0 +1,206 @@
+"""A project as its last deployment has left it in the swarm, for a client without its folder.
+
+It reads no file and no variable of this machine.  Uploads, secrets, folders and builds stay as they
+are deployed: a placeholder stands for their data while the project is planned.
+"""
+
+import base64
+import errno
+import functools
+import os
+import re
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import NoReturn
+
+import msgspec
+
+from swarmd import compose
+from swarmd.client.http import Client
+from swarmd.client.payload_refs import named
+from swarmd.compose.envfile import EMPTIED_NOTE, parse_as_compose
+from swarmd.compose.interpolate import UNSET_NOTE
+from swarmd.compose.payloads import SECTIONS, StackPayloads
+from swarmd.compose.project.mounts import Folder, LocalFile
+from swarmd.deploy.inputs import find_used_variables, index_values
+from swarmd.deploy.pipeline import ProjectPlan, plan_project
+from swarmd.deploy.project import NAME_VARIABLE, Project
+from swarmd.deploy.request import Request
+from swarmd.deploy.sources import DeployedProject
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.model.project import Source
+from swarmd.model.stack import ProjectInputs, StackFile
+
+_PLACEHOLDER = "swarmd-keeps-the-deployed-value"
+_LINE = re.compile(r":\d+:")
+_USE_UP = "run `swarmd up` in the project's folder"
+
+
+class Edit(msgspec.Struct, frozen=True, kw_only=True):
+    """New texts for some of a stored project's files."""
+
+    #: of Compose files and files of variables, by name
+    texts: Mapping[str, str] = {}
+    #: all of `ProjectInputs.variables`, as a `.env`
+    variables: str | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _StoredProject(Project):
+    inputs: ProjectInputs = field(repr=False)
+    #: the Compose files, by the names that `load_files` gave them
+    files: Mapping[str, str] = field(repr=False)
+
+    def read_text(self, path: str) -> str:
+        relative = os.path.relpath(path, self.folder)
+        shown = os.path.normpath(Path(self.inputs.main_files[0]).parent / relative)
+        for text in (self.inputs.env_files.get(relative), *map(self.files.get, (shown, path))):
+            if text is not None:
+                return text
+        raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), relative)
+
+    def read_payload(self, _path: str, _kind: str, /) -> bytes:
+        return _PLACEHOLDER.encode()
+
+    def read_mount(self, path: str, _covered: Collection[str], /) -> list[LocalFile]:
+        if path not in self.inputs.mounts:
+            _refuse_mount(os.path.relpath(path, self.folder))
+        return [
+            LocalFile(
+                file.name,
+                b"" if file.is_empty else _PLACEHOLDER.encode(),
+                file.mode,
+                file.uid,
+                file.gid,
+            )
+            for file in self.inputs.mounts[path]
+        ]
+
+    def is_file(self, path: str) -> bool:
+        return any(not file.name for file in self.inputs.mounts.get(path, ()))
+
+    def scan(self, _folder: Folder, _owner: tuple[int, int] | None, /) -> None:
+        return None
+
+
+def _refuse_mount(name: str) -> NoReturn:
+    raise PreconditionError(
+        f"this mount of {name} needs files that the swarm lacks: mount a named volume, or {_USE_UP}"
+    )
+
+
+def _refuse(warning: str) -> NoReturn:
+    raise InvalidArgumentError(warning)
+
+
+def _open(stack: str, files: Sequence[StackFile], edited: Collection[str] = ()) -> _StoredProject:
+    inputs, texts = files[0].inputs, {file.name: file.text for file in files}
+    assert inputs is not None
+    if not inputs.main_files or not texts.keys() >= set(inputs.main_files):
+        raise PreconditionError(f"the swarm lacks some files of {stack}: {_USE_UP}")
+    own = {**inputs.variables, NAME_VARIABLE: stack}
+    dotenv = parse_as_compose(
+        inputs.env_files.get(".env", ""), own, name=".env", warn=lambda _: None
+    )
+    return _StoredProject(
+        name=stack,
+        folder=Path(inputs.folder),
+        texts={name: texts[name] for name in inputs.main_files},
+        variables={**dict.fromkeys(inputs.withheld, _PLACEHOLDER), **dotenv, **own},
+        edited=sorted({*inputs.edited, *edited}),
+        inputs=inputs,
+        files=texts,
+    )
+
+
+def load_stored(stack: str, deployed: DeployedProject) -> compose.Loaded | None:
+    """The deployed files, if the swarm has their inputs.  Raises SwarmError."""
+    if (inputs := deployed.inputs) is None:
+        return None
+    return _open(stack, deployed.files).load(inputs.profiles)[0]
+
+
+def _apply_edit(stack: str, files: Sequence[StackFile], edit: Edit) -> _StoredProject:
+    inputs = files[0].inputs
+    assert inputs is not None
+    if unknown := edit.texts.keys() - inputs.env_files.keys() - {file.name for file in files}:
+        raise InvalidArgumentError(f"{stack} has no file {min(unknown)}: to add one, {_USE_UP}")
+    variables = inputs.variables
+    if edit.variables is not None:
+        variables = parse_as_compose(edit.variables, {}, name="variables", warn=_refuse)
+    env_files = {name: edit.texts.get(name, text) for name, text in inputs.env_files.items()}
+    inputs = msgspec.structs.replace(inputs, variables=variables, env_files=env_files)
+    edited = [
+        StackFile(name=file.name, text=edit.texts.get(file.name, file.text), inputs=inputs)
+        for file in files
+    ]
+    old, new = index_values(files), index_values(edited)
+    return _open(stack, edited, {name for name in {*old, *new} if old.get(name) != new.get(name)})
+
+
+def _check_variables(project: _StoredProject, old: compose.Loaded, new: compose.Loaded) -> None:
+    """An empty password must not go live, and a value that is not kept must not seem to be."""
+    known = {_LINE.sub("", note.text) for note in old.notes}
+    for note in new.notes:
+        if note.text.endswith((UNSET_NOTE, EMPTIED_NOTE)) and _LINE.sub("", note.text) not in known:
+            _refuse(note.text.replace(UNSET_NOTE, "is not set: add it to the variables"))
+    used = find_used_variables(new, project.inputs.env_files.values())
+    for name in sorted(used):
+        if project.variables.get(name) == _PLACEHOLDER:
+            _refuse(f"the swarm has not kept the value of {name}: add it to the variables")
+    used |= {secret.get("environment", "") for secret in new.written["secrets"].values()}
+    for name in sorted(project.inputs.variables.keys() - used):
+        if project.variables[name] != old.environment.get(name):
+            _refuse(f"no service uses {name}: add `{name}: ${{{name}}}` to the environment of one")
+
+
+def _list_sources(stack: str, loaded: compose.Loaded) -> dict[tuple[str, str], str | None]:
+    return {
+        (kind, entry.get("name") or f"{stack}_{key}"): entry.get("file") or entry.get("environment")
+        for kind, section in SECTIONS.items()
+        for key, entry in loaded.model[section].items()
+    }
+
+
+def _keep_data(
+    client: Client, changed: Collection[tuple[str, str]], specs: compose.StackSpecs
+) -> compose.StackSpecs:
+    """An update without data keeps the deployed data.  Those that are `changed` have another source."""
+
+    def keep(payloads: StackPayloads) -> StackPayloads:
+        encoded, kept = base64.b64encode(_PLACEHOLDER.encode()).decode(), dict(payloads.specs)
+        names = [name for name, spec in kept.items() if spec.get("Data") == encoded]
+        existing = named(client, payloads.kind, names)
+        for name in names:
+            if name not in existing or (payloads.kind, name) in changed:
+                raise PreconditionError(
+                    f"the swarm lacks the data for {payloads.kind} {name}: {_USE_UP}"
+                )
+            kept[name] = {**kept[name], "Data": ""}
+        return replace(payloads, specs=kept)
+
+    return replace(specs, secrets=keep(specs.secrets), configs=keep(specs.configs))
+
+
+def plan_stored(
+    client: Client, stack: str, edit: Edit, request: Request, warn: Callable[[str], None]
+) -> ProjectPlan:
+    """Plan the files of `request.deployed` with an edit.  Raises SwarmError."""
+    deployed = request.deployed
+    assert deployed is not None
+    if deployed.source is not Source.FILES:
+        raise PreconditionError(f"{stack} {deployed.describe_source()}: change it there")
+    if (old := load_stored(stack, deployed)) is None:
+        raise PreconditionError(f"the swarm lacks the variables of {stack}: {_USE_UP} once")
+    project = _apply_edit(stack, deployed.files, edit)
+    new = project.load(project.inputs.profiles)[0]
+    _check_variables(project, old, new)
+    request = replace(request, no_build=True, profiles=project.inputs.profiles)
+    plan = plan_project(client, project, request, warn)
+    for item in plan.folders.items:
+        if not any(plan.data.swarm.users(item.folder.volume)):
+            _refuse_mount(item.folder.shown)
+    changed = dict(_list_sources(stack, new).items() - _list_sources(stack, old).items())
+    plan = plan.with_specs(functools.partial(_keep_data, client, changed))
+    return replace(plan, data=replace(plan.data, files=replace(plan.data.files, lines=())))

@@ -1,0 +1,37 @@
+"""Which of a stack's revisions has the files that it runs now.  Pure."""
+
+import re
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from swarmd.model.stack import StackFile
+from swarmd.stacks.content import ROLLBACK, revisions
+from swarmd.stacks.recording import catch_up, limit_files
+from swarmd.store.entry import Change, PutStackRevision
+from swarmd.store.view import View
+
+_WHOLE_ROLLBACK = re.compile(rf"{ROLLBACK} to (\d+)$")
+
+
+def find_files(view: View, stack: str) -> tuple[StackFile, ...]:
+    """The files of the last deployment that was not taken back; none if that is no longer kept."""
+    target = None
+    for revision in reversed(revisions(view, stack)):
+        if target is not None and revision.number > target:
+            continue
+        if revision.files or revision.source:
+            return revision.files
+        if match := _WHOLE_ROLLBACK.search(revision.action):
+            target = int(match[1])
+    return ()
+
+
+def refresh_files(view: View, stack: str, files: Sequence[StackFile]) -> list[Change]:
+    """A deployment that changes nothing makes no revision, so the newest gets a project's files."""
+    files, kept = limit_files(view, files), revisions(view, stack)
+    if not (kept and files and files[0].inputs) or files == find_files(view, stack):
+        return []
+    if any(isinstance(change, PutStackRevision) for change in catch_up(view, stack)):
+        return []  # that revision has been taken back
+    return [PutStackRevision(record=replace(kept[-1], files=files))]

@@ -1,0 +1,193 @@
+"""The console changes a project without its folder, and loses nothing that `up` has sent."""
+
+import json
+import shutil
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from swarmd.client.http import Client
+from swarmd.compose.envfile import format_variables
+from swarmd.console import chores
+from swarmd.console.applications import identify_files
+from swarmd.errors import SwarmError
+from swarmd.sim.workloads.client import Client as SimClient
+from swarmd.sim.workloads.data import set_up_backups
+from swarmd.stacks.content import revisions
+from tests.unit.advice.conftest import Site
+from tests.unit.advice.test_daily import run
+
+pytestmark = pytest.mark.slow
+
+UP = "swarmd up -d"
+COMPOSE = """name: blog
+include: [db/compose.yaml]
+services:
+  web:
+    image: busybox:${TAG}
+    depends_on: [db]
+    env_file: web.env
+    environment: [FROM_SHELL, "TITLE=${TITLE}"]
+    secrets: [key, token]
+    volumes: ["./conf:/conf:ro", "../outside.pem:/pem:ro", "${PWD}/site:/site:rw"]
+secrets:
+  key: {file: key.txt}
+  token: {environment: TOKEN}
+"""
+FILES = {
+    "compose.yaml": COMPOSE,
+    "db/compose.yaml": "services: {db: {image: busybox, volumes: ['data:/data']}}\nvolumes: {data: }",
+    ".env": "TAG=1\nTITLE='a $5 \"blog\"'\nTOKEN=hidden-token\nUNUSED=hidden-unused\n",
+    "web.env": "# OLD=hidden-comment\nLEVEL=info\n",
+    "key.txt": "hidden-key",
+    "conf/run.sh": "echo",
+    "conf/empty": "",
+    "site/index.html": "hello",
+    "../outside.pem": "hidden-pem",
+}
+
+
+@pytest.fixture(autouse=True)
+def _deploy(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    folder = site.folder / "blog"
+    for name, text in FILES.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+    monkeypatch.chdir(folder)
+    Path("conf/run.sh").chmod(0o755)
+    Path("../outside.pem").chmod(0o600)
+    for name, text in {"DOCKER_CONFIG": folder, "PWD": folder, "FROM_SHELL": "laptop"}.items():
+        monkeypatch.setenv(name, str(text))
+    run(site, UP)
+    site.user.wait(20)
+
+
+def connect() -> Client:
+    return Client("unix:///simulated")
+
+
+def plan(action: str, **fields: object) -> dict:
+    base = identify_files(chores._fetch_project(connect(), "blog"))
+    return chores.run(connect(), {"stack": "blog", "action": action, "base": base, **fields})
+
+
+def do(site: Site, action: str, **fields: object) -> dict:
+    site.user.turn_to(site.swarm.first)
+    shown = plan(action, **fields)
+    plan(action, **fields, version=shown["version"])
+    site.user.wait(30)
+    return shown
+
+
+def change(old: str, new: str) -> dict:
+    assert old in COMPOSE
+    return {"texts": {"compose.yaml": COMPOSE.replace(old, new)}}
+
+
+def set_variables(**values: str) -> dict:
+    kept = chores._fetch_project(connect(), "blog").inputs.variables
+    return {"variables": format_variables({**kept, **values})}
+
+
+def read_container(name: str = "blog_web") -> dict:
+    return connect().get(f"/services/{name}")["Spec"]["TaskTemplate"]["ContainerSpec"]
+
+
+def test_an_edit_changes_only_what_it_names(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    before = read_container()
+    monkeypatch.chdir(site.folder)
+    monkeypatch.setenv("FROM_SHELL", "console")
+    shutil.rmtree("blog")
+    Path("outside.pem").write_text("the console's own")
+    assert plan("edit", **set_variables())["differences"] == []
+    do(site, "edit", texts={"web.env": "LEVEL=debug"})
+    do(site, "edit", **set_variables(TITLE="new"))
+    assert read_container() == {**before, "Env": ["FROM_SHELL=laptop", "LEVEL=debug", "TITLE=new"]}
+    run(site, "swarmd stack rollback -d blog")
+    assert "TITLE=new" not in set_variables()["variables"]
+    assert plan("edit")["differences"] == []
+
+
+def test_no_secret_and_no_unused_variable_is_kept(site: Site) -> None:
+    before = read_container()["Secrets"]
+    do(site, "edit", **set_variables(TOKEN="hidden-new"))
+    assert [s["SecretName"] for s in read_container()["Secrets"] if s not in before] == [
+        "blog_token"
+    ]
+    kept = msgspec.json.encode(revisions(site.swarm.first.daemon.view(), "blog")).decode()
+    assert "laptop" in kept
+    assert "hidden" not in kept
+    assert "laptop" not in json.dumps(connect().get("/swarmd/stacks/blog/revisions/1"))
+
+
+def test_what_the_swarm_lacks_is_refused_and_never_read_here() -> None:
+    Path("other").write_text("A=1")
+    for fields, refusal in [
+        (change("env_file: web.env", f"env_file: {Path.cwd()}/other"), "other not found"),
+        (change("db/compose.yaml", "other"), "other not found"),
+        (change("key.txt", "other"), "lacks the data for secret blog_key"),
+        (change("./conf:", "./other:"), "needs files that the swarm lacks"),
+        (change("/conf:ro", "/conf:rw"), "needs files that the swarm lacks"),
+        (change("${TITLE}", "${DOCKER_CONFIG}"), "DOCKER_CONFIG is not set"),
+        (change("${TITLE}", "${TOKEN}"), "has not kept the value of TOKEN"),
+        (change("FROM_SHELL", "TOKEN"), "has not kept the value of TOKEN"),
+        (set_variables(NEW="1"), "no service uses NEW"),
+        ({"texts": {"../x": ""}}, "has no file"),
+        ({"base": "older"}, "since you began"),
+        ({"version": "older"}, "since this plan"),
+    ]:
+        with pytest.raises(SwarmError, match=refusal):
+            plan("edit", **fields)
+
+
+def test_up_asks_before_it_undoes_an_edit(site: Site) -> None:
+    do(site, "edit", **set_variables(TITLE="new"), **change("name: blog", "name: blog # mine"))
+    assert "console's edits of TITLE, compose.yaml" in run(site, UP, 1)
+    Path("compose.yaml").write_text(COMPOSE.replace("name: blog", "name: blog # mine"))
+    assert "console's edits of TITLE." in run(site, UP, 1)
+    Path(".env").write_text(FILES[".env"] + "TITLE=new")
+    assert "console" not in run(site, UP)
+    Path(".env").write_text(FILES[".env"] + "TITLE=newer")
+    run(site, UP)
+    do(site, "edit", **set_variables(TITLE="newest"))
+    run(site, f"{UP} --replace")
+    assert "TITLE=newer" in read_container()["Env"]
+
+
+def test_a_pull_deploys_the_new_image_of_a_tag(site: Site) -> None:
+    before, digest = read_container(), "sha256:" + "7" * 64
+    site.swarm.first.engine.registry.tags["busybox:1"] = digest
+    assert [found["Name"] for found in do(site, "pull")["differences"]] == ["blog_web"]
+    assert read_container() == {**before, "Image": f"busybox:1@{digest}"}
+
+
+def test_stop_start_and_removal_keep_the_data(site: Site) -> None:
+    assert len(do(site, "stop")["differences"]) == 2
+    assert site.find_hosts() == []
+    do(site, "start")
+    assert len(site.find_hosts()) == 2
+    assert "blog_key" in do(site, "remove")["risks"][0]
+    assert site.find_hosts() == connect().list("/secrets") == []
+    assert {"blog_data", "blog_dir.site"} <= site.swarm.first.engine.volumes.keys()
+
+
+def judge() -> tuple[str, str]:
+    listed = connect().get("/swarmd/operations", {"protection": "1"})["Protections"]
+    return next(
+        (found["Level"], found["Reason"]) for found in listed if found["Service"] == "blog_db"
+    )
+
+
+def test_protection_follows_the_copies_and_not_the_labels(site: Site) -> None:
+    site.swarm.loop.run_until_complete(set_up_backups(SimClient(site.world), site.swarm.first))
+    update = "swarmd service update -d --no-resolve-image blog_db"
+    assert judge() == ("unsaved", "it has no backup")
+    run(site, "swarmd volume backup blog_db")
+    assert judge() == ("ageing", "no further backup is scheduled")
+    run(site, f"{update} --backup @daily")
+    assert judge() == ("saved", "if h1 dies, you have to restore it")
+    run(site, f"{update} --failover-max-loss 48h")
+    assert judge()[0] == "saved"
+    run(site, f"{update} --mount-add src=more,dst=/more")
+    assert judge() == ("unsaved", "its last backup lacks volume more")
