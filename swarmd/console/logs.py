@@ -103,4 +103,7 @@ async def tail(kind: str, client: Client, name: str) -> list[str]:
 async def tail_node(client: Client, node: str) -> list[str]:
     """The last lines of a node's daemon."""
     found = await client.get(f"/swarmd/nodes/{node}/logs", {"tail": str(_TAIL)})
-    return [entry["Text"] for entry in found["Entries"]]
+    return [
+        " ".join([entry["Event"], *map("=".join, entry["Fields"].items())])
+        for entry in found["Entries"]
+    ]

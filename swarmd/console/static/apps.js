@@ -1,6 +1,6 @@
 // The catalogue's apps, and the form that installs one.
 import { call, useLoaded } from "./api.js";
-import { Change } from "./plan.js";
+import { Change, Lines } from "./plan.js";
 import { Dialog, Heading, href, html, includes, Loading, Search, Table, useEffect, useState } from "./ui.js";
 
 const drawEffect = ({ lines, needs }) => html`
@@ -11,7 +11,7 @@ const drawEffect = ({ lines, needs }) => html`
       ${reasons.map(({ description }) => html`<p class="muted">${description}</p>`)}
     </div>`)}
   </section>`}
-  <ul>${lines.map((line) => html`<li class=${line.startsWith(" ") ? "nested" : null}>${line}</li>`)}</ul>`;
+  <${Lines} lines=${lines} />`;
 
 function Install({ app, stacks, onClose, onInstalled }) {
   const [{ parameters, error }, setForm] = useState({});

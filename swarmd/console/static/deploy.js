@@ -1,5 +1,5 @@
 // Deploys a Compose file that was dropped on the page or chosen, with the files that it names.
-import { Change } from "./plan.js";
+import { Change, Lines } from "./plan.js";
 import { html } from "./ui.js";
 
 const MAX_FILES = 200;
@@ -44,7 +44,7 @@ function suggestedName({ path, file }) {
 
 const drawLines = ({ lines }) => lines?.length > 0 && html`
   <p>This stack is a Compose project, and is deployed as by <code>swarmd up</code>.</p>
-  <ul>${lines.map((line) => html`<li class=${line.startsWith(" ") ? "nested" : null}>${line}</li>`)}</ul>`;
+  <${Lines} lines=${lines} />`;
 
 export function Deploy({ files, stacks, onFiles, onClose }) {
   const candidates = files

@@ -1,10 +1,8 @@
 // The lists of objects, each with the services that use it.
 import { useLoaded } from "./api.js";
-import { Revisions } from "./history.js";
 import { cores, NodeState } from "./node.js";
-import { Problems } from "./problems.js";
 import {
-  Alert, Badge, byName, bytes, count, Empty, Heading, href, html, includes, Loading, Missing, NodeLink,
+  Alert, Badge, byName, bytes, count, Heading, href, html, includes, NodeLink,
   Replicas, Search, ServiceLink, Table, time, useFirst, useState,
 } from "./ui.js";
 
@@ -33,7 +31,7 @@ export const modeText = ({ mode, limits, schedule }) =>
 const usedBy = (swarm, table, key) => (row) =>
   html`<${ServiceLinks} services=${swarm.services.filter((one) => one[table].includes(row[key]))} />`;
 
-const serviceColumns = {
+export const serviceColumns = {
   Name: (one) => html`<${ServiceLink} service=${one} />`,
   Tasks: (one) => html`<${Replicas} service=${one} />`,
   Mode: modeText,
@@ -41,14 +39,14 @@ const serviceColumns = {
   Ports: (one) => one.ports.join(", "),
 };
 
-const networkColumns = (swarm) => ({
+export const networkColumns = (swarm) => ({
   Name: (one) => one.name,
   Type: (one) => [one.driver, ...one.flags].join(", "),
   Subnets: (one) => html`<code>${one.subnets.join(", ")}</code>`,
   "Used by": usedBy(swarm, "networks", "id"),
 });
 
-const payloadColumns = (swarm, table) => ({
+export const payloadColumns = (swarm, table) => ({
   Name: (one) => one.name,
   Updated: (one) => html`<time>${time(one.updated)}</time>`,
   "Used by": usedBy(swarm, table, "name"),
@@ -73,7 +71,7 @@ export const Nodes = ({ swarm }) => html`<${List} noun="node" rows=${swarm.nodes
 }} />`;
 
 /** Also the removed stacks whose revisions are kept. */
-const useStacks = (swarm) => useLoaded("/stacks", { stamp: [swarm.services.length, swarm.networks.length], everyMs: 10000 });
+export const useStacks = (swarm) => useLoaded("/stacks", { stamp: [swarm.services.length, swarm.networks.length], everyMs: 10000 });
 
 function totals(services, isRemoved) {
   if (isRemoved && !services.length) return html`<${Badge} tone="plain" text="removed" />`;
@@ -95,23 +93,4 @@ export function Stacks({ swarm }) {
     Revised: (one) => listed.get(one.name)?.RevisedAt && html`<time>${time(listed.get(one.name).RevisedAt)}</time>`,
     Services: (one) => html`<${ServiceLinks} services=${one.services} />`,
   }} /><${Alert} text=${error && `Removed stacks cannot be loaded. ${error}`} />`;
-}
-
-export function Stack({ swarm, may, id }) {
-  const own = (rows) => rows.filter((row) => encodeURIComponent(row.stack) === id);
-  const services = own(swarm.services);
-  const { data, error } = useStacks(swarm);
-  const listed = data?.find((one) => encodeURIComponent(one.Name) === id);
-  const name = services[0]?.stack ?? listed?.Name;
-  if (!name) return data ? html`<${Missing} kind="stack" />` : html`<${Loading} error=${error} />`;
-  const section = (title, rows, columns) =>
-    rows.length > 0 && html`<section><h2>${title}</h2><${Table} rows=${rows} columns=${columns} /></section>`;
-  return html`<${Heading} title=${name} badge=${totals(services, listed?.IsRemoved)} facts=${["stack", count(services.length, "service")]} />
-    ${listed?.IsRemoved && !services.length && html`<${Empty}>This stack was removed. A rollback to an earlier revision restores it, except for its secrets.<//>`}
-    <${Problems} swarm=${swarm} may=${may} concerns=${(one) => one.stack === name} />
-    <section><h2>Revisions</h2><${Revisions} stack=${id} stamp=${services.map((one) => one.stamp)} may=${may} /></section>
-    ${section("Services", services, serviceColumns)}
-    ${section("Networks", own(swarm.networks), networkColumns(swarm))}
-    ${section("Secrets", own(swarm.secrets), payloadColumns(swarm, "secrets"))}
-    ${section("Configs", own(swarm.configs), payloadColumns(swarm, "configs"))}`;
 }

@@ -1,4 +1,4 @@
-// The logs of all replicas in one list, ordered by time.
+// The logs of a service's replicas, or of a stack's services, in one list, ordered by time.
 import { useEvent, useStream } from "./api.js";
 import {
   Alert, colour, count, html, includes, Search, time, useLayoutEffect, useMemo, useRef, useState,
@@ -7,9 +7,9 @@ import {
 const MAX_KEPT = 10000;
 const MAX_SHOWN = 1000;
 const FLUSH_MS = 200;
-const ESCAPES = /\x1b\[[0-9;?]*[A-Za-z]/g;
+export const ESCAPES = /\x1b\[[0-9;?]*[A-Za-z]/g;
 
-function useLines(service) {
+function useLines(path) {
   const [lines, setLines] = useState([]);
   const [error, setError] = useState("");
   const buffer = useRef({ lines: [], serial: 0 }).current;
@@ -18,12 +18,12 @@ function useLines(service) {
     buffer.lines = buffer.lines.sort((a, b) => (a.time > b.time) - (a.time < b.time)).slice(-MAX_KEPT);
     setLines([...buffer.lines]);
   }
-  useStream(`/services/${service.id}/logs`, (message) => {
+  useStream(path, (message) => {
     setError(message.error);
     if (message.reset) buffer.lines = [];
-    for (const { time: at, task, text } of message.lines ?? []) {
+    for (const { time: at, task, service, text } of message.lines ?? []) {
       const stamp = Date.parse(at) ? at : new Date().toISOString();
-      buffer.lines.push({ key: buffer.serial++, time: stamp, task, text: text.replace(ESCAPES, "") });
+      buffer.lines.push({ key: buffer.serial++, time: stamp, task, service, text: text.replace(ESCAPES, "") });
     }
     buffer.timer ??= setTimeout(flush, FLUSH_MS);
   });
@@ -40,14 +40,17 @@ const Line = ({ line, name, style, search }) => useMemo(() => html`<div>
   <time class="muted">${time(line.time)}</time><b style=${style}>${name}</b><span>${marked(line.text, search)}</span>
 </div>`, [line, name, style, search]);
 
-export function Logs({ service, tasks }) {
-  const [live, error] = useLines(service);
+export const Logs = ({ service, tasks }) =>
+  html`<${LogView} path="/services/${service.id}/logs" by="task" names=${new Map(tasks.map((task) => [task.id, task.name]))} />`;
+
+/** `names` has the name for each id that lines have under the key `by`. */
+export function LogView({ path, by, names }) {
+  const [live, error] = useLines(path);
   const [frozen, setFrozen] = useState(null);
   const [search, setSearch] = useState("");
   const view = useRef();
-  const names = new Map(tasks.map((task) => [task.id, task.name]));
   const colours = new Map([...new Set(names.values())].map((name, index) => [name, colour(index)]));
-  const nameOf = (line) => names.get(line.task) ?? line.task?.slice(0, 12) ?? "swarmd";
+  const nameOf = (line) => names.get(line[by]) ?? line.task?.slice(0, 12) ?? "swarmd";
   const matching = (frozen ?? live).filter((line) => includes(`${nameOf(line)} ${line.text}`, search));
   const letters = [...colours.keys()].reduce((most, name) => Math.max(most, name.length), 0);
   function follow() {

@@ -1,4 +1,5 @@
-// The swarm at a glance: what is wrong, then each node with its tasks.
+// The swarm at a glance: what is wrong, the applications, then each node with its tasks.
+import { Applications, useProtections } from "./applications.js";
 import { MeterKey, Meters, NodeState, nodeState, useUsage } from "./node.js";
 import { Problems } from "./problems.js";
 import { Recent } from "./recent.js";
@@ -85,6 +86,7 @@ function Nodes({ swarm, shown }) {
 
 export function Overview({ swarm, may }) {
   const [search, setSearch] = useState("");
+  const protections = useProtections(swarm);
   const [legend, more] = useFirst(swarm.services.filter((one) => includes(one.name, search)), 10);
   const shown = swarm.nodes.flatMap((node) => {
     if (includes(node.name, search)) return { node, tasks: node.tasks };
@@ -97,7 +99,7 @@ export function Overview({ swarm, may }) {
     `${count(swarm.tasks.filter((task) => task.state === "running").length, "task")} running`,
     !swarm.problems.length && "no problems",
   ];
-  const recent = html`<${Recent} key="recent" swarm=${swarm} />`;
+  const recent = html`<${Recent} key="recent" swarm=${swarm} protections=${protections} />`;
   return html`<${Heading} title="Overview" facts=${facts}>
       <${Search} label="Filter nodes and services" value=${search} onChange=${setSearch} />
     <//>
@@ -105,7 +107,9 @@ export function Overview({ swarm, may }) {
     ${!swarm.services.length && html`<${Empty}>
       There are no services yet. ${may("deploy") && "Drop a Compose file on this page to deploy it."}
     <//>`}
+    <${Applications} ...${{ swarm, search, protections }} />
     ${swarm.nodes.length > MAX_ABOVE && recent}
+    ${swarm.services.some(({ stack }) => stack) && html`<h2>Nodes</h2>`}
     <div class="links legend">${legend.map((service) => html`<span key=${service.id}>
       <${ServiceLink} service=${service} />${" "}
       <span class="muted">${service.jobState ? "job" : `${service.running}/${service.desired}`}</span>

@@ -78,6 +78,7 @@ export function Change({ title, verb, endpoint, build, effect, describe, advice,
     <section aria-live="polite">${plan && html`
       <p class="muted">This is the plan. Nothing has changed yet. ${plan.notes && "See the warnings at its end."}</p>
       ${down.length > 0 && html`<p class="alert"><b>${new Intl.ListFormat("en").format(down)} will be down.</b></p>`}
+      ${plan.risks?.map((text) => html`<p class="alert warn">${text}</p>`)}
       ${advice?.(onClose)}
       ${typeof effect === "function" ? effect(plan) : effect && html`<p>${effect}</p>`}
       ${describe?.(plan)}
@@ -99,11 +100,17 @@ export function Change({ title, verb, endpoint, build, effect, describe, advice,
 }
 
 /** A button that opens a `Change`. */
-export function ChangeButton({ label, kind, ...change }) {
+export function ChangeButton({ label, kind, isHidden, ...change }) {
   const [isOpen, setOpen] = useState(false);
-  return html`<button type="button" class=${kind} onClick=${() => setOpen(true)}>${label ?? change.verb}</button>
+  return html`<button type="button" class=${kind} hidden=${isHidden} onClick=${() => setOpen(true)}>${label ?? change.verb}</button>
     ${isOpen && html`<${Change} ...${change} onClose=${() => setOpen(false)} />`}`;
 }
+
+export const Lines = ({ lines }) => html`<ul>${lines.map((line) => html`<li class=${line.startsWith(" ") ? "nested" : null}>${line}</li>`)}</ul>`;
+
+/** A button that changes a whole stack. */
+export const Chore = ({ stack, action, request, ...rest }) => html`<${ChangeButton} title="${rest.verb} ${stack}" ...${rest}
+  endpoint="/api/chores" build=${(values) => ({ stack, action, ...request, ...values })} describe=${Lines} />`;
 
 /** A button that changes a service or node. `request` is an object, or a function of the form's values. */
 export function Action({ title, target, request, ...rest }) {

@@ -1,4 +1,7 @@
-// The leader's list of problems: each incident with its cause, its effects and the next command.
+// The leader's list of problems: each incident with its cause, its log lines, its effects and the next step.
+import { useLoaded } from "./api.js";
+import { ESCAPES } from "./logs.js";
+import { Action } from "./plan.js";
 import { offerBackup } from "./slots.js";
 import { href, html, time, useFirst } from "./ui.js";
 
@@ -7,11 +10,63 @@ function Title({ problem: { page, target, text } }) {
   return page && location.hash !== link ? html`<a href=${link}>${text}</a>` : text;
 }
 
-const Next = ({ problem, button }) => html`<div class="next">
-  <span class="muted">Next:</span> ${button}${button && html`<span class="muted">${" or "}</span>`}<code>${problem.command}</code>
-</div>`;
+/** The kinds of problems on which a service's page has more to say. */
+export const EXPLAINED = ["replicas", "crash-loop", "job", "deployment"];
 
-function Incident({ problem, effects, hasCommands, button }) {
+/** The page that shows what a command would print, as its label and path. */
+function findPage({ swarm, may, problem: { command, kind, stack } }, service) {
+  const pages = [
+    [/^service logs/, service && ["Show the whole log", "services", service.id, "logs"]],
+    [/^service explain/, service && EXPLAINED.includes(kind) && ["Show why", "services", service.id]],
+    [/^service explain/, stack && ["failover", "mirror"].includes(kind) && ["Show its data", "stacks", stack, "data"]],
+    [/^service ps/, service && ["Show the tasks", "services", service.id, "tasks"]],
+    [/^service inspect/, service && may("operate") && ["Show the spec", "services", service.id, "spec"]],
+    [/^history/, service && ["Show the changes", "services", service.id, "history"]],
+    [/^stack history/, stack && ["Show the revisions", "stacks", stack]],
+    [/^volume (ls|ps)/, swarm.isWhole && ["Show the volumes", "volumes"]],
+    [/^route ls/, ["Show the routes", "routes"]],
+    [/^node ls/, ["Show the nodes", "nodes"]],
+    [/^token ls/, may("administer") && ["Show the tokens", "tokens"]],
+  ];
+  return pages.find(([pattern, page]) => page && pattern.test(command.replace("swarmd ", "")))?.[1];
+}
+
+function offerAction({ swarm, may, problem }, service) {
+  const [verb, request, effect] = {
+    abort: ["Abort", { action: "steer", verb: "abort" }, "The service returns to its last good version."],
+    run: ["Run now", { action: "restart" }],
+  }[problem.command.match(/^swarmd service (abort|run) /)?.[1]] ?? [];
+  return verb && service && may("operate") ? html`<${Action} ...${{ verb, request, effect }} target=${service} />` : offerBackup(swarm, may, problem);
+}
+
+/** A button. Only what needs a shell stays a command. */
+function Next(props) {
+  const { swarm, problem } = props;
+  const service = problem.page === "services" && swarm.byId.get(problem.target);
+  const action = offerAction(props, service);
+  const [label, ...path] = findPage(props, service) ?? [];
+  if (!action && label && location.hash === href(...path)) return null;
+  return html`<div class="next">${action || (label ? html`<a class="button" href=${href(...path)}>${label}</a>`
+    : html`<span class="muted">Next:</span> <code>${problem.command}</code>`)}</div>`;
+}
+
+function findTail({ swarm, may, problem: { command, cause, kind, page, target } }) {
+  const [, noun, name] = command.match(/^swarmd (service|node) logs .* (\S+)$/) ?? [];
+  if (page === "nodes") return noun && target && may("administer") && `/nodes/${target}/tail`;
+  if (noun === "service" && name !== swarm.byId.get(target)?.name) return `/tasks/${name}/tail`;
+  const words = cause.split(/[^\w-]/);
+  const service = swarm.byId.get(target) ?? swarm.services.find((found) => found.stack === target && words.includes(found.name));
+  return service && (noun || ["job", "deployment"].includes(kind)) && `/services/${service.id}/tail`;
+}
+
+function Tail({ path }) {
+  const { data, error } = useLoaded(path, { everyMs: 15000 });
+  if (data?.length) return html`<pre aria-label="Last log lines" tabindex="0">${data.join("\n").replace(ESCAPES, "")}</pre>`;
+  return error && html`<p class="muted">Its log cannot be loaded. ${error}</p>`;
+}
+
+function Incident({ swarm, may, problem, effects, hasCommands }) {
+  const tail = [problem, ...effects].map((found) => findTail({ swarm, may, problem: found })).find(Boolean);
   const [shown, more] = useFirst(effects, 3);
   return html`<article class=${problem.severity === "critical" ? "bad" : "warn"}>
     <div class="row">
@@ -19,10 +74,11 @@ function Incident({ problem, effects, hasCommands, button }) {
       <small class="muted">${problem.severity}${problem.since && `, since ${time(problem.since)}`}</small>
     </div>
     ${problem.cause && html`<p>${problem.cause}</p>`}
-    <${Next} problem=${problem} button=${button} />
+    ${tail && html`<${Tail} path=${tail} />`}
+    <${Next} ...${{ swarm, may, problem }} />
     <ul aria-label="Effects">${shown.map((one) => html`<li key=${one.key}>
       <${Title} problem=${one} />${one.cause && html`<span class="muted"> · ${one.cause}</span>`}
-      ${hasCommands && html`<${Next} problem=${one} />`}
+      ${hasCommands && html`<${Next} ...${{ swarm, may }} problem=${one} />`}
     </li>`)}</ul>${more}
   </article>`;
 }
@@ -37,6 +93,6 @@ export function Problems({ swarm, may, concerns }) {
   });
   const [shown, more] = useFirst(incidents, 3);
   return html`<section class="problems" aria-label="Problems" aria-live="polite">
-    ${shown.map((one) => html`<${Incident} key=${one.problem.key} ...${one} button=${offerBackup(swarm, may, one.problem)} />`)}${more}
+    ${shown.map((one) => html`<${Incident} key=${one.problem.key} ...${one} ...${{ swarm, may }} />`)}${more}
   </section>`;
 }

@@ -1,5 +1,6 @@
 // The overview's last deployments, runs of jobs, and backups.
 import { useLoaded } from "./api.js";
+import { Level } from "./applications.js";
 import { changedText, Outcome } from "./history.js";
 import { Alert, Badge, bytes, href, html, Replicas, time } from "./ui.js";
 
@@ -46,7 +47,7 @@ const ofJob = (job) => ({
 });
 
 function ofBackup({ Slot, Phase, Since, Text, Backup }, swarm) {
-  const tone = { done: "good", failed: "bad" }[Phase];
+  const tone = { done: Slot ? "good" : "plain", failed: "bad" }[Phase];
   return {
     name: Slot || "the swarm's state",
     link: swarm.isWhole && href("volumes"),
@@ -57,7 +58,12 @@ function ofBackup({ Slot, Phase, Since, Text, Backup }, swarm) {
   };
 }
 
-export function Recent({ swarm }) {
+const ofUnsaved = ({ Service, Stack }) =>
+  ({ name: Service, link: Stack && href("stacks", Stack, "data"), badge: html`<${Level} level="unsaved" />`, isFailed: true });
+
+export function Recent({ swarm, protections }) {
+  const unsaved = protections.data?.filter((found) => found.Level === "unsaved") ?? [];
+  const isMisleading = ({ Slot, Phase }) => Phase === "done" && unsaved.some(({ Service }) => Slot.startsWith(`${Service}.`));
   const jobs = swarm.services.filter((one) => one.jobState);
   const alone = swarm.services.filter((one) => !one.jobState && !one.stack);
   const stamp = swarm.services.map((one) => [one.stamp[0], one.running >= one.desired]);
@@ -67,7 +73,7 @@ export function Recent({ swarm }) {
     <${Card} title="Last deployments" error=${deployed.error} empty="Nothing is deployed."
       rows=${deployed.data?.map(ofRevision).concat(alone.map(ofService))} />
     <${Card} title="Last jobs" rows=${jobs.map(ofJob)} empty="There are no jobs." />
-    <${Card} title="Last backups" rows=${backups.data?.map((one) => ofBackup(one, swarm))} error=${backups.error}
-      empty="No backup has run." />
+    <${Card} title="Last backups" error=${backups.error} empty="No backup has run."
+      rows=${backups.data?.filter((backup) => !isMisleading(backup)).map((backup) => ofBackup(backup, swarm)).concat(unsaved.map(ofUnsaved))} />
   </div>`;
 }

@@ -6,7 +6,7 @@ import { modeText, stackLink } from "./lists.js";
 import { Logs } from "./logs.js";
 import { usagePeriodMs } from "./node.js";
 import { Action } from "./plan.js";
-import { Problems } from "./problems.js";
+import { EXPLAINED, Problems } from "./problems.js";
 import { Routes } from "./routes.js";
 import { Runs } from "./runs.js";
 import { Slots, useSlots } from "./slots.js";
@@ -23,9 +23,6 @@ function refusals(nodes) {
     return `${names}${same.length > 3 ? ` and ${same.length - 3} more` : ""}: ${text}`;
   });
 }
-
-/** The kinds of problems on which a service's explanation has more to say. */
-const EXPLAINED = ["replicas", "crash-loop", "job", "deployment"];
 
 function Why({ service }) {
   const { data } = useLoaded(`/services/${service.id}/explain`, { stamp: service.stamp });

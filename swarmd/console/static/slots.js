@@ -114,7 +114,7 @@ function describeLatest({ operations }) {
   const [latest] = operations.filter((operation) => operation.Action !== "prune")
     .sort((a, b) => hasEnded(a) - hasEnded(b) || Date.parse(b.Since) - Date.parse(a.Since));
   if (!latest) return null;
-  const tone = { done: "good", failed: "bad" }[latest.Phase] ?? "warn";
+  const tone = { done: latest.Action === "backup" ? "good" : "plain", failed: "bad" }[latest.Phase] ?? "warn";
   return html`<div><${Badge} text="${latest.Action} ${hasEnded(latest) || latest.Phase === "queued" ? latest.Phase : "under way"}" tone=${tone} />
     ${" "}${latest.Text === latest.Phase ? time(latest.Since) : latest.Text.replace(/^failed: /, "")}
     ${latest.Warnings?.map((text) => ` Warning: ${text}.`)}</div>`;

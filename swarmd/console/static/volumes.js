@@ -6,7 +6,7 @@ import {
   useFirst, useState,
 } from "./ui.js";
 
-const TONES = { "in use": "good", idle: "plain", done: "good", failed: "bad" };
+const TONES = { "in use": "plain", idle: "plain", done: "plain", failed: "bad" };
 
 const key = (volume) => `${volume.NodeID}/${volume.Name}`;
 const hostname = (one) => one.Hostname || one.NodeID;

@@ -1,0 +1,211 @@
+"""A week's chores on a project, in Chromium.  The days build on each other, so they are one test.
+
+Each page has to fit a phone too.  The test's folder gets pictures of both widths.
+"""
+
+import re
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Browser, Page, expect
+
+from tests.browser import checked_page, confirm, console, follow, press, sees
+from tests.real.pools import cleaning_pools, run_on
+from tests.real.s3 import s3
+from tests.real.swarm import LONGEST_S, RealSwarm
+
+pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
+
+COMPOSE = """services:
+  web:
+    image: busybox
+    command: /serve.sh
+    init: true
+    restart: always
+    depends_on: [db]
+    ports: ["8080:80"]
+    environment:
+      TITLE: ${TITLE}
+    secrets: [key]
+    volumes: ["./serve.sh:/serve.sh:ro"]
+  db:
+    image: busybox
+    command: sh -c 'echo ready for queries; exec sleep 1000000'
+    init: true
+    restart: always
+    volumes: ["data:/data"]
+volumes:
+  data:
+secrets:
+  key: {environment: KEY}
+"""
+SERVE = """#!/bin/sh
+echo "serving ${TITLE:?the title is empty}"
+echo "$TITLE $(cat /run/secrets/key)" > /var/www/index.html
+exec httpd -f -p 80 -h /var/www
+"""
+OVERFLOWS = (
+    "[...document.querySelectorAll('html, dialog')].some(e => e.scrollWidth > e.clientWidth)"
+)
+PHONE, DESK = {"width": 390, "height": 844}, {"width": 1280, "height": 800}
+
+
+@dataclass
+class Week:
+    swarm: RealSwarm
+    page: Page
+    folder: Path
+
+    def look(self, name: str) -> None:
+        """The chores go on at a phone's width."""
+        for size in (DESK, PHONE):
+            self.page.set_viewport_size(size)
+            self.page.screenshot(path=self.folder / f"{name}-{size['width']}.png")
+            assert not self.page.evaluate(OVERFLOWS), (name, size)
+
+    def agree(self, planned: str, verb: str) -> None:
+        expect(self.page.get_by_role("dialog")).to_contain_text("This is the plan")
+        self.look(f"plan-{verb.lower().replace(' ', '-')}")
+        confirm(self.page, planned, verb)
+
+    def type(self, command: str, status: int = 0) -> str:
+        return run_on(self.swarm, 1, f"cd {self.folder}/blog && {command}", status)
+
+    def await_page(self, text: str) -> None:
+        curl = f"curl -sm 5 --noproxy '*' {self.swarm.ip(1)}:8080 || true"
+        self.swarm.eventually(f"the site says {text}", lambda: text in self.type(curl))
+
+    def await_state(self, text: str) -> None:
+        expect(self.page.locator(".heading").get_by_text(text, exact=True)).to_be_visible()
+
+    def set_title(self, title: str) -> None:
+        follow(self.page, "Files")
+        self.page.get_by_text("Show the variables").click()
+        variables = self.page.get_by_label("Variables")
+        expect(variables).to_have_value(re.compile(r"^TITLE=\w+\n$"))
+        variables.fill(f"TITLE={title}")
+        self.look("files")
+        press(self.page, "Show plan")
+        self.agree("TITLE", "Deploy")
+
+
+def look_around(week: Week) -> None:
+    page, address = week.page, f"{week.swarm.ip(1)}:8080"
+    card = page.get_by_role("region", name="blog", exact=True)
+    expect(card).to_have_text(re.compile("healthy.*busybox:latest.*no backup"))
+    expect(card.get_by_role("link", name=address)).to_have_attribute("href", f"http://{address}")
+    backups = page.get_by_role("region", name="Last backups")
+    expect(backups).to_contain_text("blog_dbno backup")
+    expect(backups.locator(".good")).to_have_count(0)
+    week.look("overview")
+    follow(page, "blog")
+    sees(page, "1: deploy")
+    week.look("status")
+    follow(page, "Logs")
+    sees(page, "webserving Monday")
+    sees(page, "dbready for queries")
+    week.look("logs")
+
+
+def change_a_variable(week: Week) -> None:
+    week.set_title("Tuesday")
+    week.await_page("Tuesday opensesame")
+    expect(
+        week.page.get_by_role("row").filter(has_text="2: deploy").locator(".good")
+    ).to_be_visible()
+    assert "console's edits of TITLE" in week.type("swarmd up", 1)
+
+
+def make_a_mistake(week: Week) -> None:
+    week.set_title("")
+    sees(week.page, "is taken back")
+    expect(week.page.get_by_label("Last log lines").first).to_contain_text("the title is empty")
+    week.await_page("Tuesday opensesame")
+    week.look("problem")
+    expect(week.page.get_by_role("region", name="Problems")).not_to_contain_text("Next:")
+
+
+def edit_the_file(week: Week) -> None:
+    page = week.page
+    follow(page, "Files")
+    page.get_by_label("compose.yaml").fill(COMPOSE.replace("ports:", "prots:"))
+    press(page, "Show plan")
+    expect(page.get_by_role("dialog")).to_contain_text("compose.yaml:8")
+    week.look("typo")
+    press(page, "Cancel")
+    page.get_by_label("compose.yaml").fill(COMPOSE.replace("${TITLE}", "after ${TITLE}"))
+    follow(page, "Logs")
+    follow(page, "Files")
+    press(page, "Show plan")
+    week.agree("after Tuesday", "Deploy")
+    week.await_page("after Tuesday opensesame")
+    week.await_state("healthy")
+
+
+def stop_and_start(week: Week) -> None:
+    press(week.page, "Stop")
+    week.agree("blog_db.1 stops", "Stop")
+    week.await_state("stopped")
+    press(week.page, "Start")
+    week.agree("blog_db.1 starts", "Start")
+    week.await_state("healthy")
+
+
+def protect_and_restore(week: Week) -> None:
+    page = week.page
+    week.type("swarmd exec -T db touch /data/post")
+    follow(page, "Data")
+    sees(page, "it has no backup")
+    week.look("data")
+    press(page, "Back up")
+    week.agree("saves", "Back up")
+    week.await_state("backup ageing")
+    week.await_state("healthy")
+    week.look("protected")
+    week.type("swarmd exec -T db rm /data/post")
+    press(page, "Restore")
+    expect(page.get_by_role("dialog")).to_contain_text("ago")
+    press(page, "Show plan")
+    week.agree("This replaces the data", "Restore")
+    listing = "swarmd exec -T db ls /data || true"
+    week.swarm.eventually("the post is back", lambda: "post" in week.type(listing), 180)
+
+
+def remove(week: Week) -> None:
+    press(week.page, "Remove")
+    week.agree("blog_key", "Remove")
+    week.await_state("removed")
+    week.look("removed")
+    assert "blog_data" in week.type("swarmd volume ls")
+
+
+def test_a_week_needs_no_shell(hosts: RealSwarm, browser: Browser, tmp_path: Path) -> None:
+    hosts.reset()
+    hosts.form(managers=3)
+    (project := tmp_path / "blog").mkdir()
+    (project / "compose.yaml").write_text(COMPOSE)
+    (project / ".env").write_text("TITLE=Monday\nKEY=opensesame\n")
+    (project / "serve.sh").write_text(SERVE)
+    (project / "serve.sh").chmod(0o755)
+    with (
+        cleaning_pools(hosts),
+        s3(hosts, tmp_path) as store,
+        console(hosts.daemons[2].url) as served,
+        checked_page(browser, 2 * LONGEST_S) as page,
+    ):
+        week = Week(hosts, page, tmp_path)
+        page.goto(served.url)
+        week.type(f"swarmd secret create store {store.secret_file}")
+        week.type(f"swarmd swarm update --backup-to {store.location} --backup-secret store")
+        week.type("swarmd up")
+        for chore in (
+            look_around,
+            change_a_variable,
+            make_a_mistake,
+            edit_the_file,
+            stop_and_start,
+            protect_and_restore,
+            remove,
+        ):
+            chore(week)
