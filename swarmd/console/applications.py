@@ -18,6 +18,11 @@ from swarmd.model.user import User, UserRole
 
 log = logging.getLogger(__name__)
 
+#: Of the actions that need another role than deploy.
+_ROLES = {
+    **dict.fromkeys(("stop", "start"), UserRole.OPERATE),
+    **dict.fromkeys(("protect", "unprotect"), UserRole.ADMINISTER),
+}
 _REPOSITORY = re.compile(
     r"(?:(\w+)://)?(?:[^/@]*@)?([\w.-]+)(:\d+(?=/))?[:/]([\w./~-]+?)(?:\.git)?/?"
 )
@@ -26,7 +31,7 @@ _REPOSITORY = re.compile(
 class Chore(StackChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A change of a whole stack."""
 
-    action: Literal["stop", "start", "remove", "pull", "edit"]
+    action: Literal["stop", "start", "remove", "pull", "edit", "protect", "unprotect"]
     #: see `stored.Edit`
     texts: dict[str, str] = {}
     variables: str | None = None
@@ -68,6 +73,7 @@ async def describe_source(client: Client, stack: str) -> Json:
     return {
         "source": deployed.source,
         "isCompose": deployed.is_compose,
+        "hasProtection": bool(deployed.protection),
         "isEditable": deployed.source is Source.FILES and deployed.inputs is not None,
         "branch": branch and {"name": branch.branch, "link": _link_repository(branch.url)},
     }
@@ -98,7 +104,7 @@ async def list_protections(client: Client) -> list[Json]:
 
 async def run(client: Client, user: User, chore: Chore, *, is_applied: bool) -> Json:
     """Plan the change, or apply the plan that the user has seen."""
-    require(user, UserRole.OPERATE if chore.action in ("stop", "start") else UserRole.DEPLOY)
+    require(user, _ROLES.get(chore.action, UserRole.DEPLOY))
     if is_applied != bool(chore.version):
         raise HttpError(400, "Plan the change first, and send the plan's version to apply it.")
     with tempfile.TemporaryDirectory(prefix="swarmd-chore-") as folder:

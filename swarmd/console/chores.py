@@ -18,6 +18,7 @@ from swarmd.console.projects import compute_version
 from swarmd.defaults import STOP_GRACE
 from swarmd.deploy.down import external_objects
 from swarmd.deploy.messages import SILENT
+from swarmd.deploy.protect import apply_protection, end_protection, plan_protection
 from swarmd.deploy.remove import name_of, remove_all
 from swarmd.deploy.request import Request
 from swarmd.deploy.revision import DeploymentClient, terms_of
@@ -27,8 +28,9 @@ from swarmd.errors import PreconditionError
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.project import Source
 from swarmd.model.rollout import PullPolicy
-from swarmd.model.settings import BACKUP, BACKUP_COMMAND, DEPENDS_ON, is_one_off
+from swarmd.model.settings import BACKUP, BACKUP_COMMAND, BACKUP_TO, DEPENDS_ON, is_one_off
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.protection import Options
 
 #: In the order of their removal.
 _KINDS = ("service", "secret", "config", "network")
@@ -37,6 +39,7 @@ _POLL_INTERVAL_S = 0.3
 
 @dataclass(frozen=True, kw_only=True)
 class _Plan:
+    #: may return a list of sentences for the user
     apply: Callable[[], object]
     risks: Sequence[str] = ()
     lines: Sequence[str] = ()
@@ -49,14 +52,16 @@ def run(client: Client, job: Json) -> Json:
     """Return the plan of a `Chore`; with its `version`, apply it.  Raises SwarmError."""
     chore = msgspec.convert(job, Chore)
     plan = _PLANNERS[chore.action](client, chore)
-    version = hashlib.sha256(msgspec.json.encode([chore.action, plan.terms])).hexdigest()
+    version = hashlib.sha256(
+        msgspec.json.encode([chore.action, plan.terms], order="sorted")
+    ).hexdigest()
     if not chore.version:
         shown = {"lines": plan.lines, "differences": plan.differences}
         return {**shown, "risks": list(dict.fromkeys(plan.risks)), "version": version}
     if chore.version != version:
         raise PreconditionError("The stack has changed since this plan. Show the plan again.")
-    plan.apply()
-    return {}
+    result = plan.apply()
+    return {"lines": result if isinstance(result, list) else []}
 
 
 def _fetch_project(client: Client, stack: str) -> DeployedProject:
@@ -195,10 +200,39 @@ def _plan_removal(client: Client, chore: Chore) -> _Plan:
     )
 
 
+def _plan_protection(client: Client, chore: Chore) -> _Plan:
+    plan = plan_protection(client, chore.stack, Options())
+    has_repository = (client.get("/swarm")["Spec"].get("Labels") or {}).get(BACKUP_TO)
+    first = (
+        "This makes no backups, because the swarm has no repository. Its password has to be kept "
+        f"outside the swarm, so run `swarmd protect -p {chore.stack} --backup-to LOCATION` once."
+    )
+
+    def apply() -> list[str]:
+        status = apply_protection(client, chore.stack, plan, Options(), SILENT.progress)
+        return [*status.outcomes, *status.exposures]
+
+    # A pool's size follows the free space, which changes all the time.
+    terms = [[pool.node for pool in plan.pools], plan.moves, plan.settings]
+    risks = plan.costs if has_repository else [first, *plan.costs]
+    return _Plan(risks=risks, lines=plan.lines, terms=terms, apply=apply)
+
+
+def _plan_protection_end(client: Client, chore: Chore) -> _Plan:
+    return _Plan(
+        risks=["The backups, mirrors and fail-overs that the protection has added will end."],
+        lines=["The data, the pools and all backups so far stay."],
+        terms=(),
+        apply=lambda: end_protection(client, chore.stack),
+    )
+
+
 _PLANNERS: Mapping[str, Callable[[Client, Chore], _Plan]] = {
     "stop": _plan_order,
     "start": _plan_order,
     "remove": _plan_removal,
+    "protect": _plan_protection,
+    "unprotect": _plan_protection_end,
     "pull": _plan_deployment,
     "edit": _plan_deployment,
 }

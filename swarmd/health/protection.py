@@ -11,9 +11,11 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, failover_max_loss, home_label, is_one_off
-from swarmd.model.storage.coverage import describe_unsaved_mounts, list_data_mounts
+from swarmd.model.spec import Mount
+from swarmd.model.storage.coverage import list_data_mounts, list_dumped_mounts, list_uncopied_mounts
 from swarmd.model.storage.operation import Action, operation_id
 from swarmd.model.storage.volumes import home_slot
+from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.volumes.failover import find_fence, forecast
@@ -51,15 +53,23 @@ def list_protections(view: View, now: Timestamp) -> Iterator[Protection]:
         if slot <= max(1, view.spec(owner).replicas, view.scaled_spec(owner).replicas):
             homes.setdefault(owner.name, []).append((owner, slot, node))
     for spec in map(view.spec, view.services().values()):
-        if is_one_off(spec.labels) or not list_data_mounts(spec):
+        if is_one_off(spec.labels) or all(map(_is_of_system, list_data_mounts(spec))):
             continue
         owner_name = home_slot(spec.labels, spec.name, 1)[0]
         verdicts = [_judge(view, *home, now) for home in homes.get(owner_name, ())]
         verdicts = verdicts or [(Level.UNSAVED, "it has no backup")]
-        verdicts += [(Level.UNSAVED, text) for text in describe_unsaved_mounts(spec)]
+        verdicts += [
+            (Level.UNSAVED, f"backups leave out {mount.target}, which is no named local volume")
+            for mount in list_uncopied_mounts(spec)
+            if not (_is_of_system(mount) or mount in list_dumped_mounts(spec))
+        ]
         level, reason = min(verdicts, key=lambda verdict: list(Level).index(verdict[0]))
         stack = spec.labels.get(NAMESPACE_LABEL, "")
         yield Protection(service=spec.name, stack=stack, level=level, reason=reason)
+
+
+def _is_of_system(mount: Mount) -> bool:
+    return mount.type == "bind" and is_system_path(mount.source)
 
 
 def _judge(
@@ -68,7 +78,7 @@ def _judge(
     operation = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
     if not (operation and (backup := last_good(view, operation))):
         return Level.UNSAVED, "it has no backup"
-    with contextlib.suppress(PreconditionError):  # `describe_unsaved_mounts` names such a volume
+    with contextlib.suppress(PreconditionError):  # `list_uncopied_mounts` has such a volume
         volumes = slot_volumes(view, service, slot, home, writable_only=True, skip_binds=True)
         if missing := {volume.name for volume in volumes} - {*backup.filled, *backup.empty}:
             return Level.UNSAVED, f"its last backup lacks volume {min(missing)}"

@@ -3,7 +3,7 @@ import { call } from "./api.js";
 import { Alert, Badge, count, Dialog, Empty, html, shortenBuilt, useEffect, useFirst, useState } from "./ui.js";
 
 const STAY = "To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes";
-const COPY = "To move a task with its data, first run: swarmd volume move SLOT NODE";
+const COPY = "To move a task with its data, first run: swarmd volume move SERVICE.N NODE";
 
 export function Fields({ fields }) {
   const [shown, more] = useFirst(fields, 30);
@@ -33,6 +33,7 @@ function Difference({ one }) {
       ${one.Action && html`<${Badge} text=${one.Action} tone="plain" />`}
       ${one.Kind} ${one.Name}
     </h3>
+    ${one.Summary && html`<p>${one.Summary}</p>`}
     <${Fields} fields=${one.Fields} />
     ${one.CanaryShare != null && html`<p>The new version runs as a canary, with ${one.CanaryShare}% of the traffic. Old tasks run until you promote it.</p>`}
     <ul>${tasks.map((task) => html`<li>${move(task)}</li>`)}</ul>${more}
@@ -69,14 +70,14 @@ export function Change({ title, verb, endpoint, build, effect, describe, advice,
     else makePlan(Object.fromEntries(form));
   }
   useEffect(() => void (children || makePlan({})), []);
-  const isIdle = plan && !plan.differences.length && !effect;
+  const isIdle = plan && !plan.differences.length && !effect && !isDangerous;
   const down = plan?.differences.filter((difference) => difference.GoesDown).map((difference) => difference.Name) ?? [];
   // A double click must not apply the plan that its first click loaded.
   const ignoreDouble = (event) => event.detail > 1 && event.preventDefault();
   return html`<${Dialog} title=${title} onClose=${onClose}><form onSubmit=${submit}>
     <section hidden=${Boolean(plan)}>${children}</section>
     <section aria-live="polite">${plan && html`
-      <p class="muted">This is the plan. Nothing has changed yet. ${plan.notes && "See the warnings at its end."}</p>
+      <p class="muted">${isBusy ? "This is being carried out." : "This is the plan. Nothing has changed yet."} ${plan.notes && "See the warnings at its end."}</p>
       ${down.length > 0 && html`<p class="alert"><b>${new Intl.ListFormat("en").format(down)} will be down.</b></p>`}
       ${plan.risks?.map((text) => html`<p class="alert warn">${text}</p>`)}
       ${advice?.(onClose)}
@@ -89,7 +90,7 @@ export function Change({ title, verb, endpoint, build, effect, describe, advice,
     </section>
     <footer class="row">
       <${Alert} text=${error} />
-      <button type="button" onClick=${onClose}>Cancel</button>
+      <button type="button" onClick=${onClose}>${plan && isBusy ? "Close" : "Cancel"}</button>
       ${plan && children && html`<button type="button" onClick=${() => setState({})}>Back</button>`}
       <button class=${plan && (isDangerous || down.length) ? "primary danger" : "primary"} aria-disabled=${Boolean(isBusy)} onClick=${ignoreDouble}
         disabled=${isIdle}>

@@ -5,7 +5,7 @@ import { Files } from "./files.js";
 import { Revisions } from "./history.js";
 import { networkColumns, payloadColumns, serviceColumns, useStacks } from "./lists.js";
 import { LogView } from "./logs.js";
-import { Chore } from "./plan.js";
+import { Chore, Lines } from "./plan.js";
 import { Problems } from "./problems.js";
 import { Slots, useSlots } from "./slots.js";
 import { Alert, Badge, Empty, Heading, href, html, Loading, Missing, Table, useState } from "./ui.js";
@@ -25,15 +25,24 @@ function Status({ swarm, may, id, stack, services }) {
 const JointLog = ({ id, services }) => html`<${LogView} path="/stacks/${id}/logs" by="service"
   names=${new Map(services.map((service) => [service.id, shortName(service)]))} />`;
 
-function Data({ swarm, may, stack, protections: { data, error } }) {
+function Data({ swarm, may, stack, source, protections: { data, error } }) {
+  const [result, setResult] = useState();
   const slots = useSlots(swarm, true, (slot) => slot.service.stack === stack);
-  if (error || !data) return html`<${Loading} error=${error} />`;
+  if (!data) return html`<${Loading} error=${error} />`;
   const rows = data.filter((found) => found.Stack === stack);
-  return html`<${Table} rows=${rows} empty="No service of ${stack} writes to a volume." columns=${{
+  return html`<${Alert} text=${error && `This is out of date. ${error}`} />
+    <${Table} rows=${rows} empty="No service of ${stack} writes to a volume." columns=${{
       Service: (row) => shortName({ name: row.Service, stack }),
       Protection: (row) => html`<${Level} level=${row.Level} />`,
       Status: (row) => html`<p class="sentence">${row.Reason || "it has a backup, and goes on elsewhere if its host dies"}.</p>`,
     }} />
+    ${result?.lines.length > 0 && html`<section class="card" role="status"><${Lines} lines=${result.lines} /></section>`}
+    ${may("administer") && rows.length > 0 && html`<div class="row">
+      <${Chore} stack=${stack} action="protect" verb="Protect" kind="primary" isHidden=${findWorst(rows) === "protected"} onApplied=${setResult}
+        effect="The first copies take some minutes, and go on if you close this." />
+      <${Chore} stack=${stack} action="unprotect" verb="End protection" title="End the protection of ${stack}" isDangerous
+        isHidden=${!source?.hasProtection} onApplied=${setResult} />
+    </div>`}
     <${Slots} ...${{ swarm, may, ...slots }} />`;
 }
 
