@@ -24,7 +24,7 @@ _ROLES = {
     **dict.fromkeys(("protect", "unprotect"), UserRole.ADMINISTER),
 }
 _REPOSITORY = re.compile(
-    r"(?:(\w+)://)?(?:[^/@]*@)?([\w.-]+)(:\d+(?=/))?[:/]([\w./~-]+?)(?:\.git)?/?"
+    r"(?:(\w+)://)?(?:[^/@]*@)?([\w.-]+)(:\d+(?=/))?[:/](?!//)([\w./~-]+?)(?:\.git)?/?"
 )
 
 

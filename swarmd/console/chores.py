@@ -83,7 +83,13 @@ def _plan_deployment(client: Client, chore: Chore) -> _Plan:
     pull, warnings = "" if is_edit else PullPolicy.ALWAYS, list[str]()
     request = Request(deployed=deployed, pull=pull, remove_orphans=is_edit)
     plan = plan_stored(client, chore.stack, edit, request, warnings.append)
-    differences = plan.preview(warnings.append).outcome()["Differences"]
+    outcome = plan.preview(warnings.append).outcome(needs_of=chore.stack)
+    differences = outcome["Differences"]
+    # Somebody with fewer rights may have stored files that were never deployed.
+    warnings += (
+        f"{need['Object']} gets access beyond its stack: {need['Grant'] or need['Field']}"
+        for need in outcome["Needs"]
+    )
     message = "edited in the console" if is_edit else "pulled in the console"
     return _Plan(
         risks=[*plan.list_warnings(), *warnings],

@@ -7,7 +7,8 @@ const OBJECTS = "service,node,network,secret,config,swarm";
 const OWN_PRINCIPALS = new Map([["control", "leader"], ["membership", "leader"], ["volume operations", "leader"], ["dispatcher", ""]]);
 
 /** A user's name is only what a client claims, so the client stays beside it. */
-export function who(principal) {
+export function who(whole) {
+  const principal = whole.replace(/(\(uid=\d+\))?@unix$/, "").replace(/\buid=0$/, "root").replace(/^(.+) via \1$/, "$1");
   const [, user, client] = principal.match(/^(.*)( via .*)$/) ?? [];
   if (user) return html`<div>${user}<span class="muted">${client}</span></div>`;
   const name = OWN_PRINCIPALS.get(principal) ?? principal;

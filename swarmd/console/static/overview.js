@@ -109,8 +109,7 @@ export function Overview({ swarm, may }) {
     <//>`}
     <${Applications} ...${{ swarm, search, protections }} />
     ${swarm.nodes.length > MAX_ABOVE && recent}
-    ${swarm.services.some(({ stack }) => stack) && html`<h2>Nodes</h2>`}
-    <div class="links legend">${legend.map((service) => html`<span key=${service.id}>
+    <div class="links legend">${swarm.services.some(({ stack }) => stack) && html`<h2>Nodes</h2>`}${legend.map((service) => html`<span key=${service.id}>
       <${ServiceLink} service=${service} />${" "}
       <span class="muted">${service.jobState ? "job" : `${service.running}/${service.desired}`}</span>
     </span>`)}${more}</div>

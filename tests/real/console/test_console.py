@@ -341,7 +341,7 @@ def use_a_shell(swarm: RealSwarm, page: Page, host: int) -> None:
     press(page, "Close")
     swarm.eventually("the command has ended with its terminal", lambda: not is_sleeping())
     follow(page, "Changes")
-    expect(page.get_by_role("row").filter(has_text="terminal opened")).to_contain_text("via uid=")
+    expect(page.get_by_role("row").filter(has_text="terminal opened")).to_contain_text("root")
 
 
 def update_and_roll_back(page: Page) -> None:

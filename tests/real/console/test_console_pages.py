@@ -110,7 +110,7 @@ def test_a_node_shows_what_runs_what_fits_and_its_events(swarm: Simulated, page:
     press(page, "Drain")
     confirm(page, "web.1 stops on host-n1", "Drain")
     sees(page, "a node that is drained gets no new tasks")
-    expect(row(page, "via uid=0@unix")).to_contain_text("drain")
+    expect(row(page, "root")).to_contain_text("drain")
 
 
 def test_a_service_shows_its_day_and_why_a_task_ended(swarm: Simulated, page: Page) -> None:
@@ -175,7 +175,7 @@ def test_the_overview_leads_to_revisions_and_runs(swarm: Simulated, page: Page) 
     ):
         expect(page.get_by_role("region", name=f"Last {title}")).to_contain_text(re.compile(text))
     follow(page, "shop, revision 1")
-    expect(page.get_by_role("heading", level=2)).to_have_text(["Revisions", "Services"])
+    expect(page.get_by_role("heading", level=2)).to_have_text(["Services", "Revisions"])
     expect(row(page, "1: deploy")).to_contain_text(re.compile("<b>first.*busybox:latest"))
     follow(page, "shop_dump")
     press(page, "Run now")
@@ -222,7 +222,7 @@ def test_an_update_is_shown_by_slot_and_leaves_its_differences(
     follow(page, "Spec")
     expect(page.locator("pre")).to_contain_text(["busybox:2", "busybox:latest"])
     follow(page, "Changes")
-    expect(row(page, "busybox:latest → busybox:2")).to_contain_text("via uid=0@unix")
+    expect(row(page, "busybox:latest → busybox:2")).to_contain_text("root")
     press(page, "Restart")
     confirm(page, "web.2 is replaced on host-n1", "Restart")
     assert swarm.run(swarm.api.get("service_inspect", "web"))["Spec"]["TaskTemplate"]["ForceUpdate"]

@@ -20,12 +20,13 @@ from tests.unit.advice.test_daily import run
 
 pytestmark = pytest.mark.slow
 
-UP = "swarmd up -d"
+UP = "swarmd up -d --no-build"
 COMPOSE = """name: blog
 include: [db/compose.yaml]
 services:
   web:
     image: busybox:${TAG}
+    build: {context: ., args: ["NPM=${NPM:?}"]}
     depends_on: [db]
     env_file: web.env
     environment: [FROM_SHELL, "TITLE=${TITLE}"]
@@ -38,7 +39,7 @@ secrets:
 FILES = {
     "compose.yaml": COMPOSE,
     "db/compose.yaml": "services: {db: {image: busybox, volumes: ['data:/data']}}\nvolumes: {data: }",
-    ".env": "TAG=1\nTITLE='a $5 \"blog\"'\nTOKEN=hidden-token\nUNUSED=hidden-unused\n",
+    ".env": "TAG=1\nTITLE='a $5 \"blog\"'\nTOKEN=hidden-token\nNPM=hidden\nUNUSED=hidden\n",
     "web.env": "# OLD=hidden-comment\nLEVEL=info\n",
     "key.txt": "hidden-key",
     "conf/run.sh": "echo",
@@ -160,6 +161,11 @@ def test_a_pull_deploys_the_new_image_of_a_tag(site: Site) -> None:
     site.swarm.first.engine.registry.tags["busybox:1"] = digest
     assert [found["Name"] for found in do(site, "pull")["differences"]] == ["blog_web"]
     assert read_container() == {**before, "Image": f"busybox:1@{digest}"}
+
+
+def test_new_access_to_the_hosts_is_a_risk() -> None:
+    (risk,) = (r for r in plan("edit", **change("./conf:", "/etc:"))["risks"] if "beyond" in r)
+    assert "/etc" in risk
 
 
 def test_stop_start_and_removal_keep_the_data(site: Site) -> None:

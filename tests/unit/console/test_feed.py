@@ -114,10 +114,12 @@ async def test_rows_show_limits_schedules_and_a_missing_metric(daemon: Daemon, p
 
 @pytest.mark.parametrize("has_frames", [True, False])
 def test_log_lines_survive_any_split(has_frames: bool) -> None:
-    line = "T com.docker.swarm.task.id=t1,z=1 grüß  dich\r\n".encode()
+    line = (
+        "T com.docker.swarm.service.id=s1,com.docker.swarm.task.id=t1,z=1 grüß  dich\r\n".encode()
+    )
     data, decoder = (frame(1, line) if has_frames else line) * 2, Decoder()
     found = [one for byte in data for one in decoder.feed(bytes([byte]))]
-    assert found == [{"time": "T", "task": "t1", "text": "grüß  dich"}] * 2
+    assert found == [{"time": "T", "task": "t1", "service": "s1", "text": "grüß  dich"}] * 2
 
 
 @pytest.mark.parametrize(
