@@ -100,6 +100,15 @@ async def tail(kind: str, client: Client, name: str) -> list[str]:
     return [line["text"] for line in lines]
 
 
+async def tail_failure(client: Client, service: str) -> list[str]:
+    """The last lines of the service's task that failed last, which its successor's would bury."""
+    tasks = await client.get("/tasks", {"filters": json.dumps({"service": [service]})})
+    failed = [
+        (task["CreatedAt"], task["ID"]) for task in tasks if task["Status"]["State"] == "failed"
+    ]
+    return await tail("task", client, max(failed)[1]) if failed else []
+
+
 async def tail_node(client: Client, node: str) -> list[str]:
     """The last lines of a node's daemon."""
     found = await client.get(f"/swarmd/nodes/{node}/logs", {"tail": str(_TAIL)})

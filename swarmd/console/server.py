@@ -146,6 +146,7 @@ class Console:
             ("POST", "/chores/plan", operate, self._chore(is_applied=False)),
             ("POST", "/chores/apply", operate, self._chore(is_applied=True)),
             ("GET", f"/services/{_ID}/tail", read, self._detail(partial(logs.tail, "service"))),
+            ("GET", f"/services/{_ID}/failure", read, self._detail(logs.tail_failure)),
             ("GET", f"/tasks/{_ID}/tail", read, self._detail(partial(logs.tail, "task"))),
             ("GET", f"/nodes/{_ID}/tail", UserRole.ADMINISTER, self._detail(logs.tail_node)),
         ]
@@ -155,8 +156,8 @@ class Console:
         read, deploy = UserRole.READ, UserRole.DEPLOY
         streams: list[tuple[str, UserRole, _Stream]] = [
             ("/state", read, self._state),
-            (f"/services/{_ID}/logs", read, partial(self._logs, logs.messages)),
-            (f"/stacks/{_ID}/logs", read, partial(self._logs, logs.stack_messages)),
+            (f"/services/{_ID}/logs", read, self._logs),
+            (f"/stacks/{_ID}/logs", read, partial(self._logs, is_stack=True)),
             (f"/tasks/{_ID}/terminal", deploy, self._terminal),
         ]
         app = web.Application(middlewares=[self._guard], client_max_size=_MAX_BODY_BYTES)
@@ -329,11 +330,13 @@ class Console:
 
     async def _logs(
         self,
-        follow: Callable[[Client, str], AsyncGenerator[str, None]],
         request: web.Request,
         user: User,
         page: web.WebSocketResponse,
+        *,
+        is_stack: bool = False,
     ) -> None:
+        follow = logs.stack_messages if is_stack else logs.messages
         if self._log_streams[user.name] >= MAX_LOG_STREAMS:
             raise HttpError(429, f"You already follow {MAX_LOG_STREAMS} logs. Close one first.")
         self._log_streams[user.name] += 1

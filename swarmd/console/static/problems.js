@@ -56,7 +56,7 @@ function findTail({ swarm, may, problem: { command, cause, kind, page, target } 
   if (noun === "service" && name !== swarm.byId.get(target)?.name) return `/tasks/${name}/tail`;
   const words = cause.split(/[^\w-]/);
   const service = swarm.byId.get(target) ?? swarm.services.find((found) => found.stack === target && words.includes(found.name));
-  return service && (noun || ["job", "deployment"].includes(kind)) && `/services/${service.id}/tail`;
+  return service && (noun || ["job", "deployment"].includes(kind)) && `/services/${service.id}/${noun ? "tail" : "failure"}`;
 }
 
 function Tail({ path }) {

@@ -5,7 +5,7 @@ import pytest
 from tests.unit.advice.test_chores import do, judge, plan
 from tests.unit.protection.conftest import PROTECT, Blog
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.data
 
 
 def test_the_mark_is_green_only_with_a_backup_and_a_fail_over(blog: Blog) -> None:
