@@ -200,7 +200,7 @@ def _plan_removal(client: Client, chore: Chore) -> _Plan:
         risks.append("New commits of its branch are no longer deployed.")
     return _Plan(
         risks=risks,
-        differences=differences,
+        differences=[found for found in differences if found["Kind"] == "service"],
         terms=[compute_version(differences), risks],
         apply=lambda: remove(DeploymentClient(client.host), _KINDS),
     )

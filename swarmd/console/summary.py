@@ -10,8 +10,8 @@ from typing import TypeAlias
 import msgspec
 
 from swarmd.console.client import Json
-from swarmd.legacy.hook import keep_old_names
 from swarmd.errors import InvalidArgumentError
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model import settings
 from swarmd.model.names import NAMESPACE_LABEL, match_stack, short_image, shorten_built_images
 from swarmd.model.networking.port_addresses import bracketed

@@ -5,6 +5,8 @@ import { Alert, Badge, count, Dialog, Empty, html, shortenBuilt, useEffect, useF
 const STAY = "To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes";
 const COPY = "To move a task with its data, first run: swarmd volume move SERVICE.N NODE";
 
+const withCode = (text) => text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
+
 export function Fields({ fields }) {
   const [shown, more] = useFirst(fields, 30);
   return html`<dl class="fields">${shown.map(({ Field, Before, After }) => html`
@@ -79,7 +81,7 @@ export function Change({ title, verb, endpoint, build, effect, describe, advice,
     <section aria-live="polite">${plan && html`
       <p class="muted">${isBusy ? "This is being carried out." : "This is the plan. Nothing has changed yet."} ${plan.notes && "See the warnings at its end."}</p>
       ${down.length > 0 && html`<p class="alert"><b>${new Intl.ListFormat("en").format(down)} will be down.</b></p>`}
-      ${plan.risks?.map((text) => html`<p class="alert warn">${text}</p>`)}
+      ${plan.risks?.map((text) => html`<p class="alert warn">${withCode(text)}</p>`)}
       ${advice?.(onClose)}
       ${typeof effect === "function" ? effect(plan) : effect && html`<p>${effect}</p>`}
       ${describe?.(plan)}
@@ -107,7 +109,7 @@ export function ChangeButton({ label, kind, isHidden, ...change }) {
     ${isOpen && html`<${Change} ...${change} onClose=${() => setOpen(false)} />`}`;
 }
 
-export const Lines = ({ lines }) => html`<ul>${lines.map((line) => html`<li class=${line.startsWith(" ") ? "nested" : null}>${line}</li>`)}</ul>`;
+export const Lines = ({ lines }) => html`<ul>${lines.map((line) => html`<li class=${line.startsWith(" ") ? "nested" : null}>${withCode(line)}</li>`)}</ul>`;
 
 /** A button that changes a whole stack. */
 export const Chore = ({ stack, action, request, ...rest }) => html`<${ChangeButton} title="${rest.verb} ${stack}" ...${rest}

@@ -62,7 +62,7 @@ const Chores = ({ may, stack, services, source }) => html`
     isHidden=${services.every((service) => isStopped(service) && !service.limits && !service.schedule)}
     effect="It stays stopped until you start or deploy it. It then gets new containers: only the files in volumes stay." />
   ${may("deploy") && html`<${Chore} stack=${stack} action="remove" verb="Remove" isDangerous isHidden=${!services.length}
-    effect="Its services and networks go. Its volumes, backups and generated secrets stay." />`}`;
+    effect="Its services, networks and configs go. Its volumes, backups and generated secrets stay." />`}`;
 
 const describeBranch = ({ name, link }) =>
   [`follows branch ${name}`, link && html`${" of "}<a href=${link} target="_blank" rel="noreferrer">${link.split("//")[1]}</a>`];
